@@ -97,6 +97,8 @@ pub struct Engine {
     peers: Option<Arc<dyn Peers>>,
     spill: Option<Spill>,
     is_for_influxdb: bool,
+    /// True if its queries begin with the plan that spills.
+    prefers_spilling: bool,
 }
 
 impl Engine {
@@ -139,6 +141,7 @@ impl Engine {
             peers: None,
             spill: None,
             is_for_influxdb: false,
+            prefers_spilling: false,
         })
     }
 
@@ -170,6 +173,11 @@ impl Engine {
     /// A copy of the engine for a client of InfluxDB: see [`iox`].
     pub(crate) fn for_influxdb(&self) -> Engine {
         Engine { is_for_influxdb: true, ..self.clone() }
+    }
+
+    /// A copy of the engine for a query that is known not to fit into memory.
+    pub(crate) fn spilling(&self) -> Engine {
+        Engine { prefers_spilling: true, ..self.clone() }
     }
 
     /// The limits it was created with.

@@ -79,18 +79,23 @@ impl Run {
         let partitions = engine.state.config().target_partitions();
         let space = engine.spill.clone().map(SpillSpace::new);
         let can_spill = space.as_ref().is_some_and(|space| space.obstacle().is_none());
+        let memory = Arc::new(QueryMemory::new(memory_bytes, partitions, can_spill));
+        let prefers_spilling = engine.prefers_spilling && can_spill;
+        if prefers_spilling {
+            memory.settle_on_plan();
+        }
         Run {
             engine,
             statement,
             permissions,
             gaps,
             until,
-            memory: Arc::new(QueryMemory::new(memory_bytes, partitions, can_spill)),
+            memory,
             space,
             can_spill,
             plan: CurrentPlan::default(),
             batch: BatchSize::first(memory_bytes / partitions),
-            prefers_spilling: false,
+            prefers_spilling,
             has_returned_rows: false,
             restarts: RESTARTS_MAX,
         }
@@ -131,6 +136,9 @@ impl Run {
         // Files and their statistics cover other users' rows too.
         state.config_mut().options_mut().explain.logical_plan_only = permissions.is_restricted();
         state.mark_start_execution();
+        // Each call of a function keeps these options. Comparing two calls, as the cache of aggregates does, prints and
+        // sorts all of them unless they are the same object. Those that differ by query are only for planning.
+        state.execution_props_mut().config_options = Some(Arc::clone(engine.state.config_options()));
         let logical = iox::plan(&mut state, sql, engine.is_for_influxdb).await?;
         explain::check(&logical, permissions)?;
         corrections::before_optimizing(&logical, state.config_mut().options_mut());

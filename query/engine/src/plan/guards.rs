@@ -53,7 +53,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<Logic
     if below_joins == TreeNodeRecursion::Stop {
         state.config_mut().options_mut().optimizer.enable_join_dynamic_filter_pushdown = false;
     }
-    let props = props(Arc::clone(state.config_options()));
+    let props = props(state.execution_props().config_options.clone().unwrap_or_default());
     let sealed = plan.transform_up_with_subqueries(|mut node| {
         let schema = merge_schema(&node.inputs());
         if matches!(node, LogicalPlan::Filter(_)) || !node.expressions().iter().any(|it| has_guard(it, &schema)) {

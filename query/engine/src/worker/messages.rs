@@ -93,6 +93,8 @@ pub struct Query {
     pub(crate) is_only_planned: bool,
     /// True if it comes from a client of InfluxDB.
     pub(crate) is_for_influxdb: bool,
+    /// True in the second attempt, after a worker has died for lack of memory.
+    pub(crate) prefers_spilling: bool,
     /// If set, `sql` is not SQL, but a request for the worker's [`super::Evaluator`] of this name.
     pub(crate) evaluator: Option<String>,
     /// If set, it is run instead of `sql`, which has the same result.
@@ -115,6 +117,7 @@ impl Query {
             is_live: false,
             is_only_planned: false,
             is_for_influxdb: false,
+            prefers_spilling: false,
             evaluator: None,
             spans: None,
             time: Duration::ZERO,

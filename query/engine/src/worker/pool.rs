@@ -3,7 +3,7 @@ use super::affinity::{Busy, Idle, Template};
 use super::exchange::{self, Reply};
 use super::frame::{Frame, FrameKind};
 use super::messages::{Failed, Query, Setup};
-use super::process::Worker;
+use super::process::{Worker, over_memory};
 use super::scheduler::Scheduler;
 use crate::engine::Config;
 use crate::error::{Error, ErrorKind, too_late};
@@ -204,21 +204,40 @@ impl Pool {
         mut query: Query,
         progress: watch::Sender<Scanned>,
     ) -> Result<Reply, Error> {
+        let until = Instant::now() + self.config.query.time_max;
+        let first = self.attempt(&mut query, until, progress.clone()).await;
+        let has_died = first.as_ref().is_err_and(|error| *error == over_memory(self.config.query.memory_bytes));
+        if !has_died || query.evaluator.is_some() || self.options.spill.is_none() {
+            return first;
+        }
+        // A worker's limit also counts what its allocator has kept from earlier queries, and from a first plan that did
+        // not fit. So the query gets a new worker, which begins with the plan that spills.
+        query.prefers_spilling = true;
+        self.attempt(&mut query, until, progress).await
+    }
+
+    /// Gives a query to one worker, and waits for the beginning of its result.
+    async fn attempt(
+        self: &Arc<Pool>,
+        query: &mut Query,
+        until: Instant,
+        progress: watch::Sender<Scanned>,
+    ) -> Result<Reply, Error> {
         let time_max = self.config.query.time_max;
-        let until = Instant::now() + time_max;
         let mut permit = self.scheduler.take(until).await.ok_or_else(|| no_turn(&self.config.query))?;
         permit.held = Some(self.memory(until).await.ok_or_else(|| no_memory(&self.config.budget))?);
         let template = Template::of(&query.sql);
-        let mut worker = timeout_at(until, self.worker(template)).await.map_err(|_| too_late(time_max))??;
+        let worker = async { if query.prefers_spilling { self.start().await } else { self.worker(template).await } };
+        let mut worker = timeout_at(until, worker).await.map_err(|_| too_late(time_max))??;
         let lease = self.busy.lease(&worker.recent, template);
         worker.spare = None;
         query.time = until.saturating_duration_since(Instant::now());
-        let sent = match Frame::json(FrameKind::Query, 0, &query) {
+        let sent = match Frame::json(FrameKind::Query, 0, query) {
             Ok(frame) => worker.send(&frame).await,
             Err(error) => Err(error),
         };
         sent.map_err(|error| internal(&format!("a query worker is not responding: {error}")))?;
-        exchange::start(Arc::clone(self), worker, lease, permit, until, query.permissions, progress).await
+        exchange::start(Arc::clone(self), worker, lease, permit, until, query.permissions.clone(), progress).await
     }
 
     /// Waits for memory; `None` on timeout.

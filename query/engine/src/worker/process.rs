@@ -114,23 +114,29 @@ impl Worker {
         let End { status, words } = self.wait().await;
         let is_killed = status.and_then(|status| status.signal()) == Some(Signal::SIGKILL as i32);
         let status = status.map_or_else(|| "it did not exit".to_owned(), |status| status.to_string());
-        let over_memory = format!(
-            "the query exceeded its memory limit, `query.memory` ({}): raise that, or select fewer or shorter rows",
-            size_text(memory_bytes as u64)
-        );
-        let (kind, message) = match () {
-            () if words.contains("memory allocation of") || words.contains("Cannot allocate memory") || is_killed => {
-                (ErrorKind::Limit, over_memory.as_str())
+        let is_refused = words.contains("memory allocation of") || words.contains("Cannot allocate memory");
+        let error = match () {
+            () if is_refused || is_killed => over_memory(memory_bytes),
+            () if words.contains("overflowed its stack") => {
+                Error::new(ErrorKind::Limit, "the query is nested too deeply")
             }
-            () if words.contains("overflowed its stack") => (ErrorKind::Limit, "the query is nested too deeply"),
-            () => (ErrorKind::Internal, "the query crashed its worker process; see the server's log"),
+            () => Error::new(ErrorKind::Internal, "the query crashed its worker process; see the server's log"),
         };
-        match kind {
+        match error.kind {
             ErrorKind::Internal => tracing::error!(status, words, "a query crashed its worker process"),
             _ => tracing::info!(status, words, "a query crashed its worker process"),
         }
-        Error::new(kind, message)
+        error
     }
+}
+
+/// The error of a query whose worker has died for lack of memory.
+pub(crate) fn over_memory(memory_bytes: usize) -> Error {
+    let limit = size_text(memory_bytes as u64);
+    let message = format!(
+        "the query exceeded its memory limit, `query.memory` ({limit}): raise that, or select fewer or shorter rows"
+    );
+    Error::new(ErrorKind::Limit, message)
 }
 
 /// Starts the process, keeps the tail of its output, and waits for it to exit.

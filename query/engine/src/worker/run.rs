@@ -188,6 +188,7 @@ async fn run(
     line: &Arc<Channel>,
 ) -> (Result<(), Error>, bool) {
     let engine = if query.is_for_influxdb { Arc::new(engine.for_influxdb()) } else { Arc::clone(engine) };
+    let engine = if query.prefers_spilling { Arc::new(engine.spilling()) } else { engine };
     let line = Arc::clone(line);
     let mut task = JoinSet::new();
     task.spawn(async move {

@@ -20,6 +20,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
 use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
@@ -30,6 +31,9 @@ const NODE_BYTES: usize = 256;
 /// The steps from a partial aggregate down to its scan. Equal recipes give equal results over equal objects.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Recipe {
+    /// A hash of its expressions, once their times are taken out. It is compared first, since most recipes differ only
+    /// in some constant.
+    hash: u64,
     steps: Vec<(Step, Vec<Expression>)>,
     /// Estimated memory.
     pub(super) bytes: usize,
@@ -138,6 +142,9 @@ impl Recipe {
             };
             places = Some((0..outputs.len()).filter(|at| outputs[*at]).collect());
         }
+        let mut hasher = DefaultHasher::new();
+        recipe.steps.iter().for_each(|(_, expressions)| expressions.hash(&mut hasher));
+        recipe.hash = hasher.finish();
         (recipe, window)
     }
 
