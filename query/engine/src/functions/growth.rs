@@ -3,6 +3,7 @@
 use super::listed::Growth;
 use super::{documents, formats, json, regex, types};
 use crate::error::{Error, ErrorKind};
+use crate::output::slice_bytes;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
@@ -130,10 +131,10 @@ impl Given {
             DataType::LargeUtf8 => Box::new(array.as_string::<i64>().iter().map(|text| text.map_or(0, str::len))),
             DataType::Utf8View => Box::new(array.as_string_view().iter().map(|text| text.map_or(0, str::len))),
             DataType::List(_) if growth == Growth::Pairs => {
-                Box::new(array.as_list::<i32>().iter().map(|items| items.map_or(0, |items| bytes(&items))))
+                Box::new(array.as_list::<i32>().iter().map(|items| items.map_or(0, |items| slice_bytes(&items))))
             }
             _ => {
-                let bytes = bytes(array);
+                let bytes = slice_bytes(array);
                 return Given { bytes, longest: bytes, shortest: 0 };
             }
         };
@@ -144,10 +145,6 @@ impl Given {
             shortest: given.shortest.min(length),
         })
     }
-}
-
-fn bytes(array: &ArrayRef) -> usize {
-    array.to_data().get_slice_memory_size().unwrap_or(usize::MAX)
 }
 
 /// An upper bound on the bytes that a call produces, or the steps it takes.

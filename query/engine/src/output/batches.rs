@@ -26,7 +26,7 @@ pub(crate) fn batch_bytes(batch: &RecordBatch) -> usize {
 }
 
 /// Arrow's own measure charges a slice of lists or maps for the items of all rows.
-fn slice_bytes(array: &dyn Array) -> usize {
+pub(crate) fn slice_bytes(array: &dyn Array) -> usize {
     if let Some(list) = array.as_list_opt::<i32>() {
         items_bytes(list.value_offsets(), list.values().as_ref())
     } else if let Some(map) = array.as_map_opt() {
