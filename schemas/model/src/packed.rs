@@ -3,8 +3,9 @@ use arrow::array::{ArrayRef, BinaryArray, ListArray, MapArray, StringArray, Stru
 use arrow::buffer::{Buffer, OffsetBuffer};
 use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
+use hashbrown::{DefaultHashBuilder, HashTable};
 use metlog_wire::short::{append, equal, repeat_tail, utf8};
-use std::collections::HashSet;
+use std::hash::BuildHasher;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -114,8 +115,34 @@ impl Packed {
 pub struct KeySet {
     /// A Bloom filter, which proves most keys new without comparing them to the others.
     filter: u64,
-    /// Copies of the keys, once there are too many for a linear scan.
-    index: Option<HashSet<Box<[u8]>>>,
+    /// Made once there are too many keys for a linear scan.
+    index: Option<Box<KeyIndex>>,
+}
+
+/// The places of a row's keys, counted from its first.
+#[derive(Debug)]
+struct KeyIndex {
+    places: HashTable<u32>,
+    hasher: DefaultHashBuilder,
+}
+
+impl KeyIndex {
+    /// Notes the place of a key, unless it has one. Returns whether it did.
+    fn insert(&mut self, keys: &Packed, first: usize, key: &[u8], place: usize) -> bool {
+        let key_at = |place: &u32| keys.get(first + *place as usize);
+        let hash = self.hasher.hash_one(key);
+        let is_new = self.places.find(hash, |place| key_at(place) == key).is_none();
+        if is_new {
+            self.places.insert_unique(hash, place as u32, |place| self.hasher.hash_one(key_at(place)));
+        }
+        is_new
+    }
+
+    fn remove(&mut self, key: &[u8], place: usize) {
+        if let Ok(entry) = self.places.find_entry(self.hasher.hash_one(key), |found| *found as usize == place) {
+            entry.remove();
+        }
+    }
 }
 
 impl KeySet {
@@ -140,14 +167,23 @@ impl KeySet {
 
     #[cold]
     fn insert_indexed(&mut self, keys: &Packed, first: usize, key: &[u8]) -> bool {
-        self.index.get_or_insert_with(|| (first..keys.len()).map(|at| keys.get(at).into()).collect()).insert(key.into())
+        let count = keys.len() - first;
+        let index = self.index.get_or_insert_with(|| {
+            let places = HashTable::with_capacity(8 * Self::FEW);
+            let mut index = Box::new(KeyIndex { places, hasher: DefaultHashBuilder::default() });
+            for place in 0..count {
+                index.insert(keys, first, keys.get(first + place), place);
+            }
+            index
+        });
+        index.insert(keys, first, key, count)
     }
 
     /// Keeps only the row's first `count` keys.
     pub fn truncate(&mut self, keys: &mut Packed, first: usize, count: usize) {
         match &mut self.index {
             Some(index) if count >= Self::FEW => {
-                (first + count..keys.len()).for_each(|at| _ = index.remove(keys.get(at)))
+                (first + count..keys.len()).for_each(|at| index.remove(keys.get(at), at - first))
             }
             index => *index = None,
         }

@@ -103,7 +103,8 @@ struct Numbering<'a> {
     keys: Vec<Key<'a>>,
     fields: Vec<Field<'a>>,
     by_name: HashMap<&'a str, u32>,
-    by_value: HashTable<HashedField>,
+    /// For each key, its fields but the first. Most keys have few values, and their tables stay in the CPU's cache.
+    by_value: Vec<HashTable<HashedField>>,
     hasher: DefaultHashBuilder,
 }
 
@@ -126,6 +127,7 @@ impl<'a> Numbering<'a> {
         }
         let key = *self.by_name.entry(name).or_insert_with(|| {
             self.keys.push(Key { name, fields: Vec::new() });
+            self.by_value.push(HashTable::new());
             self.keys.len() as u32 - 1
         });
         self.field(key, value)
@@ -134,16 +136,21 @@ impl<'a> Numbering<'a> {
     #[inline]
     fn field(&mut self, key: u32, value: &'a str) -> u32 {
         let widened = |hash: u32| u64::from(hash) << 32 | u64::from(hash);
-        let hash = self.hasher.hash_one((key, value)) as u32;
-        let is_same = |field: &Field<'_>| field.key == key && equal(field.value.as_bytes(), value.as_bytes());
-        let known = self.by_value.find(widened(hash), |it| it.hash == hash && is_same(&self.fields[it.field as usize]));
-        if let Some(known) = known {
-            return known.field;
+        let hash = self.hasher.hash_one(value) as u32;
+        let of_key = &mut self.keys[key as usize].fields;
+        let by_value = &mut self.by_value[key as usize];
+        let has_value = |field: u32| equal(self.fields[field as usize].value.as_bytes(), value.as_bytes());
+        let known = by_value.find(widened(hash), |it| it.hash == hash && has_value(it.field)).map(|it| it.field);
+        if let Some(known) = known.or_else(|| of_key.first().copied().filter(|first| has_value(*first))) {
+            return known;
         }
         let field = self.fields.len() as u32;
         self.fields.push(Field { value, key, count: 0 });
-        self.keys[key as usize].fields.push(field);
-        self.by_value.insert_unique(widened(hash), HashedField { field, hash }, |it| widened(it.hash));
+        // Where keys are IDs, nearly all have one value, and need no table.
+        if !of_key.is_empty() {
+            by_value.insert_unique(widened(hash), HashedField { field, hash }, |it| widened(it.hash));
+        }
+        of_key.push(field);
         field
     }
 }

@@ -183,9 +183,10 @@ impl Relay {
     /// True if the record was read from an object in which a shipper has wrapped a line that it has not parsed.
     fn is_wrapper(&self, text: &str, read: Read) -> bool {
         let fields = &self.record.fields;
-        let is_text = |(at, key): (usize, &str)| text[at + key.len()..].trim_ascii_start().starts_with('"');
+        let key = "\"log\":";
+        let is_text = |at: usize| text[at + key.len()..].trim_ascii_start().starts_with('"');
         // Fluent Bit adds nothing to its `log`. That key stays a field if another one is the message.
-        let has_log = || fields.get("log").is_none() && text.match_indices("\"log\":").any(is_text);
+        let has_log = || fields.get("log").is_none() && memchr::memmem::find_iter(text.as_bytes(), key).any(is_text);
         let is_open = text.starts_with('{') && !(read.has_severity || read.is_whole || read.is_metlog);
         is_open && (fields.iter().any(|(key, _)| SHIPPERS_KEYS.contains(&key)) || has_log())
     }
