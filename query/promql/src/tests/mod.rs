@@ -4,3 +4,4 @@ mod errors;
 mod memory;
 mod responses;
 mod script;
+mod threads;
