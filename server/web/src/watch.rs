@@ -47,6 +47,8 @@ struct Seen {
     /// True if probers have reported lately, and when that was last asked.
     has_mesh: bool,
     mesh_asked_at: Option<i64>,
+    /// When it was last found that no prober has reported.
+    mesh_absent_at: Option<i64>,
 }
 
 /// The history, shared through an `Arc`.
@@ -137,8 +139,14 @@ impl Watch {
         self.lock().has_mesh
     }
 
-    pub(crate) fn set_has_mesh(&self, has_mesh: bool) {
-        self.lock().has_mesh = has_mesh;
+    pub(crate) fn set_has_mesh(&self, has_mesh: bool, now: i64) {
+        let mut seen = self.lock();
+        seen.has_mesh = has_mesh;
+        seen.mesh_absent_at = (!has_mesh).then_some(now);
+    }
+
+    pub(crate) fn mesh_absent_at(&self) -> Option<i64> {
+        self.lock().mesh_absent_at
     }
 
     /// True if the caller should find out whether there is a mesh, because nobody has lately.

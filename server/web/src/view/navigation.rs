@@ -74,12 +74,15 @@ pub(super) async fn look_for_mesh(request: &RequestContext) {
     if request.rights.is_restricted() || !watch.begin_looking_for_mesh(request.now) {
         return;
     }
-    let sql = format!("select timestamp from pings where timestamp >= {} limit 1", timestamp(request.now - 24 * HOUR));
+    let now = request.now;
+    // Hours that had no probes are not read again. On a bucket, the newest ones take a third of the listings of a day.
+    let since = watch.mesh_absent_at().map_or(i64::MIN, |at| at - HOUR).max(now - 24 * HOUR);
+    let sql = format!("select timestamp from pings where timestamp >= {} limit 1", timestamp(since));
     let looking = tokio::spawn(async move {
         let found = pool.query(Query::batches(sql, &Permissions::everything())).await;
         // While the store cannot be read, the entry stays as it is.
         if let Ok(found) = found.and_then(MaybePartial::complete) {
-            watch.set_has_mesh(found.batches.iter().any(|batch| batch.num_rows() > 0));
+            watch.set_has_mesh(found.batches.iter().any(|batch| batch.num_rows() > 0), now);
         }
     });
     let _ = tokio::time::timeout(MESH_TIMEOUT, looking).await;
