@@ -1,13 +1,17 @@
 """Queries and responses that are large for their limits: they finish, or say which setting stops them."""
 
+import contextlib
 import http.client
 import json
 import os
+import pathlib
 import pty
+import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from metlog_process import all_stored, free_port
+from metlog_process import all_stored, free_port, until
 
 PATIENT = 'time_max = "10m"\n'
 TRACE = "abc".zfill(32)
@@ -76,6 +80,35 @@ def test_workers_spill_and_pages_show_long_lines(start_metlog, tmp_path):
     status, page, _ = request(metlog.http, "/explore/result?sql=select+payload+from+range(20),+messages")
     assert status == 200 and b'data-rows="1400"' in page, page[-1500:]
     assert b"Showing the first" in page and len(page) < 8 << 20
+
+
+def spilling_workers(metlog, directory):
+    """The server's children that have a file open in a directory."""
+    lists = pathlib.Path(f"/proc/{metlog.process.pid}/task").glob("*/children")
+    found = []
+    with contextlib.suppress(OSError):
+        for child in " ".join(path.read_text() for path in lists).split():
+            if any(link.readlink().is_relative_to(directory) for link in pathlib.Path(f"/proc/{child}/fd").iterdir()):
+                found.append(int(child))
+    return found
+
+
+def test_a_query_gets_another_worker_if_its_own_is_killed_for_memory(start_metlog, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("spill")
+    metlog = start_metlog(extra=f'{PATIENT}memory = "32MiB"\nspill_directory = "{directory}"\n')
+
+    def kill_the_worker():
+        workers = spilling_workers(metlog, directory)
+        for worker in workers:
+            os.kill(worker, signal.SIGKILL)
+        return workers
+
+    with ThreadPoolExecutor() as threads:
+        sql = "select count(distinct 'text number ' || value) as texts from range(2000000)"
+        result = threads.submit(metlog.sql, sql, 600)
+        until("a worker spills", kill_the_worker, 300)
+        assert result.result() == [{"texts": 2_000_000}]
+    assert b'metlog_query_workers_ended_total{reason="memory"} 1' in request(metlog.http, "/metrics")[1]
 
 
 @pytest.mark.parametrize(("memory", "fits"), [("128MiB", False), ("2GiB", True)])

@@ -270,3 +270,20 @@ impl ScalarUDFImpl for Short {
         Ok(value)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::array::{MapArray, StringArray};
+
+    /// A sort hands on slices of one large batch.
+    #[test]
+    fn a_slice_of_maps_is_charged_only_for_its_own_rows() {
+        let values = StringArray::from(vec!["x".repeat(1_000); 100]);
+        let offsets = Vec::from_iter(0..=100);
+        let maps = MapArray::new_from_strings(std::iter::repeat_n("key", 100), &values, &offsets).unwrap();
+        let slice: ArrayRef = Arc::new(maps.slice(50, 2));
+        let bytes = Given::in_array(&slice, Growth::Text).bytes;
+        assert!((2_000..2_100).contains(&bytes), "{bytes}");
+    }
+}
