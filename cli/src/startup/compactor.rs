@@ -130,8 +130,8 @@ pub fn limited() -> Command {
     // The running binary itself, even if the file at its path has since been replaced.
     let mut command = Command::new("/proc/self/exe");
     // The limit counts all that was ever committed in an arena, used or not. So the allocator commits nothing ahead, and
-    // maps blocks above 4 MiB on their own, which takes two workers from about 550 MiB to 425.
-    let options = [("ARENA_EAGER_COMMIT", "0"), ("PAGE_COMMIT_ON_DEMAND", "1"), ("ARENA_MAX_OBJECT_SIZE", "4096")];
+    // maps nearly all blocks on their own, so that they stop counting once they are freed.
+    let options = [("ARENA_EAGER_COMMIT", "0"), ("PAGE_COMMIT_ON_DEMAND", "1"), ("ARENA_MAX_OBJECT_SIZE", "4KiB")];
     command.arg0("metlog").envs(options.map(|(name, value)| (format!("MIMALLOC_{name}"), value)));
     command
 }
