@@ -23,11 +23,6 @@ impl Limits {
         Limits { deadline, bytes_max, bytes: Cell::new(0), series: Cell::new(0), work: Cell::new(0) }
     }
 
-    /// The limits of another thread, which has the same time and reserves no memory.
-    pub(super) fn for_thread(&self) -> Limits {
-        Limits::new(self.deadline, 0)
-    }
-
     /// Accounts for processing this many values.
     pub(super) fn work(&self, values: usize) -> Result<(), Error> {
         self.work.set(self.work.get() + values + 1);

@@ -4,7 +4,7 @@
 //! it in place, until an aggregation absorbs it; so `sum(rate(…))` holds one series and the sums. Labels are looked at
 //! once for each series, never for each step.
 //!
-//! `select` and `windows` turn samples into such arrays; `aggregate`, `binary` and `histogram` combine them. `natives` lets them
+//! `select` turns samples into such arrays; `aggregate`, `binary` and `histogram` combine them. `natives` lets them
 //! hold native histograms.
 //!
 //! **Invariant.** The series that a node emits have distinct labels.
@@ -15,7 +15,6 @@ mod limits;
 mod natives;
 mod select;
 mod series;
-mod windows;
 
 pub(crate) use limits::{Limits, SERIES_MAX};
 

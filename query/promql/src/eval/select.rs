@@ -1,9 +1,8 @@
 //! From samples to steps: the latest sample for a selector, and windows for the functions over ranges.
-use super::Evaluator;
 use super::series::{ABSENT, Emit, is_present, present};
-use super::windows::{Pending, Steps, count_until};
+use super::{Evaluator, Limits};
 use crate::functions::native::Native;
-use crate::functions::range::{self, OfHistograms, RangeFunction, Reset};
+use crate::functions::range::{self, OfHistograms, RangeFunction, RangeSamples, Reset};
 use crate::labels::Matcher;
 use crate::storage::{Selection, SeriesSamples, Track, VisitSamples, is_stale};
 use crate::timing::Timing;
@@ -13,6 +12,16 @@ use metlog_engine::Error;
 /// The first and last millisecond that the steps' windows of this length cover.
 fn span(timing: Timing, shift: Shift, length: i64) -> (i64, i64) {
     (shift.apply(timing.start) - length + 1, shift.apply(timing.last()))
+}
+
+/// The number of times up to `limit`, given that there are at least `known`. Steps are usually a few samples apart.
+fn count_until(times: &[i64], known: usize, limit: i64) -> usize {
+    const NEAR: usize = 8;
+    let rest = &times[known..];
+    match rest.get(NEAR) {
+        Some(time) if *time <= limit => known + rest.partition_point(|time| *time <= limit),
+        _ => known + rest.iter().take_while(|time| **time <= limit).count(),
+    }
 }
 
 impl Evaluator<'_> {
@@ -141,54 +150,57 @@ impl Evaluator<'_> {
     ) -> Result<(), Error> {
         let is_constant = range.shift.at.is_some() && arguments.is_none();
         let computed = if is_constant { 1 } else { timing.count() };
-        let steps = Steps { function, range, arguments, timing, computed };
+        let steps = Steps { limits: self.limits, range, arguments, timing, computed };
         let mut out = self.filled(timing, ABSENT)?;
-        let mut pending = Pending::default();
+        let mut resets = Vec::new();
         self.samples(range, Some(function.name), timing, &mut |labels, found| {
-            if pending.is_full(&steps) || !matches!(found, SeriesSamples::Floats(..)) {
-                pending.flush(&steps, self.limits, emit)?;
-            }
             let out = &mut out.values;
+            out.fill(ABSENT);
             match found {
                 SeriesSamples::Floats(times, values) => {
-                    pending.push(labels, times, values);
-                    return Ok(());
+                    resets.clear();
+                    if function.needs_resets {
+                        resets.extend(range::find_resets(times, values));
+                    }
+                    steps.each(times, values, &[], &resets, |step, _, samples| {
+                        out[step] = (function.apply)(samples).unwrap_or(ABSENT);
+                    })?;
                 }
                 SeriesSamples::Counter(tracks) => tracks.iter().try_for_each(|track| {
                     let resets = resets_of(function, track, &track.values);
-                    steps.each(self.limits, &track.times, &track.values, &track.starts, &resets, |step, _, samples| {
+                    steps.each(&track.times, &track.values, &track.starts, &resets, |step, _, samples| {
                         if let Some(growth) = (function.apply)(samples) {
                             out[step] = if is_present(out[step]) { out[step] + growth } else { growth };
                         }
                     })
                 })?,
                 SeriesSamples::Histograms(tracks) => {
-                    tracks.iter().try_for_each(|track| self.add_histograms_over(&steps, track, out))?;
+                    tracks.iter().try_for_each(|track| self.add_histograms_over(function, &steps, track, out))?;
                 }
             }
             let constant = out[0];
             out[computed..].fill_with(|| self.natives.copy(constant).map_or(constant, |it| self.natives.put(it)));
-            emit(labels, out)?;
-            out.fill(ABSENT);
-            Ok(())
-        })?;
-        pending.flush(&steps, self.limits, emit)
+            emit(labels, out)
+        })
     }
 
     /// Adds a function's results for a track of histograms to those of its series' other tracks.
-    fn add_histograms_over(&self, steps: &Steps<'_>, track: &Track<Native>, out: &mut [f64]) -> Result<(), Error> {
-        let function = steps.function;
+    fn add_histograms_over(
+        &self,
+        function: &RangeFunction,
+        steps: &Steps<'_>,
+        track: &Track<Native>,
+        out: &mut [f64],
+    ) -> Result<(), Error> {
         let counts: Vec<f64> = track.values.iter().map(|histogram| histogram.count).collect();
         let resets = resets_of(function, track, &counts);
-        steps.each(self.limits, &track.times, &counts, &track.starts, &resets, |step, first, samples| {
-            match function.of_histograms {
-                OfHistograms::Nothing => self.leave_out_histograms(),
-                OfHistograms::AsOfCounts => out[step] = (function.apply)(samples).unwrap_or(ABSENT),
-                OfHistograms::Histogram(apply) => {
-                    if let Some(mut result) = apply(samples, &track.values[first..first + samples.times.len()]) {
-                        result.add(&self.natives.take(out[step]).unwrap_or_default(), 1.0);
-                        out[step] = self.natives.put(result);
-                    }
+        steps.each(&track.times, &counts, &track.starts, &resets, |step, first, samples| match function.of_histograms {
+            OfHistograms::Nothing => self.leave_out_histograms(),
+            OfHistograms::AsOfCounts => out[step] = (function.apply)(samples).unwrap_or(ABSENT),
+            OfHistograms::Histogram(apply) => {
+                if let Some(mut result) = apply(samples, &track.values[first..first + samples.times.len()]) {
+                    result.add(&self.natives.take(out[step]).unwrap_or_default(), 1.0);
+                    out[step] = self.natives.put(result);
                 }
             }
         })
@@ -198,4 +210,45 @@ impl Evaluator<'_> {
 /// The resets of a track whose totals are these numbers, if a function needs them.
 fn resets_of<T>(function: &RangeFunction, track: &Track<T>, totals: &[f64]) -> Vec<Reset> {
     track.resets.iter().filter(|_| function.needs_resets).map(|at| (track.times[*at], totals[at - 1])).collect()
+}
+
+/// The steps of a function over a range.
+struct Steps<'s> {
+    limits: &'s Limits,
+    range: &'s Range,
+    arguments: Option<&'s [f64]>,
+    timing: Timing,
+    /// How many are computed; the others have the result of the first.
+    computed: usize,
+}
+
+impl Steps<'_> {
+    /// Visits each step that has samples, with the place of its first, and all of them.
+    fn each(
+        &self,
+        times: &[i64],
+        values: &[f64],
+        starts: &[i64],
+        resets: &[Reset],
+        mut visit: impl FnMut(usize, usize, &RangeSamples<'_>),
+    ) -> Result<(), Error> {
+        let mut first = 0;
+        let mut after = 0;
+        for step in 0..self.computed {
+            let now = self.timing.at(step);
+            let end = self.range.shift.apply(now);
+            let start = end - self.range.length;
+            first = count_until(times, first, start);
+            after = count_until(times, after, end);
+            self.limits.work(after - first)?;
+            if first < after {
+                let times = &times[first..after];
+                let values = &values[first..after];
+                let starts = starts.get(first..after).unwrap_or_default();
+                let argument = self.arguments.map_or(0.0, |arguments| arguments[step]);
+                visit(step, first, &RangeSamples { times, values, starts, resets, start, end, now, argument });
+            }
+        }
+        Ok(())
+    }
 }

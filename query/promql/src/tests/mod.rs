@@ -4,4 +4,3 @@ mod errors;
 mod memory;
 mod responses;
 mod script;
-mod threads;
