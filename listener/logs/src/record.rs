@@ -223,6 +223,10 @@ fn text_bytes(length: usize) -> usize {
 
 impl PartialEq for Fields {
     fn eq(&self, other: &Fields) -> bool {
+        // Most lines are given no fields, and some CPUs take long to compare empty texts, whose address is not mapped.
+        if self.is_empty() || other.is_empty() {
+            return self.len() == other.len();
+        }
         let is_copy = self.text == other.text && self.spans == other.spans && self.shared == other.shared;
         is_copy || self.iter().eq(other.iter())
     }

@@ -2,7 +2,7 @@
 use super::chunk::{Chunk, DataPage};
 use super::{Compressor, Encoded};
 use crate::dictionary::{Dictionary, push_plain};
-use crate::maps::{Field, Maps};
+use crate::maps::{Key, Maps};
 use parquet::errors::Result;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::ColumnDescPtr;
@@ -11,7 +11,7 @@ use parquet::schema::types::ColumnDescPtr;
 const DICTIONARY_BYTES_MAX: usize = 2 << 20;
 /// Unless the dictionary is this many times smaller than the plain values, zstd does better with those.
 const DICTIONARY_GAIN_MIN: usize = 4;
-/// Fields that occur this often come first in the dictionary, so that their indices differ in few bytes.
+/// Texts that occur this often come first in the dictionary, so that their indices differ in few bytes.
 const FREQUENT_COUNT: u32 = 16;
 
 /// Encodes both leaves, which must have neither bounds nor Bloom filters.
@@ -21,45 +21,56 @@ pub fn maps(
     properties: &WriterProperties,
     compressor: &mut Compressor,
 ) -> Result<[Encoded; 2]> {
-    let name_bytes = maps.keys.iter().map(|key| plain_bytes(key.name)).sum();
-    let value_bytes = maps.fields.iter().map(|field| plain_bytes(field.value)).sum();
+    let names = maps.keys.iter().map(|key| Text { text: key.name, count: count_of(key, maps) });
+    let texts = maps.fields.iter().map(|field| Text { text: field.value, count: field.count });
+    let key_of = |field: u32| maps.fields[field as usize].key as usize;
     Ok([
-        leaf(keys, maps, |field| maps.keys[field.key as usize].name, name_bytes, properties, compressor)?,
-        leaf(values, maps, |field| field.value, value_bytes, properties, compressor)?,
+        leaf(keys, maps, &Vec::from_iter(names), key_of, properties, compressor)?,
+        leaf(values, maps, &Vec::from_iter(texts), |field| field as usize, properties, compressor)?,
     ])
+}
+
+/// A key or a value, and how often it occurs.
+struct Text<'a> {
+    text: &'a str,
+    count: u32,
+}
+
+fn count_of(key: &Key<'_>, maps: &Maps<'_>) -> u32 {
+    key.fields.iter().map(|field| maps.fields[*field as usize].count).sum()
 }
 
 fn plain_bytes(text: &str) -> usize {
     size_of::<u32>() + text.len()
 }
 
-fn leaf<'a>(
+/// `place_of` gives the place of a field's text in `texts`.
+fn leaf(
     column: &ColumnDescPtr,
-    maps: &Maps<'a>,
-    text: impl Fn(&Field<'a>) -> &'a str,
-    distinct_bytes: usize,
+    maps: &Maps<'_>,
+    texts: &[Text<'_>],
+    place_of: impl Fn(u32) -> usize,
     properties: &WriterProperties,
     compressor: &mut Compressor,
 ) -> Result<Encoded> {
-    let all_bytes: usize = maps.fields.iter().map(|field| field.count as usize * plain_bytes(text(field))).sum();
+    let distinct_bytes: usize = texts.iter().map(|it| plain_bytes(it.text)).sum();
+    let all_bytes: usize = texts.iter().map(|it| it.count as usize * plain_bytes(it.text)).sum();
     let is_indexed = properties.dictionary_enabled(column.path())
         && distinct_bytes <= DICTIONARY_BYTES_MAX.min(all_bytes / DICTIONARY_GAIN_MIN);
     let mut dictionary = Dictionary::default();
-    let mut index_of = |field: &Field<'a>| dictionary.index(text(field).as_bytes(), 0).index;
-    let frequent = |field: &Field<'a>| (is_indexed && field.count >= FREQUENT_COUNT).then(|| index_of(field));
-    let mut indices: Vec<Option<u32>> = maps.fields.iter().map(frequent).collect();
+    let mut index_of = |it: &Text<'_>| dictionary.index(it.text.as_bytes(), 0).index;
+    let frequent = |it: &Text<'_>| (is_indexed && it.count >= FREQUENT_COUNT).then(|| index_of(it));
+    let mut indices: Vec<Option<u32>> = texts.iter().map(frequent).collect();
     let mut chunk = Chunk::new(column, properties, compressor)?;
     let mut page = DataPage::new(is_indexed);
     let page_rows = properties.data_page_row_count_limit();
     let page_bytes_max = properties.data_page_size_limit();
     let mut rows_left = page_rows;
     for row in maps.rows.iter() {
-        let fields = row.iter().map(|field| *field as usize);
+        let places = row.iter().map(|field| place_of(*field));
         match is_indexed {
-            true => {
-                page.indices.extend(fields.map(|at| *indices[at].get_or_insert_with(|| index_of(&maps.fields[at]))))
-            }
-            false => fields.for_each(|at| push_plain(&mut page.plain, text(&maps.fields[at]).as_bytes())),
+            true => page.indices.extend(places.map(|at| *indices[at].get_or_insert_with(|| index_of(&texts[at])))),
+            false => places.for_each(|at| push_plain(&mut page.plain, texts[at].text.as_bytes())),
         }
         page.lengths.push(row.len(), 1);
         page.rows += 1;
