@@ -13,6 +13,10 @@ SCHEMAS = pathlib.Path(__file__).resolve().parents[2] / "schemas"
 FUZZERS, SECONDS, NAMED = pathlib.Path(sys.argv[3]), int(sys.argv[4]), sys.argv[5:]
 # By the code of a journal record: the target, and the byte that tells it which signal follows.
 RECORDS = {40: ("jaeger", b""), 41: ("zipkin", b""), 42: ("scribe", b""), 20: ("otlp", b"\0"), 21: ("otlp", b"\1"), 22: ("otlp", b"\2")}
+# The edges that each target must reach, or its decoder is not instrumented or not called. Its seeds alone reach about twice
+# as many, so a slow machine passes too.
+EDGES_MIN = {"jaeger": 1000, "metlog_json": 500, "oslo_metrics": 220, "otlp": 2000, "scrape": 380, "scribe": 700, "statsd": 550,
+             "syslog": 500, "wire": 1700, "zipkin": 1000}
 LIMITS = ["-max_len=16384", "-timeout=10"]
 
 
@@ -86,7 +90,9 @@ def fuzzing(target):
         command = [FUZZERS / target, SCHEMAS / "fuzz/corpus" / target, f"-max_total_time={SECONDS}", f"-artifact_prefix={artifacts}/", *LIMITS]
         done = subprocess.run(command, capture_output=True, text=True, errors="replace", preexec_fn=limit_memory)
         assert done.returncode == 0, "\n".join(line[:200] for line in done.stderr.splitlines()[-20:])
-        return "{} inputs, {} edges".format(*re.search(r"#(\d+)\s+DONE\s+cov: (\d+)", done.stderr).groups())
+        inputs, edges = re.search(r"#(\d+)\s+DONE\s+cov: (\d+)", done.stderr).groups()
+        assert int(edges) >= EDGES_MIN[target], f"only {edges} edges were reached, of at least {EDGES_MIN[target]}"
+        return f"{inputs} inputs, {edges} edges"
     check.__name__ = target
     return check
 
