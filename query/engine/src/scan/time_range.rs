@@ -22,7 +22,8 @@ use std::sync::Arc;
 /// First and last µs since 1970.
 type Range = (i64, i64);
 
-/// True if a scan applies this filter exactly. A placeholder stands for a time that is put in before the scan is planned.
+/// True if a scan applies this filter exactly. A placeholder stands for a time that is put in before the scan is
+/// planned.
 pub(crate) fn is_exact(time: &str, filter: &Expr) -> bool {
     if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter
         && let (Expr::Column(column), Expr::Placeholder(_)) = (&**left, &**right)

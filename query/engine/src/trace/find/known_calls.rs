@@ -1,5 +1,5 @@
-//! The calls between services that were counted lately. Counting them needs whole traces, so no partial aggregate can be
-//! cached. But a page that reloads asks again for the same spans, and that is cheap to find out.
+//! The calls between services that were counted lately. Counting them needs whole traces, so no partial aggregate can
+//! be cached. But a page that reloads asks again for the same spans, and that is cheap to find out.
 use super::services::Dependency;
 use crate::permissions::Permissions;
 use std::collections::VecDeque;

@@ -279,8 +279,8 @@ impl Traces {
         Ok((ranked.into_iter().skip(search.offset).take(search.limit).map(|(_, id)| id).collect(), partial))
     }
 
-    /// The newest spans that a search matches, if they settle which traces come first. Only the end of the time range is
-    /// read for them, whereas ranking all traces reads all of it.
+    /// The newest spans that a search matches, if they settle which traces come first. Only the end of the time range
+    /// is read for them, whereas ranking all traces reads all of it.
     async fn newest_matches(&self, search: &Search) -> Result<Option<Batches>, Error> {
         let limit = search.end().saturating_mul(SPANS_A_TRACE);
         if search.order != Order::Newest || search.has_trace_duration() || limit > NEWEST_SPANS_MAX {

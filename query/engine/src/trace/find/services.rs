@@ -120,8 +120,8 @@ impl Traces {
         Ok((calls, partial.or(found.partial)))
     }
 
-    /// The calls among some spans. One that has arrived since they were counted is read only if it lies between them, and
-    /// then that set of spans never occurs again.
+    /// The calls among some spans. One that has arrived since they were counted is read only if it lies between them,
+    /// and then that set of spans never occurs again.
     async fn count_calls(&self, spans: &SpanSet) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let [from, until] = [spans.first, spans.last].map(|micros| micros.unsigned_abs().saturating_mul(1_000));
         let within = sql::near(from, until);

@@ -203,8 +203,8 @@ impl Reader {
         inputs
     }
 
-    /// Adds the fields of an input's map that no row has, and returns true if the input is one of them. Queries try many
-    /// keys for a version or a service, and the dictionary of keys rules most of them out without reading any row.
+    /// Adds the fields of an input's map that no row has, and returns true if the input is one of them. Queries try
+    /// many keys for a version or a service, and the dictionary of keys rules most of them out without reading any row.
     async fn add_absent_fields(&self, input: &Input, selection: &Selection, columns: &mut Columns) -> Result<bool> {
         if !matches!(input, Input::Field { .. }) || selection.blocks() <= FEW_BLOCKS {
             return Ok(false);

@@ -112,7 +112,8 @@ impl Timed {
         Selection { first: self.rows.first, bits: bits.finish() }
     }
 
-    /// Windows that divide the rows, newest first. A sort for `wanted` rows that has seen the first usually wants no other.
+    /// Windows that divide the rows, newest first. A sort for `wanted` rows that has seen the first usually wants no
+    /// other.
     pub(super) fn rounds(&self, wanted: usize) -> Vec<Window> {
         let mut times = self.times.clone();
         let mut rounds = Vec::new();
