@@ -188,11 +188,13 @@ async fn timers(request: &RequestContext, time: &str) -> Result<Option<ResultSet
     let keys: String = (0..OWNER_TAGS.len()).map(|at| format!("tag{at}, ")).collect();
     let quantile = |(at, (rank, _))| format!(", sketch_quantile(sketch, {rank}) * unit_ms(unit) as q{at}");
     let quantiles: String = QUANTILES.into_iter().enumerate().map(quantile).collect();
+    // A window's time is its end, so one that ends on the minute belongs to the minute before.
+    let within = "timestamp - interval '1 microsecond'";
     let sql = format!(
         "select name, {keys}at, n, earliest, latest{quantiles} from ( \
            select name, {tags}tags['unit'] as unit, \
-             time_bucket(interval '60 seconds', timestamp - interval '1 microsecond') as at, sum(count) as n, \
-             min(timestamp) as earliest, max(timestamp) as latest, sketch_merge(sketch) as sketch \
+             time_bucket(interval '60 seconds', {within}) as at, sum(count) as n, \
+             min({within}) as earliest, max(timestamp) as latest, sketch_merge(sketch) as sketch \
            from metrics where {time} and {wanted} and count > 0 group by name, {keys}unit, at)"
     );
     request.query(&sql).await.map(Some)
