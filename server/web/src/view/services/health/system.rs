@@ -98,10 +98,11 @@ impl System {
         if self.is_partial { Vec::new() } else { rules::silent(minutes, &self.observed) }
     }
 
-    /// A service's last deploy just before a time. An episode begins with a whole minute, which may include it.
+    /// A service's last deploy just before a time. An episode begins with a whole minute, which may include it, and a
+    /// stray error may add the minute before.
     pub(super) fn deploy_before(&self, node: &Node, at: Micros) -> Option<&Deploy> {
         let Node::Service(name) = node else { return None };
-        let times = at - DEPLOY_LEAD..at + MINUTE;
+        let times = at - DEPLOY_LEAD..at + 2 * MINUTE;
         let own = self.deploys.iter().filter(|deploy| deploy.service == *name && !deploy.is_rollback);
         own.filter(|deploy| times.contains(&deploy.at)).max_by_key(|deploy| deploy.at)
     }
