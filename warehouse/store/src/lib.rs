@@ -34,6 +34,7 @@ mod quirks;
 mod remote;
 pub mod secret;
 mod settings;
+pub mod size;
 mod status;
 pub mod stored;
 

@@ -14,7 +14,7 @@ mod table;
 mod text;
 
 pub use batches::Batches;
-pub(crate) use batches::{batch_bytes, slice_bytes};
+pub(crate) use metlog_store::size::{batch_bytes, slice_bytes};
 pub(crate) use nested::json_text;
 pub use partial::MaybePartial;
 pub use text::harmless;

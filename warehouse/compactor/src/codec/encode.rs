@@ -4,7 +4,6 @@ use super::Output;
 use super::decode::Decoder;
 use super::join::is_joined;
 use super::side::Sides;
-use super::size;
 use super::sort::Order;
 use crate::error::Result;
 use crate::layout::{self, Kind, Side};
@@ -15,6 +14,7 @@ use metlog_model::table::{Owner, Table};
 use metlog_model::time::Hour;
 use metlog_store::checksum::add_to_parquet;
 use metlog_store::parquet::{Config, object_properties};
+use metlog_store::size::batch_bytes;
 use metlog_writer::Writer;
 use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;
@@ -165,7 +165,7 @@ impl Encoder {
                     let taken = batch.slice(0, batch.num_rows().min(groups.rows_max - groups.rows));
                     batch = batch.slice(taken.num_rows(), batch.num_rows() - taken.num_rows());
                     groups.rows += taken.num_rows();
-                    groups.bytes += size::of_batch(&taken) + BATCH_BYTES;
+                    groups.bytes += batch_bytes(&taken) + BATCH_BYTES;
                     groups.batches.push(taken);
                     if groups.rows == groups.rows_max || groups.bytes >= GROUP_BYTES_MAX {
                         groups.flush(&mut self.sides)?;

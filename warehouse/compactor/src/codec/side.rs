@@ -4,7 +4,6 @@ use super::encode::{GROUP_BYTES_MAX, config};
 use super::first_rows::FirstRows;
 use super::rollup::RollupWriter;
 use super::series::SeriesSummary;
-use super::size;
 use crate::error::Result;
 use crate::layout::{self, Side};
 use arrow::array::RecordBatch;
@@ -13,6 +12,7 @@ use metlog_model::table::Table;
 use metlog_model::trace_summary;
 use metlog_store::checksum::add_to_parquet;
 use metlog_store::parquet::summary_properties;
+use metlog_store::size::batch_bytes;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use std::ops::Range;
@@ -132,7 +132,7 @@ impl SideWriter for TraceSummaries {
         if self.bytes >= 2 * GROUP_BYTES_MAX {
             self.end_group()?;
         }
-        self.bytes += size::of_batch(rows);
+        self.bytes += batch_bytes(rows);
         self.spans.push(rows.clone());
         Ok(())
     }

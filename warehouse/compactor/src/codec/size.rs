@@ -1,5 +1,4 @@
 //! How much memory rows take unpacked. Their stored size does not tell: repeated labels and texts shrink a thousandfold.
-use arrow::array::{Array, AsArray, RecordBatch};
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 
 /// A batch has about this many unpacked bytes, and up to this many where its rows are longer than most.
@@ -10,29 +9,6 @@ const BATCH_ROWS_MAX: usize = 2 * 1024;
 const VALUE_BYTES: u64 = 8;
 /// metlog writes no larger row groups, and a damaged footer must not decide the size of an allocation.
 const GROUP_ROWS_MAX: usize = 1 << 20;
-
-/// The bytes of a batch's rows. Arrow's own measures count all that a slice is cut from, and a buffer once for each
-/// column that shares it.
-pub(super) fn of_batch(rows: &RecordBatch) -> usize {
-    rows.columns().iter().map(|column| of_array(column.as_ref())).sum()
-}
-
-fn of_array(array: &dyn Array) -> usize {
-    let of_lists = |offsets: &[i32], items: &dyn Array| {
-        let first = offsets[0] as usize;
-        let end = offsets[offsets.len() - 1] as usize;
-        size_of_val(offsets) + of_array(items.slice(first, end - first).as_ref())
-    };
-    if let Some(maps) = array.as_map_opt() {
-        of_lists(maps.value_offsets(), maps.entries())
-    } else if let Some(lists) = array.as_list_opt::<i32>() {
-        of_lists(lists.value_offsets(), lists.values().as_ref())
-    } else if let Some(parts) = array.as_struct_opt() {
-        parts.columns().iter().map(|part| of_array(part.as_ref())).sum()
-    } else {
-        array.to_data().get_slice_memory_size().unwrap_or_default()
-    }
-}
 
 pub(super) fn of_object(footer: &ParquetMetaData) -> u64 {
     footer.row_groups().iter().flat_map(|group| group.columns()).map(of_column).fold(0, u64::saturating_add)

@@ -1,6 +1,5 @@
 //! A stable sort in bounded memory: chunks of rows are sorted and kept compressed, then merged a block at a time
 //! with the inputs that are sorted already.
-use super::size;
 use crate::error::Result;
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::{SortOptions, concat_batches, interleave_record_batch, take_record_batch};
@@ -9,6 +8,7 @@ use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use arrow::row::{Row, RowConverter, Rows, SortField};
 use metlog_model::table::Table;
+use metlog_store::size::batch_bytes;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
@@ -66,14 +66,14 @@ impl Order {
         let mut keyed: Vec<_> = keys.iter().zip(0u32..).collect();
         keyed.sort_by_key(|(key, _)| *key);
         let indices = UInt32Array::from_iter_values(keyed.into_iter().map(|(_, row)| row));
-        let average_rows = (BLOCK_BYTES * rows.num_rows() / size::of_batch(&rows).max(1)).max(1);
+        let average_rows = (BLOCK_BYTES * rows.num_rows() / batch_bytes(&rows).max(1)).max(1);
         let mut start = 0;
         Ok(Box::new(std::iter::from_fn(move || {
             let mut length = average_rows.min(indices.len() - start);
             while length > 0 {
                 match take_record_batch(&rows, &indices.slice(start, length)) {
                     // These rows are longer than most.
-                    Ok(block) if length > 1 && size::of_batch(&block) > 2 * BLOCK_BYTES => length /= 2,
+                    Ok(block) if length > 1 && batch_bytes(&block) > 2 * BLOCK_BYTES => length /= 2,
                     block => {
                         start += length;
                         return Some(block.map_err(Into::into));
@@ -276,7 +276,7 @@ struct Cursor {
 
 impl Cursor {
     fn new(block: &RecordBatch, keys: Rows, run: usize) -> Cursor {
-        Cursor { keys, row: 0, run, row_bytes: size::of_batch(block) / block.num_rows() }
+        Cursor { keys, row: 0, run, row_bytes: batch_bytes(block) / block.num_rows() }
     }
 }
 

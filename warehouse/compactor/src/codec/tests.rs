@@ -6,6 +6,7 @@ use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Int64Type;
 use metlog_model::time::Hour;
 use metlog_sink::conformance::sample_rows;
+use metlog_store::size::batch_bytes;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use rand::rngs::SmallRng;
@@ -80,7 +81,7 @@ fn batches_are_small_however_far_and_wherever_rows_unpack() {
         assert!(object.len() < 64 << 10 && Parquet::new(1).unpacked_bytes(&object) > 12 << 20);
         let batches: Vec<_> = decode(Table::Messages, object).unwrap().1.map(Result::unwrap).collect();
         assert_eq!(batches.iter().map(RecordBatch::num_rows).sum::<usize>(), rows);
-        assert!(batches.iter().all(|batch| size::of_batch(batch) <= 5 << 20));
+        assert!(batches.iter().all(|batch| batch_bytes(batch) <= 5 << 20));
     }
 }
 
