@@ -43,7 +43,7 @@ jobs:
       matrix:
         stages:
           - page clients pytest openapi engines graphite kills tracers flight iceberg otlp alerts statsd notebook
-          - manual manual-full mesh kafka carbon
+          - manual manual-full mesh kafka carbon s3
           - pytest-full prometheus
           - hive trino spark
           - attacks directions fabric fuzz

@@ -1,8 +1,9 @@
-//! The whole pipeline into an S3 server that checks signatures (`sink/examples/s3_server.rs`), and back out through
+//! The whole pipeline into an S3 server that checks signatures (`sink/s3/server.rs`), and back out through
 //! SQL.
 use crate::running::{NOBODY, Running, run, stdout_of, until};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
@@ -26,14 +27,9 @@ impl Server {
     fn new() -> Server {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("bucket")).unwrap();
-        // This test is `target/<profile>/deps/binary-…`. The server is an example in another package, so that building
-        // this one does not build its dependencies.
-        let test = std::env::current_exe().unwrap();
-        let server = test.parent().unwrap().with_file_name("examples").join("s3_server");
-        assert!(
-            server.exists(),
-            "not built; use cargo test --workspace, or before it: cargo build --workspace --examples"
-        );
+        // It is a program of another package, which only the stage `s3` builds.
+        let server = Path::new(env!("CARGO_BIN_EXE_metlog")).with_file_name("s3-server");
+        assert!(server.exists(), "the S3 server is not built: run `cargo xtask test s3`");
         let mut command = Command::new(server);
         command.arg(root.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
@@ -73,6 +69,7 @@ impl Server {
 }
 
 #[test]
+#[ignore = "needs the S3 server that `cargo xtask test s3` builds"]
 fn what_is_stored_in_a_bucket_is_found_there() {
     let server = Server::new();
     let mut metlog = Running::up(&server.config("secret"));
@@ -94,12 +91,14 @@ fn what_is_stored_in_a_bucket_is_found_there() {
 }
 
 #[test]
+#[ignore = "needs the S3 server that `cargo xtask test s3` builds"]
 fn servers_of_one_bucket_share_reports() {
     let server = Server::new();
     crate::saving::assert_servers_share_reports(&server.config("secret"));
 }
 
 #[test]
+#[ignore = "needs the S3 server that `cargo xtask test s3` builds"]
 fn a_wrong_secret_is_said_and_nothing_is_lost() {
     let server = Server::new();
     let mut metlog = Running::up(&server.config("wrong"));
@@ -125,6 +124,7 @@ fn a_wrong_secret_is_said_and_nothing_is_lost() {
 /// Scenario: a query for the last hour, with a hundred objects and with twenty thousand.
 /// Guarantees: the same handful of requests, and fewer when the query is repeated.
 #[test]
+#[ignore = "needs the S3 server that `cargo xtask test s3` builds"]
 fn the_last_hour_costs_a_handful_of_requests() {
     let server = Server::new();
     // Each worker has its own caches, so a query must wait for the worker of the one before.

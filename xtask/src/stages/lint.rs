@@ -22,7 +22,8 @@ const LINTED_WITH_CLIENT: [&str; 3] = ["clients/js/benchmarks", "clients/js/lib"
 
 pub fn check() -> TaskResult {
     let scripts = checked(files()?, &read(EXEMPT)?)?;
-    let optional_targets = "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets,metlog-benches/run";
+    let optional_targets =
+        "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets,metlog-benches/run,metlog-s3-tests/run";
     let clippy =
         ["clippy", "--workspace", "--locked", "--all-targets", "--features", optional_targets, "--", "-D", "warnings"];
     // Clippy is last: while it runs, the Rust tests could not begin, since it holds Cargo's lock.

@@ -153,6 +153,7 @@ pub const STAGES: &[Stage] = &[
     ci("iceberg", System, engines::ICEBERG_NEEDS, engines::iceberg),
     ci("otlp", System, tracing::OTLP_NEEDS, tracing::otlp),
     ci("carbon", System, &[GRAPHITE], |_| carbon()),
+    ci("s3", System, &[], |_| s3()),
     ci("alerts", System, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/query/alerts.py"))),
     ci("statsd", System, &[GRAPHITE, Node("statsd")], statsd),
     ci("notebook", System, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
@@ -195,6 +196,12 @@ fn toy() -> TaskResult {
 
 fn carbon() -> TaskResult {
     run(cargo_test(&["--test", "peers", "carbon::", "--", "--ignored"]).env("METLOG_TEST_VENV", GRAPHITE.path()))
+}
+
+/// The Rust tests that need the S3 server in `sink/s3`. The first command also builds it as a program.
+fn s3() -> TaskResult {
+    run(&mut cargo_test(&["--features", "metlog-s3-tests/run", "--test", "s3"]))?;
+    run(&mut cargo_test(&["--test", "binary", "s3::", "--", "--ignored"]))
 }
 
 fn flight(context: &Context) -> TaskResult {

@@ -35,7 +35,7 @@ const PRIVATE: &[(&str, &[&str])] = &[
 /// Any other file named `test_*.py` is run by these.
 const PYTEST_STAGES: &[&str] = &["pytest", "pytest-full"];
 /// The stages that run Rust tests.
-const RUST_STAGES: &[&str] = &["rust", "promql", "toy", "crates", "carbon", "kafka", "mesh"];
+const RUST_STAGES: &[&str] = &["rust", "promql", "toy", "crates", "carbon", "s3", "kafka", "mesh"];
 
 /// The files of the workspace, as they are at one time.
 pub struct Tree {

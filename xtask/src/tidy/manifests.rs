@@ -40,6 +40,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("daemon", "model runtime formats metlog store compactor sink logs listener read fleet http mesh"),
     ("agent", "model store listener http daemon"),
     ("benches", "metlog model formats schemas sink listener"),
+    ("s3-tests", ""),
     ("xtask", ""),
     ("test-features", "metlog"),
     ("schemas-fuzz", "wire schemas"),

@@ -1,8 +1,8 @@
 //! An S3 server that checks signatures (s3s-fs), for tests that need one in a separate process:
 //!
-//!     s3_server DIRECTORY
+//!     s3-server DIRECTORY
 //!
-//! Its buckets are the folders in FOLDER; `key` and `secret` are its credentials. It prints its address, then a line for
+//! Its buckets are the folders in DIRECTORY; `key` and `secret` are its credentials. It prints its address, then a line for
 //! each request, and ends when its standard input does.
 //!
 //! s3s-fs walks the whole bucket for a listing, which is slow with many objects. After `OPTIONS /freeze`, each listing is
@@ -33,7 +33,7 @@ fn frozen() -> MutexGuard<'static, Listings> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = std::env::args().nth(1).ok_or("s3_server DIRECTORY")?;
+    let folder = std::env::args().nth(1).ok_or("s3-server DIRECTORY")?;
     let files = FileSystem::new(folder).map_err(|error| format!("{error:?}"))?;
     let mut service = S3ServiceBuilder::new(files);
     service.set_auth(SimpleAuth::from_single("key", "secret"));

@@ -1,5 +1,7 @@
 //! Against an S3 server that checks signatures (s3s-fs, in this process): what we put is read back from the
 //! server's own folder.
+#![allow(clippy::unwrap_used)]
+
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
 use hyper::service::service_fn;
