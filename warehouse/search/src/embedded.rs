@@ -5,6 +5,7 @@
 use crate::column::{self, compress};
 use crate::numbers::{self, Bounds};
 use crate::postings::Postings;
+use crate::tally::Tally;
 use crate::{Directory, MapSummary, Section, StoredColumn, append_part};
 use parquet::file::metadata::ParquetMetaData;
 use std::collections::BTreeSet;
@@ -100,6 +101,7 @@ impl Builder {
             columns: Vec::new(),
             numbers: Vec::new(),
             maps: Vec::new(),
+            tally: None,
             start: None,
         };
         Builder { bytes: Vec::new(), section }
@@ -142,6 +144,12 @@ impl Builder {
         let encode = |(count, of_rows): (usize, &[u32])| compress(&column::encode(&vec![&[][..]; count - 1], of_rows));
         let streams = streams.map(encode).transpose()?.map(|content| append_part(&mut self.bytes, &content));
         self.section.maps.push(MapSummary { name: name.to_owned(), has_exceptions, id_keys, streams });
+        Ok(())
+    }
+
+    /// Adds the tally of all its rows.
+    pub fn tally(&mut self, tally: Tally) -> Result<()> {
+        self.section.tally = Some(append_part(&mut self.bytes, &tally.encode()?));
         Ok(())
     }
 

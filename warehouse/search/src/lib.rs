@@ -1,4 +1,4 @@
-//! The search index, which says which blocks of rows may match, and repeats some values as columns.
+//! The search index, which says which blocks of rows may match, repeats some values as columns, and has a [`tally`].
 //!
 //! It is a series of *parts*, each ending in a checksum, then the [`Directory`] as one more part, its length in four bytes,
 //! and four that name the format. Numbers are little-endian. An object has one for each row group inside it; earlier
@@ -21,6 +21,7 @@
 //! rows whose shape has the word.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod column;
+pub mod dimensions;
 #[doc(hidden)]
 pub mod embedded;
 pub mod fields;
@@ -30,6 +31,7 @@ mod numbers;
 pub mod pattern;
 mod postings;
 pub mod shape;
+pub mod tally;
 #[cfg(test)]
 mod tests;
 
@@ -42,6 +44,7 @@ pub use postings::Postings;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::Range;
+use tally::Tally;
 
 /// Ends the index that lies beside an object.
 const MAGIC: &[u8; 4] = b"MLS2";
@@ -75,6 +78,8 @@ pub struct Section {
     numbers: Vec<StoredColumn>,
     #[serde(default)]
     maps: Vec<MapSummary>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tally: Option<Range<u64>>,
     /// Its place in its object, if it is embedded. Stored ranges count from there.
     #[serde(skip)]
     start: Option<u64>,
@@ -134,7 +139,8 @@ impl Directory {
         self.sections.iter().all(|section| {
             let buckets = section.buckets.windows(2).map(|ends| ends[0]..ends[1]);
             let columns = section.columns.iter().chain(&section.numbers).map(|column| column.bytes.clone());
-            buckets.chain(columns).chain(section.maps.iter().filter_map(|map| map.streams.clone())).all(is_intact)
+            let streams = section.maps.iter().filter_map(|map| map.streams.clone());
+            buckets.chain(columns).chain(streams).chain(section.tally.clone()).all(is_intact)
         })
     }
 }
@@ -205,6 +211,16 @@ impl Section {
     pub fn bounds(&self, name: &str, key: &str) -> Option<[f64; 2]> {
         let column = find(&self.columns, name, Some(key)).or_else(|| find(&self.numbers, name, Some(key)))?;
         column.bounds.map(numbers::Bounds::get)
+    }
+
+    /// The bytes of its [`Tally`], if it has one.
+    pub fn tally(&self) -> Option<Range<u64>> {
+        self.tally.as_ref().map(|stored| self.placed(stored))
+    }
+
+    /// Decodes the bytes of [`Section::tally`].
+    pub fn decode_tally(&self, bytes: &[u8]) -> Option<Tally> {
+        Tally::decode(self.verified(bytes, self.tally()?.start)?, self.rows.len())
     }
 
     /// Decodes the bytes of a column of numbers, which start at `start`.

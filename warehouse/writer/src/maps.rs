@@ -200,6 +200,11 @@ impl<'a> Maps<'a> {
         self.rows = ordered;
     }
 
+    /// How often a key occurs.
+    pub fn count(&self, key: usize) -> u32 {
+        self.fields_of(key).map(|field| field.count).sum()
+    }
+
     /// The fields of a key.
     pub fn fields_of(&self, key: usize) -> impl ExactSizeIterator<Item = &Field<'a>> + Clone {
         self.keys[key].fields.iter().map(|field| &self.fields[*field as usize])

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 32] = [
+const OWN: [(&str, &str, &str); 33] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -13,6 +13,7 @@ const OWN: [(&str, &str, &str); 32] = [
         "attribute_values(events, key)",
         "The values of an attribute across events or links, or of a repeated key in a map, as a list of strings.",
     ),
+    ("duration_bucket", "duration_bucket(nanos)", "The duration, rounded down by less than a tenth."),
     ("event_names", "event_names(events)", "The names of a span's events, as a list of strings."),
     ("exception_fields", "exception_fields(events)", "The attributes of a span's first exception, as a map."),
     (

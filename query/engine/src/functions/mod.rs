@@ -6,6 +6,7 @@
 pub(crate) mod attributes;
 mod derived;
 mod documents;
+pub(crate) mod duration;
 mod exception;
 mod extreme;
 mod formats;
@@ -24,7 +25,6 @@ mod time;
 pub(crate) mod trace_calls;
 mod trace_tree;
 mod types;
-mod unit;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::planner::ExprPlanner;
@@ -45,7 +45,8 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(sketch::quantile()),
         Arc::new(sketch::scale::function()),
         Arc::new(time::bucket()),
-        Arc::new(unit::function()),
+        Arc::new(duration::bucket()),
+        Arc::new(duration::unit()),
         Arc::new(attributes::values()),
         Arc::new(attributes::names()),
         Arc::new(attributes::exception_text()),

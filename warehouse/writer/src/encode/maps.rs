@@ -2,7 +2,7 @@
 use super::chunk::{Chunk, DataPage};
 use super::{Compressor, Encoded};
 use crate::dictionary::{Dictionary, push_plain};
-use crate::maps::{Key, Maps};
+use crate::maps::Maps;
 use parquet::errors::Result;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::ColumnDescPtr;
@@ -21,7 +21,7 @@ pub fn maps(
     properties: &WriterProperties,
     compressor: &mut Compressor,
 ) -> Result<[Encoded; 2]> {
-    let names = maps.keys.iter().map(|key| Text { text: key.name, count: count_of(key, maps) });
+    let names = maps.keys.iter().enumerate().map(|(at, key)| Text { text: key.name, count: maps.count(at) });
     let texts = maps.fields.iter().map(|field| Text { text: field.value, count: field.count });
     let key_of = |field: u32| maps.fields[field as usize].key as usize;
     Ok([
@@ -34,10 +34,6 @@ pub fn maps(
 struct Text<'a> {
     text: &'a str,
     count: u32,
-}
-
-fn count_of(key: &Key<'_>, maps: &Maps<'_>) -> u32 {
-    key.fields.iter().map(|field| maps.fields[*field as usize].count).sum()
 }
 
 fn plain_bytes(text: &str) -> usize {

@@ -85,8 +85,7 @@ fn choose(maps: &Maps<'_>, streams: &InferredStreams) -> Vec<Chosen> {
     for (fields, rows) in streams.shared.iter().zip(stream_rows) {
         fields.iter().for_each(|field| shared_counts[maps.fields[*field as usize].key as usize] += rows);
     }
-    let count = |key| maps.fields_of(key).map(|field| field.count as usize).sum::<usize>();
-    let mut keys: Vec<(usize, usize)> = (0..maps.keys.len()).map(|key| (key, count(key))).collect();
+    let mut keys: Vec<(usize, usize)> = (0..maps.keys.len()).map(|key| (key, maps.count(key) as usize)).collect();
     keys.retain(|(_, count)| count * ROWS_PER_VALUE_MAX >= maps.rows.len());
     keys.sort_by_key(|(_, count)| Reverse(*count));
     let column = |(key, count): (usize, usize)| {

@@ -1,8 +1,10 @@
 //! Builds the section of the search index for one row group, and sorts messages by what it finds on the way.
 //!
 //! [`texts`] finds shapes and IDs, [`streams`] the fields that rows share, and [`fields`] decides which get a column.
+//! [`tally`] counts the rows by minute and service.
 mod fields;
 mod streams;
+mod tally;
 mod texts;
 
 use crate::maps::Maps;
@@ -12,6 +14,7 @@ use arrow::datatypes::{DataType, Field};
 use metlog_model::table::map_type;
 use metlog_search::embedded::{BLOCK_ROWS, Builder, TRACE_ID};
 use metlog_search::keys::Keys;
+use metlog_search::tally::Tally;
 use metlog_search::{Postings, TEXT};
 use parquet::errors::Result;
 use std::ops::Range;
@@ -34,8 +37,12 @@ enum Survey {
     Items,
 }
 
-/// Surveys of a row group's columns, with their rows by number.
-pub struct Index(Vec<Option<Survey>>);
+/// What is known about a row group, with its rows by number.
+pub struct Index {
+    /// One for each column.
+    surveys: Vec<Option<Survey>>,
+    tally: Option<Tally>,
+}
 
 fn survey(column: &Column<'_>, rows: &Rows) -> Option<Survey> {
     if let Some(maps) = &column.maps {
@@ -56,18 +63,18 @@ fn survey(column: &Column<'_>, rows: &Rows) -> Option<Survey> {
 impl Index {
     /// A column with nulls, which metlog never writes, is left out.
     pub fn new(columns: &[Column<'_>], rows: &Rows) -> Index {
-        Index(columns.iter().map(|column| survey(column, rows)).collect())
+        Index { surveys: columns.iter().map(|column| survey(column, rows)).collect(), tally: tally::of(columns, rows) }
     }
 
     /// Stably sorts messages by logger, shape and stream. Like lines then compress together, and a word or a label
     /// selects few pages.
     pub fn sort(&self, columns: &[Column<'_>], rows: &mut Rows) {
-        for survey in self.0.iter().flatten() {
+        for survey in self.surveys.iter().flatten() {
             if let Survey::Maps(streams) = survey {
                 rows.sort(&streams.of_rows);
             }
         }
-        for survey in self.0.iter().flatten() {
+        for survey in self.surveys.iter().flatten() {
             if let Survey::Texts(Texts { shapes: Some(shapes), .. }) = survey {
                 rows.sort(&shapes.ranks());
             }
@@ -83,7 +90,7 @@ impl Index {
         let mut section = Builder::new(rows.len());
         let mut postings = Postings::default();
         let mut indexed = Vec::new();
-        for (column, survey) in columns.iter().zip(self.0) {
+        for (column, survey) in columns.iter().zip(self.surveys) {
             let name = column.field.name();
             match (survey, &column.maps) {
                 (Some(Survey::Texts(texts)), _) => texts.add(rows, &mut section, &mut postings)?,
@@ -94,6 +101,9 @@ impl Index {
                 _ => continue,
             }
             indexed.push(name.clone());
+        }
+        if let Some(tally) = self.tally {
+            section.tally(tally)?;
         }
         Ok(section.finish(indexed, postings)?)
     }

@@ -3,10 +3,12 @@
 //!
 //! The filters and projections between the two move into the scan. Each function is replaced by one that gives the same
 //! state from the number of rows: `count(*)` becomes `sum(count)`, and `sum(x)` becomes `sum(x * count)`.
+//! The scan itself gives the least and the greatest time of a row's group, and the sum of its durations.
 use super::Plan;
 use crate::functions::short_circuit::fallible::can_fail_physical;
 use crate::scan::objects::ObjectScan;
-use crate::scan::objects::search::tally::{Totals, is_time};
+use crate::scan::objects::search::keys::{is_duration, is_time};
+use crate::scan::objects::search::tally::Totals;
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::sum::sum_udaf;
@@ -30,7 +32,7 @@ const INLINED_NODES_MAX: usize = 1_000;
 pub(super) fn plan(operators: &[Plan], scan: &ObjectScan) -> Option<Plan> {
     let (original, between) = operators.split_first()?;
     let aggregate = original.downcast_ref::<AggregateExec>()?;
-    let mut rewrite = Rewrite::new(scan.config().projected_schema().ok()?);
+    let mut rewrite = Rewrite::new(scan.config().projected_schema().ok()?, scan.config().file_source.projection()?);
     between.iter().rev().try_for_each(|operator| rewrite.add_operator(operator))?;
     let mut keys = Vec::new();
     for (key, name) in aggregate.group_expr().expr() {
@@ -82,6 +84,8 @@ struct State {
 /// The expressions of `input`, `conditions` and `columns` refer to the scan's output, which has the `schema`.
 struct Rewrite {
     schema: SchemaRef,
+    /// The scan's output, in terms of its table.
+    scanned: ProjectionExprs,
     /// The columns of the operator that was added last.
     input: ProjectionExprs,
     conditions: Vec<Expression>,
@@ -92,13 +96,14 @@ struct Rewrite {
 }
 
 impl Rewrite {
-    fn new(schema: SchemaRef) -> Rewrite {
+    fn new(schema: SchemaRef, scanned: &ProjectionExprs) -> Rewrite {
         Rewrite {
             input: ProjectionExprs::from_indices(&Vec::from_iter(0..schema.fields().len()), &schema),
             schema,
+            scanned: scanned.clone(),
             conditions: Vec::new(),
             columns: vec![ProjectionExpr::new(lit(1_i64), "0")],
-            totals: Totals { count: 0, earliest: None, latest: None },
+            totals: Totals::default(),
             states: Vec::new(),
         }
     }
@@ -139,6 +144,15 @@ impl Rewrite {
         reference(at)
     }
 
+    /// Returns the reference to one of the totals, and adds `expr` as its column unless it has one.
+    fn total(&mut self, which: fn(&mut Totals) -> &mut Option<usize>, expr: Expression) -> Expression {
+        if let Some(known) = *which(&mut self.totals) {
+            return reference(known);
+        }
+        *which(&mut self.totals) = Some(self.columns.len());
+        self.column(expr)
+    }
+
     fn add_function(&mut self, function: &AggregateFunctionExpr, filter: Option<&Expression>) -> Option<()> {
         let [argument] = &function.expressions()[..] else { return None };
         let argument = self.inline(argument).filter(|_| !function.is_distinct())?;
@@ -158,23 +172,26 @@ impl Rewrite {
                 self.states.push(State { is_count: true, ..sum(Arc::clone(&count), Some(and(has_value, filter))) });
             }
             name @ ("sum" | "avg") if is_float => {
-                let value = self.column(argument);
+                let is_summed = is_duration(&self.scanned.unproject_expr(&argument).ok()?);
+                let value = match is_summed {
+                    true => self.total(|totals| &mut totals.duration, argument),
+                    false => self.column(argument),
+                };
                 if name == "avg" {
                     let has_value = Arc::new(IsNotNullExpr::new(Arc::clone(&value)));
                     self.states.push(sum(cast(DataType::UInt64), Some(and(has_value, filter.clone()))));
                 }
-                let product = BinaryExpr::new(value, Operator::Multiply, cast(DataType::Float64));
-                self.states.push(sum(Arc::new(product), filter));
+                let of_all: Expression = match is_summed {
+                    true => value,
+                    false => Arc::new(BinaryExpr::new(value, Operator::Multiply, cast(DataType::Float64))),
+                };
+                self.states.push(sum(of_all, filter));
             }
             name @ ("min" | "max") => {
-                let total = if name == "min" { &mut self.totals.earliest } else { &mut self.totals.latest };
-                let argument = match *total {
-                    Some(known) if is_time(&argument) => reference(known),
-                    None if is_time(&argument) => {
-                        *total = Some(self.columns.len());
-                        self.column(argument)
-                    }
-                    _ => self.column(argument),
+                let argument = match (is_time(&argument), name) {
+                    (true, "min") => self.total(|totals| &mut totals.earliest, argument),
+                    (true, _) => self.total(|totals| &mut totals.latest, argument),
+                    (false, _) => self.column(argument),
                 };
                 self.states.push(State { function: Arc::new(function.fun().clone()), ..sum(argument, filter) });
             }

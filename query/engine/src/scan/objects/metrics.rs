@@ -23,6 +23,8 @@ pub(super) const ROWS_PRUNED_INDEX: &str = "rows_pruned_search_index";
 pub(super) const ROWS_PRUNED_VALUES: &str = "rows_pruned_search_values";
 /// The counter of the rows that a tally has put in place of many.
 pub(super) const TALLIED_GROUPS: &str = "tallied_groups";
+/// The counter of the row groups that were answered from their stored tallies.
+pub(super) const STORED_TALLIES: &str = "stored_tallies";
 
 /// Metrics of finished objects that wait to be added up.
 const UNSUMMED_MAX: usize = 2_048;

@@ -32,7 +32,7 @@ pub(super) enum Input {
     Exceptions { column: String },
     /// Whether a map has this value under any key.
     HasValue { column: String, value: String },
-    /// A column with few distinct values, which are texts or 32-bit integers.
+    /// A column with few distinct values, which are texts or numbers.
     Label { column: String, is_text: bool },
     /// A column that is searched for a pattern. Other texts with the same outcome may stand in for its own: their
     /// shapes, if `fits_shapes`; and, if the pattern is only a `needle`, that or the empty text.

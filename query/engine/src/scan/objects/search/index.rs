@@ -8,6 +8,7 @@ use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileM
 use datafusion::physical_plan::metrics::Count;
 use metlog_catalog::Side;
 use metlog_catalog::search::embedded::Place;
+use metlog_catalog::search::tally::Tally;
 use metlog_catalog::search::{Column, Directory, Section};
 use metlog_store::checksum::Checksums;
 use object_store::ObjectMeta;
@@ -144,6 +145,10 @@ impl Index {
             }
             None => section.decode_column(&parts[0], bytes.start),
         }
+    }
+
+    pub(super) async fn tally(&self, section: &Section) -> Option<Tally> {
+        section.decode_tally(&self.read_one(section.is_embedded(), section.tally()?).await?)
     }
 
     pub(super) async fn numbers(&self, section: &Section, bytes: Range<u64>) -> Option<Column> {

@@ -6,16 +6,20 @@
 //! 3. The remaining rows are decoded, unless the [`output`] needs nothing more: by DataFusion if it has conditions left to
 //!    apply, or else [directly](decode). Below an aggregate, a [`tally`] of their codes may take the place of that.
 //!
+//! If the index has a [stored tally](stored_tally) that is fine enough for the aggregate, none of these steps is needed.
+//!
 //! **Invariant.** Steps 1 and 2 are optional: whatever they cannot do is left to step 3, with the same result.
 mod condition;
 mod decode;
 mod index;
 mod inputs;
+pub(crate) mod keys;
 mod lookup;
 mod output;
 pub(super) mod pages;
 mod rows;
 mod selection;
+mod stored_tally;
 pub(crate) mod tally;
 mod times;
 mod traces;
@@ -24,8 +28,8 @@ pub(crate) use traces::rows_of_traces;
 
 use super::ObjectScan;
 use super::metrics::{
-    BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED, INDEXES, ROWS_PRUNED_INDEX, ROWS_PRUNED_VALUES, Rows, ScanMetrics,
-    TALLIED_GROUPS, Tracked,
+    BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED, INDEXES, ROWS_PRUNED_INDEX, ROWS_PRUNED_VALUES, Rows,
+    STORED_TALLIES, ScanMetrics, TALLIED_GROUPS, Tracked,
 };
 use super::piece::{Partition, Piece};
 use arrow::array::AsArray;
@@ -110,6 +114,8 @@ pub(super) struct ObjectSearch {
     fields: Vec<Input>,
     /// Set if one row of the output may stand for several.
     totals: Option<Totals>,
+    /// Set if a stored tally may answer for a row group.
+    stored_tally: Option<stored_tally::Wanted>,
     /// False if an index would only cost requests.
     uses_index: bool,
     /// The time column, in a table whose rows are chosen by it first.
@@ -129,6 +135,7 @@ struct Counters {
     indexes: Count,
     rows_pruned_index: Count,
     rows_pruned_values: Count,
+    stored_tallies: Count,
     tallied_groups: Count,
     _tracked: Tracked,
 }
@@ -145,6 +152,7 @@ impl Counters {
             indexes: counter(INDEXES),
             rows_pruned_index: counter(ROWS_PRUNED_INDEX),
             rows_pruned_values: counter(ROWS_PRUNED_VALUES),
+            stored_tallies: counter(STORED_TALLIES),
             tallied_groups: counter(TALLIED_GROUPS),
             _tracked: scan.track(metrics),
         }
@@ -188,8 +196,9 @@ impl ObjectSearch {
         // Metrics are sorted by name, whose bounds rule out more than the index does.
         let is_by_name = stored == Some(Table::Metrics)
             && filter.iter().flat_map(collect_columns).any(|column| column.name() == "name");
-        let uses_index = is_searched && !is_by_name;
         let totals = scan.reading.totals;
+        let stored_tally = totals.and_then(|totals| stored_tally::Wanted::of(totals, &projection, &conditions, &table));
+        let uses_index = (is_searched && !is_by_name) || stored_tally.is_some();
         let is_needed = is_searched
             || totals.is_some()
             || conditions.iter().any(|it| it.test.is_some() || it.uses_time || !it.is_pushed_to_parquet);
@@ -199,6 +208,7 @@ impl ObjectSearch {
             projection,
             fields,
             totals,
+            stored_tally,
             uses_index,
             time,
             table,

@@ -206,6 +206,9 @@ impl Reader {
             row_range.section =
                 index.embedded(place, row_range.rows.clone()).await.map(|directory| IndexSection { directory, at: 0 });
         }
+        if let Some(tallied) = self.stored_tally(&row_range).await? {
+            return Ok(tallied);
+        }
         let mut selection = self.candidates(&row_range).await?;
         row_range.is_chosen_by_time = overlap == Overlap::Whole;
         if overlap == Overlap::Part

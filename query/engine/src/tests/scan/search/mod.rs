@@ -1,6 +1,7 @@
 //! Searches give what a plain scan gives, whatever the state of the objects and their indexes.
 mod released;
 mod skipping;
+mod stored_tallies;
 mod streams;
 mod tallies;
 mod typed;

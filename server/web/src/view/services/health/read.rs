@@ -1,4 +1,4 @@
-//! The overview's queries: one pass over spans, one over their calls, one over messages, and one over request timers.
+//! The overview's queries: of spans, their calls, messages, access logs and request timers.
 //!
 //! Each is grouped by minute, and its range begins and ends at whole hours. So it is the same from one load to the
 //! next, and the engine's cache of aggregates leaves only new objects to be read.
@@ -51,11 +51,14 @@ pub(super) async fn system(request: &RequestContext) -> Result<ObservedSystem, V
     // Only a range in the past has rows after its end.
     let last = if end == request.now { end.div_euclid(HOUR) * HOUR + HOUR } else { end };
     let time = pinned(start, last).condition("timestamp");
-    let of_spans = by_version(&spans(&time)?, "is_request");
-    let of_messages = by_version(&messages(&time)?, "is_request, is_severe");
-    let (spans, messages, mut peers, timers) = try_join!(
+    let of_spans = by_version(&spans(&time)?, "service, is_request");
+    let of_messages = by_version(&messages(&time)?, "service");
+    // Access logs have a query of their own, since their durations are in no stored tally.
+    let of_accesses = query::sql(&accesses(&time)?, "service", MINUTE / SECOND);
+    let (spans, messages, accesses, mut peers, timers) = try_join!(
         request.query(&of_spans),
         request.query(&of_messages),
+        request.query(&of_accesses),
         peers::read(request, &time, None, MINUTE / SECOND),
         timers(request, &time),
     )?;
@@ -69,7 +72,7 @@ pub(super) async fn system(request: &RequestContext) -> Result<ObservedSystem, V
         first = first.min(figures.first);
         traced_versions.add(&row, at, &figures);
         let sent = services.entry(row["service"].text()).or_default();
-        if is_true(&row, "is_request") {
+        if row["is_request"].text() == "true" {
             sent.requests.entry(at).or_default().add(&figures);
         }
     }
@@ -77,12 +80,10 @@ pub(super) async fn system(request: &RequestContext) -> Result<ObservedSystem, V
         let figures = query::figures(&row);
         first = first.min(figures.first);
         logged_versions.add(&row, at, &figures);
-        if is_true(&row, "is_request") {
-            logged.entry(row["service"].text()).or_default().entry(at).or_default().add(&figures);
-        }
-        let errors = if is_true(&row, "is_severe") { figures.count } else { 0.0 };
-        let messages = &mut services.entry(row["service"].text()).or_default().messages;
-        messages.entry(at).or_default().add(&Figures { errors, stored_errors: errors, bins: Vec::new(), ..figures });
+        services.entry(row["service"].text()).or_default().messages.entry(at).or_default().add(&figures);
+    }
+    for (at, row) in until(&accesses, end) {
+        logged.entry(row["service"].text()).or_default().entry(at).or_default().add(&query::figures(&row));
     }
     for (name, requests) in logged {
         fall_back(&mut services, name, Source::AccessLog, requests);
@@ -106,10 +107,6 @@ fn until(rows: &ResultSet, end: Micros) -> impl Iterator<Item = (Micros, Row<'_>
     rows.rows().filter_map(move |row| Some((row["at"].time().filter(|at| *at < end)?, row)))
 }
 
-fn is_true(row: &Row<'_>, column: &str) -> bool {
-    row[column].text() == "true"
-}
-
 fn spans(time: &str) -> Result<String, ViewError> {
     let is_request = filter(Table::Spans, REQUESTS)?.to_sql();
     Ok(format!(
@@ -123,21 +120,24 @@ fn spans(time: &str) -> Result<String, ViewError> {
 
 fn messages(time: &str) -> Result<String, ViewError> {
     Ok(format!(
-        "select {OF_MESSAGE} as service, {} as environment, {} as named, ({}) as is_request, ({}) as is_severe, \
-           timestamp, 1.0 as weight, ({}) as is_error, {} as ms \
-         from messages where {time}",
+        "select {OF_MESSAGE} as service, {} as environment, {} as named, {} from messages where {time}",
         version::environment_of_message(),
         version::of_message(),
-        filter(Table::Messages, ACCESSES)?.to_sql(),
-        filter(Table::Messages, ERRORS)?.to_sql(),
-        filter(Table::Messages, FAILED_ACCESSES)?.to_sql(),
-        access_log::MS
+        query::of_message(&filter(Table::Messages, ERRORS)?.to_sql(), None)
     ))
 }
 
-/// The figures of some rows by minute, service, environment, version and further `keys`.
+fn accesses(time: &str) -> Result<String, ViewError> {
+    Ok(format!(
+        "select {OF_MESSAGE} as service, {} from messages where {time} and ({})",
+        query::of_message(&filter(Table::Messages, FAILED_ACCESSES)?.to_sql(), Some(&access_log::nanos())),
+        filter(Table::Messages, ACCESSES)?.to_sql()
+    ))
+}
+
+/// The figures of some rows by minute, `keys`, environment and version.
 fn by_version(rows: &str, keys: &str) -> String {
-    let figures = query::sql(rows, &format!("service, environment, named, {keys}"), &[], MINUTE / SECOND);
+    let figures = query::sql(rows, &format!("{keys}, environment, named"), MINUTE / SECOND);
     format!("select *, {} as version from ({figures})", version::normalised("named"))
 }
 
@@ -264,4 +264,20 @@ pub(super) async fn edges(
     let each = onsets.iter().take(ONSETS_MAX).map(|at| traces.dependencies(nanos(at - AROUND), nanos(at + AROUND)));
     let calls = try_join_all(Vec::from_iter(each)).await?.into_iter().flat_map(|(calls, _)| calls);
     Ok(calls.map(|call| Edge { caller: call.parent, callee: call.child }).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_search::dimensions::OF_TABLES;
+
+    /// Otherwise the first load of the overview would read every row.
+    #[test]
+    fn stored_tallies_have_every_field_that_the_passes_over_all_rows_use() {
+        let sql = [spans("true").unwrap(), messages("true").unwrap(), peers::figures("true", 60)].concat();
+        let entry = regex::Regex::new(r"(\w+)\['([^']*)'\]").unwrap();
+        let used = BTreeSet::from_iter(entry.captures_iter(&sql).map(|found| found.extract().1));
+        let tallied = OF_TABLES.into_iter().flatten().filter_map(|it| Some([it.column, it.key?]));
+        assert_eq!(used, tallied.collect());
+    }
 }

@@ -51,7 +51,7 @@ struct SimulatedResponse {
     ms: f64,
 }
 
-/// Adds a request to its bin, as the query does.
+/// Adds a request to a bin that is about as wide as those of the query.
 fn record(minutes: &mut Minutes, at: Micros, SimulatedResponse { has_failed, ms }: SimulatedResponse) {
     let errors = f64::from(u8::from(has_failed));
     let minute = minutes.entry(minute_of(at)).or_default();

@@ -6,8 +6,9 @@ use crate::part::measure;
 use crate::query::{Row, ViewError};
 use crate::request::RequestContext;
 use metlog_model::sql::string;
-use metlog_reports::range::Range;
+use metlog_reports::range::{Micros, Range, timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 /// The spans that are calls. Node reports a client that cannot connect only with a root span of its own.
 const CALLS: &str =
@@ -16,8 +17,8 @@ const CALLS: &str =
 const STORE: &str = "coalesce(attributes['db.system.name'], attributes['db.system'], '')";
 const QUEUE: &str = "coalesce(attributes['messaging.system'], '')";
 const HOST: &str = "coalesce(attributes['server.address'], attributes['net.peer.name'], attributes['peer.hostname'], \
-     split_part(split_part(split_part( \
-       coalesce(attributes['url.full'], attributes['http.url']), '/', 3), '?', 1), '@', -1), \
+     split_part(split_part(coalesce( \
+       split_part(attributes['url.full'], '/', 3), split_part(attributes['http.url'], '/', 3)), '?', 1), '@', -1), \
      attributes['peer.service'], attributes['network.peer.address'], attributes['net.peer.ip'], '')";
 const PORT: &str =
     "coalesce(attributes['server.port'], attributes['net.peer.port'], attributes['network.peer.port'], '')";
@@ -80,13 +81,22 @@ pub(in crate::view) struct Peer {
     pub(in crate::view) callers: BTreeMap<String, Minutes>,
     /// Which of the [`calls`] are to it, in SQL.
     conditions: BTreeSet<String>,
-    /// Some of them that succeeded.
-    examples: BTreeSet<String>,
+    /// The times of some of them that succeeded.
+    successes: BTreeSet<Micros>,
 }
 
 impl Peer {
     pub(in crate::view) fn is_dependency(&self) -> bool {
         self.services.is_empty()
+    }
+
+    /// The successes with the least hashes. They are spread over the time range, and they rarely change, so the cache of
+    /// aggregates serves the queries about them too.
+    fn example_times(&self) -> Vec<Micros> {
+        let mut times = Vec::from_iter(self.successes.iter().copied());
+        times.sort_by_cached_key(|time| BuildHasherDefault::<DefaultHasher>::default().hash_one(time));
+        times.truncate(EXAMPLES_PER_HOST);
+        times
     }
 
     /// The query for its spans that meet a condition.
@@ -114,6 +124,12 @@ fn calls(columns: &str, condition: &str) -> String {
     )
 }
 
+/// The query for the figures of each service's calls to each [`Target`], in buckets of so many seconds.
+pub(in crate::view) fn figures(condition: &str, seconds: i64) -> String {
+    let rows = calls(&format!("service, {}", query::of_span("true")), condition);
+    query::sql(&rows, "service, store, queue, host, port", seconds)
+}
+
 /// The peers of the spans in a time range, given as SQL, with figures for buckets of so many seconds. They are those of
 /// one `caller`, or of all.
 pub(in crate::view) async fn read(
@@ -122,10 +138,9 @@ pub(in crate::view) async fn read(
     caller: Option<&str>,
     seconds: i64,
 ) -> Result<Vec<Peer>, ViewError> {
-    let example = "case when status != 'error' then concat(trace_id, span_id) end as example";
     let of_caller = caller.map(|name| format!(" and service = {}", string(name))).unwrap_or_default();
-    let rows = calls(&format!("service, {example}, {}", query::of_span("true")), &format!("{time}{of_caller}"));
-    let rows = request.query(&query::sql(&rows, "service, store, queue, host, port", &["example"], seconds)).await?;
+    let condition = format!("{time}{of_caller}");
+    let rows = request.query(&figures(&condition, seconds)).await?;
     let names = names(&rows.rows().map(|row| Target::of(&row)).collect());
     let mut peers: BTreeMap<&str, Peer> = BTreeMap::new();
     for row in rows.rows() {
@@ -135,10 +150,11 @@ pub(in crate::view) async fn read(
         let minutes = peer.callers.entry(row["service"].text()).or_default();
         minutes.entry(row["at"].time().unwrap_or_default()).or_default().add(&query::figures(&row));
         peer.conditions.insert(target.condition());
-        peer.examples.extend(Some(row["example"].text()).filter(|example| *kind == "host" && !example.is_empty()));
+        peer.successes.extend(row["first_success"].time().filter(|_| *kind == "host"));
     }
     let mut peers = Vec::from_iter(peers.into_values());
-    find_services(request, time, &mut peers).await?;
+    let examples = examples(request, &condition, &peers).await?;
+    find_services(request, time, &examples, &mut peers).await?;
     Ok(peers)
 }
 
@@ -189,16 +205,42 @@ fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
     targets.iter().filter_map(|target| Some((target.clone(), name(target)?))).collect()
 }
 
-/// Finds the services that answered some calls to each host. The least IDs are taken: they rarely change, so the cache
-/// of aggregates serves this query too.
-async fn find_services(request: &RequestContext, time: &str, peers: &mut [Peer]) -> Result<(), ViewError> {
+/// Some successful calls to each host, among those that meet a condition. Each is its trace's ID followed by its own,
+/// with the place of its peer.
+async fn examples(
+    request: &RequestContext,
+    condition: &str,
+    peers: &[Peer],
+) -> Result<BTreeMap<String, usize>, ViewError> {
     // If there are too many hosts, those that are called most often come first.
-    let mut order = Vec::from_iter(0..peers.len());
-    order.sort_by_key(|at| std::cmp::Reverse(peers[*at].examples.len()));
-    let examples = order
-        .into_iter()
-        .flat_map(|at| peers[at].examples.iter().take(EXAMPLES_PER_HOST).map(move |it| (it.clone(), at)));
-    let examples: BTreeMap<String, usize> = examples.take(EXAMPLES_MAX).collect();
+    let mut busiest = Vec::from_iter(peers);
+    busiest.sort_by_key(|peer| std::cmp::Reverse(peer.successes.len()));
+    let times: BTreeSet<Micros> = busiest.into_iter().flat_map(Peer::example_times).take(EXAMPLES_MAX).collect();
+    if times.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let times = Vec::from_iter(times.into_iter().map(timestamp)).join(", ");
+    let wanted = format!("{condition} and timestamp in ({times}) and status != 'error'");
+    let rows = calls("timestamp, concat(trace_id, span_id) as example", &wanted);
+    let keys = "timestamp, store, queue, host, port";
+    let rows = request.query(&format!("select {keys}, min(example) as example from ({rows}) group by {keys}")).await?;
+    let example = |row: Row<'_>| {
+        let target = Target::of(&row).condition();
+        let time = row["timestamp"].time()?;
+        let place =
+            peers.iter().position(|peer| peer.conditions.contains(&target) && peer.successes.contains(&time))?;
+        Some((row["example"].text(), place))
+    };
+    Ok(rows.rows().filter_map(example).collect())
+}
+
+/// Finds the services that answered the [`examples`] of calls to each host.
+async fn find_services(
+    request: &RequestContext,
+    time: &str,
+    examples: &BTreeMap<String, usize>,
+    peers: &mut [Peer],
+) -> Result<(), ViewError> {
     let traces = Vec::from_iter(examples.keys().filter_map(|example| example.get(..TRACE_ID_CHARS)).map(string));
     if traces.is_empty() {
         return Ok(());

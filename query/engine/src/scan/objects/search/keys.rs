@@ -1,0 +1,191 @@
+//! Works out what a query can tell rows apart by: labels, fields, and periods of time. Rows that agree in these can be
+//! [tallied](super::tally).
+use super::condition::{Expression, Input};
+use super::times::Window;
+use crate::functions::duration::DURATION_BUCKET;
+use arrow::datatypes::{DataType, Schema, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
+use metlog_catalog::search::tally::Detail;
+use metlog_model::time::{HOUR, SECOND};
+use std::ops::RangeInclusive;
+
+/// The time column of the tables that are tallied.
+pub(super) const TIME: &str = "timestamp";
+/// The columns of messages and spans that have few distinct values.
+pub(super) const LABELS: [&str; 8] = ["logger", "type", "severity", "hostname", "service", "name", "kind", "status"];
+/// The further columns of spans that a stored tally has.
+const DURATION: &str = "duration_nanos";
+const PARENT: &str = "parent_span_id";
+const PROBABILITY: &str = "sampling_probability";
+/// Buckets count from 1970-01-01, or from the Monday that is so much later.
+const FIRST_MONDAY: i64 = 4 * 24 * HOUR;
+
+/// A label or a field, and how much of its value matters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Key {
+    pub(super) input: Input,
+    pub(super) detail: Detail,
+}
+
+impl Key {
+    /// The bucket of a span's duration.
+    pub(super) fn of_duration() -> Key {
+        Key { input: Input::Label { column: DURATION.to_owned(), is_text: false }, detail: Detail::Bucket }
+    }
+
+    /// The key that an expression is, if it is one.
+    fn of(expr: &Expression, table: &Schema) -> Option<Key> {
+        let whole = |input| Key { input, detail: Detail::Whole };
+        if is_column(expr, PROBABILITY) {
+            return Some(whole(Input::Label { column: PROBABILITY.to_owned(), is_text: false }));
+        }
+        if let Some(column) = expr.downcast_ref::<Column>() {
+            return Input::of_label(column, table, &LABELS).map(whole);
+        }
+        if let Some(comparison) = expr.downcast_ref::<BinaryExpr>() {
+            let is_test_for_root = matches!(comparison.op(), Operator::Eq | Operator::NotEq)
+                && is_column(comparison.left(), PARENT)
+                && is_literal(comparison.right(), &"".into());
+            let input = || Input::Label { column: PARENT.to_owned(), is_text: true };
+            return is_test_for_root.then(|| Key { input: input(), detail: Detail::Emptiness });
+        }
+        let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+        match (call.name(), call.args()) {
+            (DURATION_BUCKET, [nanos]) if is_column(nanos, DURATION) => Some(Key::of_duration()),
+            ("split_part", [url, slash, nth]) if is_literal(slash, &"/".into()) && is_literal(nth, &3_i64.into()) => {
+                Some(Key { input: Input::of_field(url, table)?, detail: Detail::Authority })
+            }
+            _ => Input::of_field(expr, table).map(whole),
+        }
+    }
+}
+
+/// All that some expressions can tell rows apart by.
+#[derive(Default)]
+pub(super) struct Keys {
+    pub(super) values: Vec<Key>,
+    /// The length of the periods, counted from 1970, that no bucket of time divides.
+    grain: Option<i64>,
+    /// The times at which a comparison with the time changes its outcome.
+    cuts: Vec<i64>,
+}
+
+impl Keys {
+    /// `None` if an expression needs more of a row than labels, fields and its time's bucket. The expressions must
+    /// depend on nothing but the row.
+    pub(super) fn of<'e>(expressions: impl IntoIterator<Item = &'e Expression>, table: &Schema) -> Option<Keys> {
+        let mut keys = Keys::default();
+        expressions.into_iter().try_for_each(|expr| keys.add(expr, table))?;
+        Some(keys)
+    }
+
+    /// True if all rows are alike.
+    pub(super) fn is_empty(&self) -> bool {
+        self.values.is_empty() && !self.has_time()
+    }
+
+    pub(super) fn has_time(&self) -> bool {
+        self.grain.is_some() || !self.cuts.is_empty()
+    }
+
+    fn add(&mut self, expr: &Expression, table: &Schema) -> Option<()> {
+        if let Some(key) = Key::of(expr, table) {
+            self.add_key(key);
+        } else if expr.is::<Column>() {
+            return None;
+        } else if let Some(length) = bucket_length(expr) {
+            self.grain = Some(greatest_common_divisor(length, self.grain.unwrap_or(FIRST_MONDAY)));
+        } else if expr.downcast_ref::<BinaryExpr>().is_some_and(|comparison| is_time(comparison.left())) {
+            self.cuts.extend(Window::of(expr, TIME).cuts()?);
+        } else {
+            return expr.children().into_iter().try_for_each(|operand| self.add(operand, table));
+        }
+        Some(())
+    }
+
+    pub(super) fn add_key(&mut self, key: Key) {
+        if !self.values.contains(&key) {
+            self.values.push(key);
+        }
+    }
+
+    /// The times that cannot be told from this one.
+    pub(super) fn period_of(&self, time: i64) -> RangeInclusive<i64> {
+        let mut first = i64::MIN;
+        let mut last = i64::MAX;
+        if let Some(grain) = self.grain {
+            let offset = time.rem_euclid(grain);
+            first = time.saturating_sub(offset);
+            last = time.saturating_add(grain - offset - 1);
+        }
+        for cut in self.cuts.iter().copied() {
+            if cut <= time {
+                first = first.max(cut);
+            } else {
+                last = last.min(cut - 1);
+            }
+        }
+        first..=last
+    }
+}
+
+fn is_column(expr: &Expression, name: &str) -> bool {
+    expr.downcast_ref::<Column>().is_some_and(|column| column.name() == name)
+}
+
+fn is_literal(expr: &Expression, value: &ScalarValue) -> bool {
+    expr.downcast_ref::<Literal>().is_some_and(|literal| literal.value() == value)
+}
+
+/// True for the time column itself.
+pub(crate) fn is_time(expr: &Expression) -> bool {
+    is_column(expr, TIME)
+}
+
+/// True for a span's duration as a `double`.
+pub(crate) fn is_duration(expr: &Expression) -> bool {
+    let cast = expr.downcast_ref::<CastExpr>();
+    cast.is_some_and(|cast| *cast.cast_type() == DataType::Float64 && is_column(cast.expr(), DURATION))
+}
+
+/// For a call that rounds the time down, the µs between the times at which its result may change.
+fn bucket_length(expr: &Expression) -> Option<i64> {
+    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+    let [length, time] = call.args() else { return None };
+    let keeps_time = |cast: &&CastExpr| matches!(cast.cast_type(), DataType::Timestamp(TimeUnit::Nanosecond, Some(zone)) if &**zone == "UTC");
+    is_time(time.downcast_ref::<CastExpr>().filter(keeps_time).map_or(time, CastExpr::expr)).then_some(())?;
+    match (call.name(), length.downcast_ref::<Literal>()?.value()) {
+        ("time_bucket" | "date_bin", ScalarValue::IntervalMonthDayNano(Some(length))) => {
+            let micros = i64::from(length.days).checked_mul(24 * HOUR)?.checked_add(length.nanoseconds / 1_000)?;
+            (length.months == 0 && length.nanoseconds % 1_000 == 0 && micros > 0).then_some(micros)
+        }
+        ("date_trunc", ScalarValue::Utf8(Some(unit))) => match unit.as_str() {
+            "second" => Some(SECOND),
+            "minute" => Some(60 * SECOND),
+            "hour" | "day" | "week" | "month" | "quarter" | "year" => Some(HOUR),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+fn greatest_common_divisor(one: i64, other: i64) -> i64 {
+    if other == 0 { one } else { greatest_common_divisor(other, one % other) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn periods_end_at_buckets_and_at_comparisons() {
+        let keys = Keys { values: Vec::new(), grain: Some(10), cuts: vec![13, 40] };
+        let periods = [-1, 0, 12, 13, 19, 39, 40].map(|time| keys.period_of(time));
+        assert_eq!(periods, [-10..=-1, 0..=9, 10..=12, 13..=19, 13..=19, 30..=39, 40..=49]);
+        assert_eq!(Keys::default().period_of(5), i64::MIN..=i64::MAX);
+        assert_eq!(keys.period_of(i64::MAX), i64::MAX - 7..=i64::MAX);
+    }
+}

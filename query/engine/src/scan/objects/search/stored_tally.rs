@@ -1,0 +1,119 @@
+//! Answers for a row group from the [`Tally`] in its index, so that none of its rows is read.
+//!
+//! That is possible if the tally has all that the query tells rows apart by, and no bucket or end of the query's time
+//! range divides one of its groups. Otherwise the rows are read, with the same result.
+use super::condition::{Columns, Expression, Input};
+use super::keys::{Key, Keys};
+use super::rows::{Reader, RowRange};
+use super::tally::{Group, Tallied, Totals};
+use super::{Condition, depends_only_on_row};
+use crate::scan::objects::metrics::Rows;
+use arrow::array::StringArray;
+use arrow::compute::{CastOptions, cast_with_options};
+use arrow::datatypes::{DataType, Schema};
+use datafusion::error::Result;
+use metlog_catalog::search::Column;
+use metlog_catalog::search::tally::{Detail, Tally, TallyColumn, Value};
+
+/// What a scan needs of a stored tally.
+pub(super) struct Wanted {
+    totals: Totals,
+    keys: Keys,
+    /// Those of the conditions alone.
+    of_conditions: Keys,
+}
+
+impl Wanted {
+    /// `None` if no tally can answer the scan.
+    pub(super) fn of(
+        totals: Totals,
+        columns: &[Expression],
+        conditions: &[Condition],
+        table: &Schema,
+    ) -> Option<Wanted> {
+        let conditions = || conditions.iter().map(|condition| &condition.expr);
+        conditions().all(depends_only_on_row).then_some(())?;
+        let keys = totals.keys(columns, conditions(), table)?;
+        let may_be_stored =
+            keys.values.iter().all(|key| matches!(key.input, Input::Field { .. } | Input::Label { .. }));
+        may_be_stored.then_some(Wanted { totals, keys, of_conditions: Keys::of(conditions(), table)? })
+    }
+}
+
+/// The column of a tally that has enough of a key's values.
+fn find<'t>(tally: &'t Tally, key: &Key) -> Option<&'t TallyColumn> {
+    let map_key = if let Input::Field { key, .. } = &key.input { Some(key) } else { None };
+    let column = tally.columns.iter().find(|it| it.name == key.input.column() && it.key.as_ref() == map_key)?;
+    [Detail::Whole, key.detail].contains(&column.detail).then_some(column)
+}
+
+/// A column of a tally with so many groups, in the type that expressions expect. Unknown values become nulls.
+fn decode(column: &TallyColumn, groups: usize, table: &Schema) -> Option<Column> {
+    let texts = column.values.iter().map(|value| if let Value::Text(text) = value { Some(text) } else { None });
+    let data_type = match column.key {
+        Some(_) => &DataType::Utf8,
+        None => table.field_with_name(&column.name).ok()?.data_type(),
+    };
+    let strictly = CastOptions { safe: false, ..CastOptions::default() };
+    let values = cast_with_options(&StringArray::from_iter(texts), data_type, &strictly).ok()?;
+    let codes = match values.null_count() == values.len() {
+        true => Vec::new(),
+        false => (0..groups).map(|group| column.code(group)).collect(),
+    };
+    Some(Column { values, codes })
+}
+
+/// A tally as the input of a scan's expressions.
+struct Decoded {
+    columns: Columns,
+    known: Vec<Group>,
+    /// The groups for which the tally lacks a value. It has all that the conditions need.
+    unknown: Vec<Group>,
+}
+
+impl Decoded {
+    /// `None` if the tally does not tell rows apart as the scan does.
+    fn of(tally: &Tally, wanted: &Wanted, table: &Schema) -> Option<Decoded> {
+        let count = tally.counts.len();
+        let mut columns = Columns::new();
+        let mut incomplete = Vec::new();
+        for key in &wanted.keys.values {
+            let column = find(tally, key)?;
+            if column.values.contains(&Value::Unknown) {
+                (!wanted.of_conditions.values.contains(key)).then_some(())?;
+                incomplete.push(column);
+            }
+            columns.insert(key.input.clone(), decode(column, count, table)?);
+        }
+        let group = |row: usize| {
+            let earliest = tally.earliest[row];
+            let latest = tally.latest[row];
+            let duration = tally.durations[row].map(|sum| sum as f64);
+            let group = Group { row, count: tally.counts[row].into(), earliest, latest, duration };
+            wanted.keys.period_of(earliest).contains(&latest).then_some(group)
+        };
+        let groups: Vec<Group> = (0..count).map(group).collect::<Option<_>>()?;
+        let is_known =
+            |group: &Group| incomplete.iter().all(|it| it.values[it.code(group.row) as usize] != Value::Unknown);
+        let (known, unknown) = groups.into_iter().partition(is_known);
+        Some(Decoded { columns, known, unknown })
+    }
+}
+
+impl Reader {
+    /// The output for a range of rows, with a row for each group of its stored tally. `None` if the rows have to be read.
+    pub(super) async fn stored_tally(&self, row_range: &RowRange) -> Result<Option<Rows>> {
+        let Some(wanted) = &self.search.stored_tally else { return Ok(None) };
+        let Some((index, section)) = self.index.as_ref().zip(row_range.section()) else { return Ok(None) };
+        let decoded = index.tally(section).await.and_then(|tally| Decoded::of(&tally, wanted, &self.search.table));
+        let Some(Decoded { columns, known, unknown }) = decoded else { return Ok(None) };
+        let conditions = Vec::from_iter(self.search.conditions.iter().map(|condition| &condition.expr));
+        let tallied = Tallied::new(&self.search, wanted.totals, &conditions, columns, 0)?;
+        // What is unknown of a group does not matter if the conditions leave it out, as those of calls do with servers.
+        if !unknown.is_empty() && !tallied.batch(&unknown).is_ok_and(|passed| passed.num_rows() == 0) {
+            return Ok(None);
+        }
+        self.search.counters.stored_tallies.add(1);
+        Ok(Some(self.rows_of(known, tallied)))
+    }
+}

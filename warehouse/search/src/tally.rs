@@ -1,0 +1,161 @@
+//! The tally of a row group: its rows counted by minute, labels and well-known fields.
+//!
+//! Say 100,000 messages of one minute come from 40 services. A chart by service and minute then reads the 40 groups of
+//! their tally, and none of the messages. A tally names the columns that it has, so writers may choose others later.
+//!
+//! Stored, it is its decompressed size and a zstd frame with the [`Tally`] in postcard's encoding. That has no field
+//! names, so these types never change.
+use crate::column::{compress, decompress};
+use serde::{Deserialize, Serialize};
+
+/// The steps of [`duration_bucket`] from one power of two to the next, in 64ths. Each is less than a tenth above the one
+/// before.
+const STEPS: [i64; 8] = [64, 70, 76, 83, 91, 99, 108, 117];
+
+/// Groups of rows that are alike. Each list has an item for each group.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Tally {
+    /// What the rows of a group have in common, besides their minute.
+    pub columns: Vec<TallyColumn>,
+    /// The number of rows.
+    pub counts: Vec<u32>,
+    /// The time of the earliest row, in µs. It is stored as the difference from the previous group's.
+    pub earliest: Vec<i64>,
+    /// The time of the latest row. It is stored as the difference from the earliest.
+    pub latest: Vec<i64>,
+    /// The sum of `duration_nanos`; `None` for rows without one, and in a tally without that column.
+    pub durations: Vec<Option<i128>>,
+}
+
+/// A column of the table, or a key of one of its maps.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TallyColumn {
+    /// The name of the table's column.
+    pub name: String,
+    /// The key, if that column has maps.
+    pub key: Option<String>,
+    /// What the values tell about those of the rows.
+    pub detail: Detail,
+    /// The distinct values.
+    pub values: Vec<Value>,
+    /// For each group, a place in `values`. Empty if there is only one value.
+    pub codes: Vec<u32>,
+}
+
+/// How much of a value is kept. A stored value stands in for all that agree with it in this respect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Detail {
+    /// All of it.
+    Whole,
+    /// Whether a text is empty.
+    Emptiness,
+    /// The [`duration_bucket`] of a number.
+    Bucket,
+    /// The [`authority`] of a URL.
+    Authority,
+}
+
+/// A value of a [`TallyColumn`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Value {
+    /// The rows have a null, or lack the key.
+    Null,
+    /// The rows may have any values.
+    Unknown,
+    /// A text, or a number in decimal.
+    Text(String),
+}
+
+/// Rounds a duration down by less than a tenth. Negative durations become 0.
+pub fn duration_bucket(nanos: i64) -> i64 {
+    if nanos < STEPS[0] {
+        return nanos.max(0);
+    }
+    let shift = nanos.ilog2() - STEPS[0].ilog2();
+    STEPS[STEPS.partition_point(|step| *step <= nanos >> shift) - 1] << shift
+}
+
+/// The host and port of a URL, as `split_part(url, '/', 3)` gives them in SQL.
+pub fn authority(url: &str) -> &str {
+    url.split('/').nth(2).unwrap_or_default()
+}
+
+impl TallyColumn {
+    /// The place in `values` of a group's value.
+    pub fn code(&self, group: usize) -> u32 {
+        self.codes.get(group).copied().unwrap_or(0)
+    }
+
+    fn fits(&self, groups: usize) -> bool {
+        let has_all_codes = self.codes.len() == groups || (self.codes.is_empty() && self.values.len() == 1);
+        has_all_codes && self.codes.iter().all(|code| (*code as usize) < self.values.len())
+    }
+}
+
+impl Tally {
+    pub(crate) fn encode(mut self) -> std::io::Result<Vec<u8>> {
+        let mut previous = 0;
+        for (earliest, latest) in self.earliest.iter_mut().zip(&mut self.latest) {
+            *latest = latest.wrapping_sub(*earliest);
+            *earliest = earliest.wrapping_sub(std::mem::replace(&mut previous, *earliest));
+        }
+        compress(&postcard::to_stdvec(&self).map_err(std::io::Error::other)?)
+    }
+
+    /// `None` unless the bytes are a tally of so many rows.
+    pub(crate) fn decode(bytes: &[u8], rows: usize) -> Option<Tally> {
+        let mut tally: Tally = postcard::from_bytes(&decompress(bytes)?).ok()?;
+        let mut previous = 0;
+        for (earliest, latest) in tally.earliest.iter_mut().zip(&mut tally.latest) {
+            *earliest = earliest.wrapping_add(previous);
+            *latest = latest.wrapping_add(*earliest);
+            previous = *earliest;
+        }
+        let groups = tally.counts.len();
+        let is_whole = [tally.earliest.len(), tally.latest.len(), tally.durations.len()] == [groups; 3]
+            && tally.columns.iter().all(|column| column.fits(groups))
+            && tally.counts.iter().map(|count| *count as usize).sum::<usize>() == rows;
+        is_whole.then_some(tally)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_is_within_a_tenth_and_is_its_own_bucket() {
+        let around_powers = (6..63).flat_map(|power| [(1 << power) - 1, 1 << power, (1 << power) + 1]);
+        for nanos in (1..70_000).chain(around_powers).chain([i64::MAX]) {
+            let bucket = duration_bucket(nanos);
+            assert!(bucket <= nanos && nanos - bucket <= bucket / 10, "{nanos}: {bucket}");
+            assert_eq!(duration_bucket(bucket), bucket);
+        }
+        assert_eq!([i64::MIN, -1, 0, 1_000_000].map(duration_bucket), [0, 0, 0, 958_464]);
+    }
+
+    #[test]
+    fn the_encoding_never_changes() {
+        let values = vec![Value::Null, Value::Unknown, Value::Text("//h".into())];
+        let column = TallyColumn {
+            name: "a".into(),
+            key: Some("k".into()),
+            detail: Detail::Authority,
+            values,
+            codes: vec![2, 1],
+        };
+        let tally = Tally {
+            columns: vec![column],
+            counts: vec![300, 1],
+            earliest: vec![10, 7],
+            latest: vec![12, 7],
+            durations: vec![Some(-3), None],
+        };
+        let stored = tally.clone().encode().unwrap();
+        let content = b"\x01\x01a\x01\x01k\x03\x03\0\x01\x02\x03//h\x02\x02\x01\
+            \x02\xac\x02\x01\x02\x14\x05\x02\x04\0\x02\x01\x05\0";
+        assert_eq!(decompress(&stored).unwrap(), content);
+        assert_eq!(Tally::decode(&stored, 301), Some(tally));
+        assert_eq!(Tally::decode(&stored, 300), None);
+    }
+}
