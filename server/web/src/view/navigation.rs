@@ -75,9 +75,13 @@ pub(super) async fn look_for_mesh(request: &RequestContext) {
         return;
     }
     let now = request.now;
-    // Hours that had no probes are not read again. On a bucket, the newest ones take a third of the listings of a day.
+    // Hours that had no probes are not read again. On a bucket, a recent range takes two listings, and any other six.
     let since = watch.mesh_absent_at().map_or(i64::MIN, |at| at - HOUR).max(now - 24 * HOUR);
-    let sql = format!("select timestamp from pings where timestamp >= {} limit 1", timestamp(since));
+    let sql = format!(
+        "select timestamp from pings where timestamp between {} and {} limit 1",
+        timestamp(since),
+        timestamp(now)
+    );
     let looking = tokio::spawn(async move {
         let found = pool.query(Query::batches(sql, &Permissions::everything())).await;
         // While the store cannot be read, the entry stays as it is.
