@@ -80,6 +80,7 @@ def traffic(minute):
 
 
 def start(binary, folder, **options):
+    Path(folder).mkdir(exist_ok=True)
     otlp, http = free_port(), free_port()
     listener = f'otlp_http = "127.0.0.1:{otlp}"\nhttp = "127.0.0.1:{http}"\n'
     metlog = Metlog(binary, folder, roll="1h", listener=listener, extra='[warehouse]\ncompactor = "none"\n', **options)
@@ -88,8 +89,13 @@ def start(binary, folder, **options):
     return metlog
 
 
-def send(metlog):
-    for minute in range(END_SECOND // 60):
+def send(metlog, segments=1):
+    """Sends all traffic. Each segment but the last is stored."""
+    minutes = END_SECOND // 60
+    for minute in range(minutes):
+        if minute > 0 and minute % (minutes // segments) == 0:
+            metlog.stop()
+            metlog.start()
         resources, messages = traffic(minute)
         send_otlp(metlog, "traces", {"resourceSpans": resources})
         body = "\n".join(map(json.dumps, messages)).encode()
@@ -113,16 +119,14 @@ def rounded(chart):
     return json.loads(chart, parse_float=lambda text: round(float(text), 6))
 
 
-def tables_with_tallies(warehouse):
-    return {path.relative_to(warehouse).parts[-4] for path in warehouse.glob("**/hour=*/*") if has_tally(path)}
-
-
-def has_tally(path):
-    return b'"tally":' in path.read_bytes()
+def count_with_tallies(warehouse):
+    """The number of objects that have a tally, for messages and for spans."""
+    objects = [warehouse.glob(f"{table}/*/*/*.parquet") for table in ["messages", "spans"]]
+    return [sum(b'"tally":' in path.read_bytes() for path in paths) for paths in objects]
 
 
 def test_pages_are_the_same_with_and_without_tallies(binary, tmp_path):
-    metlog = start(binary, tmp_path)
+    metlog = start(binary, tmp_path / "hot")
     try:
         send(metlog)
         expected = numbers(metlog)
@@ -134,18 +138,22 @@ def test_pages_are_the_same_with_and_without_tallies(binary, tmp_path):
         (dependency,) = expected[f"/?{RANGES[0]}"][0][1]
         assert dependency.startswith("Redis cache 0 % usually 0 % 1 ms usually 1 ms 8 /s"), dependency
 
-        for command in [[], ["compact"]]:
-            metlog.stop()
-            if command:
-                subprocess.run([binary, *command, "--config", metlog.config], check=True, capture_output=True)
-            metlog.start()
-            assert tables_with_tallies(tmp_path / "warehouse") == {"messages", "spans"}
-            assert numbers(metlog) == expected
+        metlog.kill()
+
+        # Tallies are used only in scans of eight objects or more, or of large ones.
+        metlog = start(binary, tmp_path / "stored")
+        send(metlog, segments=10)
+        assert count_with_tallies(tmp_path / "stored/warehouse") == [9, 9]
+        assert numbers(metlog) == expected
+        metlog.stop()
+        subprocess.run([binary, "compact", "--config", metlog.config], check=True, capture_output=True)
+        metlog.start()
+        assert numbers(metlog) == expected
         metlog.stop()
 
         with tarfile.open(FIXTURE) as archive:
             archive.extractall(tmp_path / "earlier")
-        assert not tables_with_tallies(tmp_path / "earlier/warehouse")
+        assert count_with_tallies(tmp_path / "earlier/warehouse") == [0, 0]
         metlog = start(binary, tmp_path / "earlier", name="later")
         assert numbers(metlog) == expected
     finally:

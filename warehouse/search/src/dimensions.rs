@@ -60,7 +60,7 @@ const SPANS: &[Dimension] = &[
     entry("attributes", "service.version"),
     column("kind"),
     column("status"),
-    column("name"),
+    Dimension { detail: Detail::Connection, ..column("name") },
     Dimension { detail: Detail::Emptiness, ..column("parent_span_id") },
     column("sampling_probability"),
     Dimension { detail: Detail::Bucket, ..column("duration_nanos") },

@@ -12,6 +12,10 @@ use serde::{Deserialize, Serialize};
 /// before.
 const STEPS: [i64; 8] = [64, 70, 76, 83, 91, 99, 108, 117];
 
+/// The names of the spans with which Node begins a trace for a new connection. They tell such traces from requests. All
+/// other names are too many to count by.
+pub const CONNECTION_NAMES: [&str; 3] = ["tcp.connect", "tls.connect", "dns.lookup"];
+
 /// Groups of rows that are alike. Each list has an item for each group.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Tally {
@@ -53,6 +57,8 @@ pub enum Detail {
     Bucket,
     /// The [`authority`] of a URL.
     Authority,
+    /// Which of the [`CONNECTION_NAMES`] a text is, if any.
+    Connection,
 }
 
 /// A value of a [`TallyColumn`].

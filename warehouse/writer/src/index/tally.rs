@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, Float64Type, Int32Type, Int64Type, TimestampMic
 use hashbrown::HashMap;
 use metlog_model::time::SECOND;
 use metlog_search::dimensions::{Dimension, OF_TABLES};
-use metlog_search::tally::{Detail, Tally, TallyColumn, Value, authority, duration_bucket};
+use metlog_search::tally::{CONNECTION_NAMES, Detail, Tally, TallyColumn, Value, authority, duration_bucket};
 
 const MINUTE: i64 = 60 * SECOND;
 /// With fewer rows in an average group, a tally would save little time, and take more than two bytes for each row.
@@ -108,6 +108,7 @@ fn stand_in(cell: Cell<'_>, detail: Detail) -> Value {
 fn text_cell(text: &str, detail: Detail) -> Cell<'_> {
     Cell::Text(match detail {
         Detail::Emptiness if !text.is_empty() => "?",
+        Detail::Connection if !CONNECTION_NAMES.contains(&text) => "?",
         Detail::Authority => authority(text),
         _ => text,
     })

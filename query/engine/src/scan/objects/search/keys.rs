@@ -8,7 +8,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
-use metlog_catalog::search::tally::Detail;
+use metlog_catalog::search::tally::{CONNECTION_NAMES, Detail};
 use metlog_model::time::{HOUR, SECOND};
 use std::ops::RangeInclusive;
 
@@ -46,11 +46,7 @@ impl Key {
             return Input::of_label(column, table, &LABELS).map(whole);
         }
         if let Some(comparison) = expr.downcast_ref::<BinaryExpr>() {
-            let is_test_for_root = matches!(comparison.op(), Operator::Eq | Operator::NotEq)
-                && is_column(comparison.left(), PARENT)
-                && is_literal(comparison.right(), &"".into());
-            let input = || Input::Label { column: PARENT.to_owned(), is_text: true };
-            return is_test_for_root.then(|| Key { input: input(), detail: Detail::Emptiness });
+            return Key::of_comparison(comparison);
         }
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         match (call.name(), call.args()) {
@@ -60,6 +56,19 @@ impl Key {
             }
             _ => Input::of_field(expr, table).map(whole),
         }
+    }
+
+    /// The key of a test for equality with a constant, if that needs less than a whole column.
+    fn of_comparison(comparison: &BinaryExpr) -> Option<Key> {
+        matches!(comparison.op(), Operator::Eq | Operator::NotEq).then_some(())?;
+        let column = comparison.left().downcast_ref::<Column>()?.name();
+        let text = comparison.right().downcast_ref::<Literal>()?.value().try_as_str()??;
+        let detail = match column {
+            PARENT if text.is_empty() => Detail::Emptiness,
+            "name" if CONNECTION_NAMES.contains(&text) => Detail::Connection,
+            _ => return None,
+        };
+        Some(Key { input: Input::Label { column: column.to_owned(), is_text: true }, detail })
     }
 }
 

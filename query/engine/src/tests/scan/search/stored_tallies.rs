@@ -22,7 +22,7 @@ fn spans() -> RecordBatch {
         let url = format!("https://{}/items/{number}", ["stock", "pay:8080"][(number % 2) as usize]);
         let version = Attribute::text("service.version", if number < 4_000 { "1" } else { "2" });
         Span {
-            name: if is_call { "GET" } else { "GET /cart" }.into(),
+            name: ["tcp.connect", "GET", "GET /cart", "POST", "PUT"][(number % 5) as usize].into(),
             kind: if is_call { SpanKind::Client } else { SpanKind::Server },
             status: if number.is_multiple_of(11) { Status::Error } else { Status::Unset },
             trace_state: if number % 1_000 < 100 { "ot=th:c" } else { "" }.into(),
@@ -40,21 +40,24 @@ const FIGURES: &str = "count(*) as n, sum(coalesce(1 / sampling_probability, 1))
      min(timestamp) filter (where status != 'error') as earliest, max(timestamp) as latest";
 
 /// A key, a condition, and whether the tally is fine enough for them.
-const CASES: [(&str, &str, bool); 15] = [
+const CASES: [(&str, &str, bool); 18] = [
     ("time_bucket(interval '1 minute', timestamp)", "true", true),
     ("duration_bucket(duration_nanos)", "true", true),
     ("resource_attributes['service.version']", "parent_span_id = ''", true),
-    ("coalesce(attributes['db.system'], name)", "timestamp >= '2026-03-04T05:01:00Z'", true),
+    ("coalesce(attributes['db.system'], service)", "timestamp >= '2026-03-04T05:01:00Z'", true),
     ("attributes['network.peer.port']", "kind = 'client'", true),
     ("split_part(attributes['url.full'], '/', 3)", "kind = 'client' and parent_span_id != ''", true),
+    ("name != 'tcp.connect' and name != 'dns.lookup'", "true", true),
+    ("name = 'GET'", "true", false),
+    ("name", "name != 'tcp.connect'", false),
     ("time_bucket(interval '30 seconds', timestamp)", "true", false),
-    ("name", "timestamp >= '2026-03-04T05:01:10Z'", false),
+    ("kind", "timestamp >= '2026-03-04T05:01:10Z'", false),
     ("attributes['network.peer.port']", "true", false),
-    ("name", "attributes['network.peer.port'] is not null", false),
+    ("kind", "attributes['network.peer.port'] is not null", false),
     ("split_part(attributes['url.full'], '/', 5)", "kind = 'client'", false),
     ("attributes['other']", "true", false),
-    ("name", "duration_nanos > 1003000", false),
-    ("name", "parent_span_id = '000000000000000b'", false),
+    ("kind", "duration_nanos > 1003000", false),
+    ("kind", "parent_span_id = '000000000000000b'", false),
     ("duration_bucket(duration_nanos + 50000)", "true", false),
 ];
 

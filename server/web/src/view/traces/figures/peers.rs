@@ -1,11 +1,12 @@
 //! What services call, according to their client and producer spans: databases, caches, queues and hosts.
 //!
 //! A host is another service if one answered there, which a few traces tell. All other peers are dependencies.
-use super::{Minutes, query};
+use super::{MINUTE, Minutes, query};
 use crate::part::measure;
 use crate::query::{Row, ViewError};
 use crate::request::RequestContext;
 use metlog_model::sql::string;
+use metlog_model::time::SECOND;
 use metlog_reports::range::{Micros, Range, timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -34,7 +35,8 @@ const EXAMPLES_PER_HOST: usize = 3;
 const EXAMPLES_MAX: usize = 300;
 /// An example is a trace's ID followed by a span's.
 const TRACE_ID_CHARS: usize = 32;
-const DAY_SECONDS: i64 = 86_400;
+/// Each bucket of time offers one example, so a time range is cut into about so many.
+const BUCKETS: i64 = 16;
 
 /// What a span says about its peer. Any part may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,13 +160,14 @@ pub(in crate::view) async fn read(
     Ok(peers)
 }
 
-/// The peers in a time range that are no services, with figures for each day.
+/// The peers in a time range that are no services, with figures in buckets of whole minutes.
 pub(in crate::view) async fn dependencies(
     request: &RequestContext,
     range: &Range,
     caller: Option<&str>,
 ) -> Result<Vec<Peer>, ViewError> {
-    let mut peers = read(request, &range.condition("timestamp"), caller, DAY_SECONDS).await?;
+    let seconds = range.bucket_seconds(BUCKETS).max(MINUTE / SECOND);
+    let mut peers = read(request, &range.condition("timestamp"), caller, seconds).await?;
     peers.retain(Peer::is_dependency);
     Ok(peers)
 }
