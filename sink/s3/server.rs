@@ -2,8 +2,8 @@
 //!
 //!     s3-server DIRECTORY
 //!
-//! Its buckets are the folders in DIRECTORY; `key` and `secret` are its credentials. It prints its address, then a line for
-//! each request, and ends when its standard input does.
+//! Its buckets are the folders in DIRECTORY; `key` and `secret` are its credentials. It prints its address, then a line
+//! for each request, and ends when its standard input does.
 //!
 //! s3s-fs walks the whole bucket for a listing, which is slow with many objects. After `OPTIONS /freeze`, each listing is
 //! therefore made once and then repeated, until the next such request.

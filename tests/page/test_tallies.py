@@ -52,7 +52,7 @@ def span(request, nth, kind, ms, about, has_failed=False):
 
 
 def traffic(minute):
-    """A minute of spans and messages. `api` calls `stock`, and that Redis. Its second version fails every other time."""
+    """A minute of spans and messages. `api` calls `stock`, and that Redis. Half of its version 2's requests fail."""
     chance = random.Random(minute)
     version = "1" if minute * 60 < DEPLOY_SECOND else "2"
     of_api, of_stock, messages = [], [], []

@@ -8,8 +8,8 @@
 use crate::column::{compress, decompress};
 use serde::{Deserialize, Serialize};
 
-/// The steps of [`duration_bucket`] from one power of two to the next, in 64ths. Each is less than a tenth above the one
-/// before.
+/// The steps of [`duration_bucket`] from one power of two to the next, in 64ths. Each is less than a tenth above the
+/// one before.
 const STEPS: [i64; 8] = [64, 70, 76, 83, 91, 99, 108, 117];
 
 /// The names of the spans with which Node begins a trace for a new connection. They tell such traces from requests. All

@@ -1,5 +1,5 @@
-//! Functions of durations: `duration_bucket(nanos)`, for histograms that stored tallies can answer, and `unit_ms(unit)`,
-//! the length of a unit that a timer's tag can name.
+//! Functions of durations: `duration_bucket(nanos)`, for histograms that stored tallies can answer, and
+//! `unit_ms(unit)`, the length of a unit that a timer's tag can name.
 use super::simple;
 use arrow::array::{Float64Array, Int64Array};
 use arrow::datatypes::DataType;

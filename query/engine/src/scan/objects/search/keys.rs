@@ -164,7 +164,8 @@ pub(crate) fn is_duration(expr: &Expression) -> bool {
 fn bucket_length(expr: &Expression) -> Option<i64> {
     let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
     let [length, time] = call.args() else { return None };
-    let keeps_time = |cast: &&CastExpr| matches!(cast.cast_type(), DataType::Timestamp(TimeUnit::Nanosecond, Some(zone)) if &**zone == "UTC");
+    let in_nanos = DataType::Timestamp(TimeUnit::Nanosecond, Some("UTC".into()));
+    let keeps_time = |cast: &&CastExpr| *cast.cast_type() == in_nanos;
     is_time(time.downcast_ref::<CastExpr>().filter(keeps_time).map_or(time, CastExpr::expr)).then_some(())?;
     match (call.name(), length.downcast_ref::<Literal>()?.value()) {
         ("time_bucket" | "date_bin", ScalarValue::IntervalMonthDayNano(Some(length))) => {

@@ -6,7 +6,7 @@
 //! 3. The remaining rows are decoded, unless the [`output`] needs nothing more: by DataFusion if it has conditions left to
 //!    apply, or else [directly](decode). Below an aggregate, a [`tally`] of their codes may take the place of that.
 //!
-//! If the index has a [stored tally](stored_tally) that is fine enough for the aggregate, none of these steps is needed.
+//! If the index has a [stored tally](stored_tally) that is fine enough for the aggregate, no step is needed.
 //!
 //! **Invariant.** Steps 1 and 2 are optional: whatever they cannot do is left to step 3, with the same result.
 mod condition;

@@ -101,7 +101,7 @@ impl Decoded {
 }
 
 impl Reader {
-    /// The output for a range of rows, with a row for each group of its stored tally. `None` if the rows have to be read.
+    /// The output for a range of rows, with a row for each group of its stored tally. `None` if the rows must be read.
     pub(super) async fn stored_tally(&self, row_range: &RowRange) -> Result<Option<Rows>> {
         let Some(wanted) = &self.search.stored_tally else { return Ok(None) };
         let Some((index, section)) = self.index.as_ref().zip(row_range.section()) else { return Ok(None) };

@@ -83,7 +83,8 @@ async fn tallies_of_spans_give_the_results_of_a_plain_scan() {
 async fn messages_are_counted_by_service_and_minute_without_their_pages() {
     let rows = rows(0..4 * ROWS / 3);
     let store = with_index_alone(rows.clone()).await;
-    let sql = "select service_of(logger, fields['service.name']) as s, time_bucket(interval '5 minutes', timestamp) as t, \
+    let sql = "select service_of(logger, fields['service.name']) as s, \
+         time_bucket(interval '5 minutes', timestamp) as t, \
          count(*) as n, count(*) filter (where severity <= 3) as errors, max(timestamp) as latest \
          from messages where hostname is not null group by 1, 2 order by 1, 2";
     compare(&store, rows, &[sql.to_owned()], "without pages").await;

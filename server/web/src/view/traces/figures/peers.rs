@@ -92,7 +92,7 @@ impl Peer {
         self.services.is_empty()
     }
 
-    /// The successes with the least hashes. They are spread over the time range, and they rarely change, so the cache of
+    /// The successes with the least hashes. They are spread over the time range and rarely change, so the cache of
     /// aggregates serves the queries about them too.
     fn example_times(&self) -> Vec<Micros> {
         let mut times = Vec::from_iter(self.successes.iter().copied());

@@ -17,7 +17,7 @@ pub(in crate::view) fn of_message(is_error: &str, nanos: Option<&str>) -> String
     format!("timestamp, 1.0 as weight, ({is_error}) as is_error, {nanos} as duration_nanos, true as is_timed")
 }
 
-/// A row for each bucket of so many seconds, `at`, and each combination of `keys`. `rows` is a query with these, and with
+/// A row for each bucket of so many seconds, `at`, and each combination of `keys`. `rows` is a query with these, and
 /// the columns of [`of_span`] or [`of_message`]. Besides its figures, each row has the time of its `first_success`.
 pub(in crate::view) fn sql(rows: &str, keys: &str, seconds: i64) -> String {
     let bins = format!(
