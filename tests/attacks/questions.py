@@ -124,7 +124,9 @@ def fill(metlog, zipkin):
 def attack(binary):
     zipkin, flight = free_port(), free_port()
     limit = MEMORY_MIB + QUERY_MIB * 2 + BEYOND_MIB
-    extra = f'flight = "127.0.0.1:{flight}"\nmemory = "{QUERY_MIB}MiB"\ntime_max = "3s"\n'
+    # A sort that spills gets its time anew, so only the limit on its disk ends `SORTED`.
+    limits = f'memory = "{QUERY_MIB}MiB"\ntime_max = "3s"\nspill_max = "32MiB"\n'
+    extra = f'flight = "127.0.0.1:{flight}"\n{limits}'
     with attacked(binary, extra=extra, limit_mib=limit, listener=f'zipkin = "127.0.0.1:{zipkin}"\n') as metlog:
         fill(metlog, zipkin)
         before = metlog.ledger()["received"]
