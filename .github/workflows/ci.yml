@@ -32,6 +32,9 @@ jobs:
       XDG_CACHE_HOME: /cache
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The stage `pytest-full` builds an earlier commit.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v4
         with:
