@@ -88,7 +88,7 @@ def check_reporting(metlog, names):
     balanced(ledger := metlog.ledger())
     assert ledger["lost"] == ledger["rejected"] == ledger["dropped"] == 0, json.dumps(ledger)
     page = metlog.get("/mesh").decode()
-    assert "CPU and memory of each agent" in page, "the page lacks the agents' usage"
+    assert "CPU and memory of each prober" in page, "the page lacks the probers' usage"
     assert "leave" not in names or "Recent membership changes" in page, "the page lacks the node that left"
 
 
