@@ -195,8 +195,8 @@ async fn the_examples_of_the_document_run() {
         examples.map(|(_, example)| example).filter(|example| example.contains(['(', '>'])).collect();
     assert!(examples.len() >= 14, "{examples:?}");
     for example in examples {
-        let table =
-            [("events", "spans"), ("tags)", "metrics")].into_iter().find(|(column, _)| example.contains(column));
+        let tables = [("events", "spans"), ("duration_nanos", "spans"), ("tags)", "metrics")];
+        let table = tables.into_iter().find(|(column, _)| example.contains(column));
         let table = table.map_or("messages", |(_, table)| table);
         let found = ask(&engine, &format!("select {example} as v from {table}")).await;
         found.unwrap_or_else(|error| panic!("{example}: {error}"));
