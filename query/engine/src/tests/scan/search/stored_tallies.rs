@@ -61,14 +61,18 @@ const CASES: [(&str, &str, bool); 18] = [
     ("duration_bucket(duration_nanos + 50000)", "true", false),
 ];
 
+/// Stores these rows seven times. A scan of fewer objects is too small for the cache of aggregates, and for tallies.
+async fn add_small_objects(store: &Arc<FakeStore>, table: Table, rows: &RecordBatch) {
+    for segment in 1..8 {
+        store_segment(store, "b", segment, vec![(table, rows.clone())]).await;
+    }
+}
+
 #[tokio::test]
 async fn tallies_of_spans_give_the_results_of_a_plain_scan() {
     let store = FakeStore::new(Arc::default());
     store_segment(&store, "b", 0, vec![(Table::Spans, spans())]).await;
-    // A smaller scan is not worth the cache of aggregates, which alone uses tallies.
-    for segment in 1..8 {
-        store_segment(&store, "b", segment, vec![(Table::Spans, spans().slice(0, 1))]).await;
-    }
+    add_small_objects(&store, Table::Spans, &spans().slice(0, 1)).await;
     let engine = || store.engine(Config::default(), None);
     for (key, condition, is_tallied) in CASES {
         let sql = format!("select {key} as k, {FIGURES} from spans where {condition} group by 1 order by 1");
@@ -81,11 +85,11 @@ async fn tallies_of_spans_give_the_results_of_a_plain_scan() {
 
 #[tokio::test]
 async fn messages_are_counted_by_service_and_minute_without_their_pages() {
-    let rows = rows(0..4 * ROWS / 3);
-    let store = with_index_alone(rows.clone()).await;
+    let store = with_index_alone(rows(0..ROWS)).await;
+    add_small_objects(&store, Table::Messages, &rows(0..1)).await;
     let sql = "select service_of(logger, fields['service.name']) as s, \
          time_bucket(interval '5 minutes', timestamp) as t, \
          count(*) as n, count(*) filter (where severity <= 3) as errors, max(timestamp) as latest \
          from messages where hostname is not null group by 1, 2 order by 1, 2";
-    compare(&store, rows, &[sql.to_owned()], "without pages").await;
+    compare(&store, rows((0..ROWS).chain([0; 7])), &[sql.to_owned()], "without pages").await;
 }
