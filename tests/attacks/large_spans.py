@@ -1,13 +1,14 @@
 """One span with a million attributes, names of 64 KiB, and a trace of a million spans, over OTLP/HTTP: taken or refused with a
 reason, counted, and whatever was taken is there once; the trace is answered within the limits that are documented."""
 import http.client, json, pathlib, sys, time, urllib.request
+from concurrent.futures import ThreadPoolExecutor
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
-from attack import attacked, in_background, main, stored
+from attack import attacked, main, stored
 from metlog_process import free_port
 from otlp_bench import field, text, varint
 
 ATTRIBUTES, SPANS, SPANS_A_REQUEST = 1_000_000, 1_000_000, 20_000
-# A response of 200,000 spans takes some 430 MiB while it is made; two are read at a time, while a third may be written.
+# A response of 200,000 spans takes some 430 MiB while it is made; one is read at a time, while others may be written.
 LIMIT_MIB = 512 + 3 * 430
 TRACE, WIDE, LONG = b"\x0a" * 16, b"\x0b" * 16, b"\x0c" * 16
 
@@ -50,11 +51,12 @@ def attack(binary):
         if taken:
             kept = metlog.one(f"select cardinality(attributes) from spans where trace_id = '{WIDE.hex()}'")
             assert kept == ATTRIBUTES, kept
-        # The last reader waits for two rounds of others before its own response is made.
+        # The last reader waits for the four others before its own response is made.
         read = lambda path: urllib.request.urlopen(f"http://127.0.0.1:{metlog.http}{path}/{TRACE.hex()}", timeout=120).read()
-        readers = [in_background(read, "/api/traces") for _ in range(4)]
-        trace = json.loads(read("/api/traces"))["data"][0]
-        [reader.join() for reader in readers]
+        with ThreadPoolExecutor(5) as readers:
+            responses = list(readers.map(read, ["/api/traces"] * 5))
+        assert len(set(map(len, responses))) == 1, list(map(len, responses))
+        trace = json.loads(responses[0])["data"][0]
         assert len(trace["spans"]) <= 200_000 and "warnings" in json.dumps(trace)[-200_000:], len(trace["spans"])
         page = read("/traces")
         assert len(page) < 2_000_000, len(page)

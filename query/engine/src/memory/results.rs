@@ -2,8 +2,10 @@
 use super::size_text;
 use crate::error::{Error, ErrorKind};
 use metlog_runtime::budget::{Budget, Reservation, Use};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Results may take this fraction of the budget together, which leaves room for intake.
 const BUDGET_FRACTION: u64 = 2;
@@ -15,16 +17,20 @@ const SMALL_BYTES: u64 = 1 << 20;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How long a result waits for its turn, while those ahead of it are read.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
+
 /// The part of a budget that results may take. Clones share it, and the default has no limit.
 #[derive(Debug, Clone, Default)]
 pub struct ResultBudget {
     whole: Budget,
     part: Budget,
+    turn: Arc<Mutex<()>>,
 }
 
 impl ResultBudget {
     pub(crate) fn within(whole: Budget) -> ResultBudget {
-        ResultBudget { part: Budget::new(whole.bytes_max() / BUDGET_FRACTION), whole }
+        ResultBudget { part: Budget::new(whole.bytes_max() / BUDGET_FRACTION), whole, turn: Arc::default() }
     }
 
     pub(crate) fn used(&self) -> u64 {
@@ -34,14 +40,15 @@ impl ResultBudget {
     /// Memory for one result, of no bytes yet.
     pub fn result(&self) -> ResultMemory {
         let [whole, part] = [&self.whole, &self.part].map(|budget| budget.charge(Use::Queries, 0));
-        ResultMemory { budget: self.clone(), needed: 0, whole, part }
+        ResultMemory { budget: self.clone(), needed: 0, whole, part, turn: None }
     }
 
     /// Counts a response that exists already. Only other results can keep it out: it is no use to wait for a worker's
     /// reservation while the response takes the memory anyway.
     pub(crate) fn admit(&self, bytes: u64) -> Result<ResultMemory, Error> {
         let part = self.part.reserve(Use::Queries, bytes).ok_or_else(|| self.refusal(bytes))?;
-        Ok(ResultMemory { budget: self.clone(), needed: bytes, whole: self.whole.charge(Use::Queries, bytes), part })
+        let whole = self.whole.charge(Use::Queries, bytes);
+        Ok(ResultMemory { budget: self.clone(), needed: bytes, whole, part, turn: None })
     }
 
     fn refusal(&self, needed: u64) -> Error {
@@ -65,6 +72,7 @@ pub struct ResultMemory {
     needed: u64,
     whole: Reservation,
     part: Reservation,
+    turn: Option<OwnedMutexGuard<()>>,
 }
 
 impl Default for ResultMemory {
@@ -86,6 +94,21 @@ impl ResultMemory {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Waits until no other result is growing in several steps; call it before the first of them. Two such results
+    /// could each take half of the memory, and then wait for the other's half.
+    pub(crate) async fn take_turn(&mut self) -> Result<(), Error> {
+        if self.turn.is_none() {
+            let turn = timeout(TURN_WAIT_MAX, Arc::clone(&self.budget.turn).lock_owned()).await;
+            self.turn = Some(turn.map_err(|_| self.budget.refusal(self.needed))?);
+        }
+        Ok(())
+    }
+
+    /// Lets the next result grow. This one keeps its memory, but asks for no more.
+    pub(crate) fn end_turn(&mut self) {
+        self.turn = None;
     }
 
     fn grow_at_once(&mut self, bytes: u64) -> Result<(), Error> {

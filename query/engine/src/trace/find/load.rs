@@ -54,9 +54,13 @@ impl Traces {
     /// If the query fails.
     pub async fn load(&self, ids: &[TraceId]) -> Result<Found, Error> {
         let mut found = Found { order: ids.to_vec(), memory: self.rows.memory(), ..Found::default() };
+        if ids.len() > IDS_AT_ONCE {
+            found.memory.take_turn().await?;
+        }
         for ids in ids.chunks(IDS_AT_ONCE) {
             self.read(&sql::of_traces(ids), &mut found).await?;
         }
+        found.memory.end_turn();
         Ok(found)
     }
 
@@ -105,7 +109,11 @@ impl Traces {
         }
         let mut keys: Vec<&(TraceId, SpanId, i64)> = places.keys().collect();
         keys.sort_unstable();
-        for keys in keys.chunks(IDS_AT_ONCE / 2) {
+        let chunks = keys.chunks(IDS_AT_ONCE / 2);
+        if chunks.len() > 1 {
+            found.memory.take_turn().await?;
+        }
+        for keys in chunks {
             let spans: Vec<String> = keys.iter().map(|(_, span, _)| format!("'{span}'")).collect();
             let mut traces: Vec<TraceId> = keys.iter().map(|(trace, ..)| *trace).collect();
             traces.dedup();
@@ -115,6 +123,7 @@ impl Traces {
                 format!("select * from spans where {within} and {traces} and span_id in ({})", spans.join(", "));
             found.add(self.sql(query).await?).await?;
         }
+        found.memory.end_turn();
         found.places = places;
         Ok(found)
     }
@@ -127,6 +136,7 @@ impl Traces {
             Err(error) if error.kind != ErrorKind::Limit => return Err(error),
             Ok(_) | Err(_) => (),
         }
+        found.memory.take_turn().await?;
         let room = SPANS_MAX.saturating_sub(found.len());
         let query =
             format!("select start_unix_nanos from spans where {condition} order by 1 limit {}", room.saturating_add(1));
@@ -184,17 +194,18 @@ fn unreadable(error: &arrow::error::ArrowError) -> Error {
 }
 
 impl Found {
+    /// Reserves memory for all rows in one step, so that a result of one read holds none while it waits.
     pub(super) async fn add(&mut self, rows: Batches) -> Result<(), Error> {
         self.partial = self.partial.take().or(rows.partial);
+        let mut bytes = 0;
         for batch in &rows.batches {
             let spans = Spans::new(batch).map_err(|error| unreadable(&error))?;
             let items: usize = spans.iter().map(count_items).sum();
-            let bytes =
+            bytes +=
                 batch_bytes(batch) * (1 + BYTES_PER_ROW_BYTE) + spans.len() * BYTES_PER_SPAN + items * BYTES_PER_ITEM;
-            self.memory.grow(bytes as u64).await?;
             self.rows.push(spans);
         }
-        Ok(())
+        self.memory.grow(bytes as u64).await
     }
 
     /// The number of spans.
