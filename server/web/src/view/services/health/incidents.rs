@@ -2,9 +2,9 @@
 //! one. `docs/services.md` states these rules.
 use super::super::deploys::Deploy;
 use super::super::service::Source;
-use super::rules::{Episode, Symptom};
+use super::rules::{self, Episode, Symptom};
 use super::system::{Episodes, Node, System};
-use crate::view::traces::figures::MINUTE;
+use crate::view::traces::figures::{MINUTE, minute_of};
 use metlog_reports::range::Micros;
 use std::collections::BTreeSet;
 
@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 const TOGETHER: Micros = 3 * MINUTE;
 /// An effect may outlast its cause by this long.
 const LAG: Micros = 5 * MINUTE;
+/// What ends within this time of a rollback ends with it.
+const NEAR_ROLLBACK: Micros = 2 * MINUTE;
 
 /// The episodes of one node that began together.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +59,21 @@ impl Trouble {
     fn began_with(&self, other: &Trouble) -> bool {
         (self.since - other.since).abs() <= TOGETHER
     }
+
+    /// Its service's rollback, if it ended with one.
+    fn rollback<'s>(&self, system: &'s System) -> Option<&'s Deploy> {
+        let Node::Service(name) = &self.node else { return None };
+        let until = self.until?;
+        let requests = &system.services.get(name)?.requests;
+        // An episode ends with a minute of good requests. In a quiet service, a minute without requests or with a
+        // stray error puts that off, so an earlier rollback counts too, unless the requests after it stayed bad.
+        let has_helped = |at: Micros| {
+            let is_in_time = (self.since.max(until - LAG)..until - NEAR_ROLLBACK).contains(&at);
+            is_in_time && self.answers_badly() && rules::is_calm(requests, minute_of(at) + MINUTE..minute_of(until))
+        };
+        let mut own = system.deploys.iter().filter(|deploy| deploy.service == *name && deploy.is_rollback);
+        own.find(|deploy| (deploy.at - until).abs() <= NEAR_ROLLBACK || has_helped(deploy.at))
+    }
 }
 
 /// The last of some ends; `None` if any of them has not come.
@@ -97,6 +114,11 @@ impl Incident {
             let caller = Node::Service(callers.keys().next().filter(|_| callers.len() == 1)?.clone());
             system.deploy_before(&caller, origin.since).filter(|deploy| origin.since - deploy.at <= TOGETHER)
         })
+    }
+
+    /// The rollback with which any part of it ended.
+    pub(super) fn rollback<'s>(&self, system: &'s System) -> Option<&'s Deploy> {
+        self.troubles().find_map(|trouble| trouble.rollback(system))
     }
 
     pub(super) fn worst(&self) -> Option<Symptom> {

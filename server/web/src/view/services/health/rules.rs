@@ -226,6 +226,13 @@ pub(super) fn slow(requests: &Minutes, end: Micros) -> Vec<Episode> {
     changes(Symptom::Slow, &tallies, OF_SLOW, end)
 }
 
+/// True if too few requests of some minutes failed or were slow to make an episode.
+pub(super) fn is_calm(requests: &Minutes, minutes: Range<Micros>) -> bool {
+    let figures = Figures::sum(requests.range(minutes).map(|(_, figures)| figures));
+    let slow = slow_ms(requests).map_or(0.0, |ms| figures.slower_than(ms));
+    figures.errors < BAD_MIN && slow < BAD_MIN
+}
+
 /// When calls failed or were slow. Unlike requests, they may be given up, as by a rollback, and that ends an episode.
 pub(super) fn of_calls(calls: &Minutes, end: Micros) -> Vec<Episode> {
     let Some(last) = calls.values().next_back().map(|figures| figures.last) else { return Vec::new() };

@@ -219,6 +219,29 @@ fn a_rollback_clears_it_within_five_minutes() {
 }
 
 #[test]
+fn a_quiet_services_rollback_is_named_only_if_it_helped() {
+    // Four requests a minute, which are bad for twelve minutes. The two minutes after those have none.
+    let bad = 60 * MINUTE..72 * MINUTE;
+    let pause = bad.end..74 * MINUTE;
+    for response in
+        [SimulatedResponse { has_failed: true, ms: 8.0 }, SimulatedResponse { has_failed: false, ms: 900.0 }]
+    {
+        let mut system = System { observed: 0..90 * MINUTE, is_partial: true, ..System::default() };
+        let requests = &mut system.services.entry("api".to_owned()).or_default().requests;
+        for at in system.observed.clone().step_by(15 * SECOND as usize).filter(|at| !pause.contains(at)) {
+            let good = SimulatedResponse { has_failed: false, ms: 8.0 };
+            record(requests, at, if bad.contains(&at) { response } else { good });
+        }
+        let incidents = incidents::find(&system, &system.episodes());
+        assert_eq!(incidents[0].until(), Some(pause.end));
+        for (at, is_named) in [(bad.end - 15 * SECOND, true), (bad.end - 2 * MINUTE, false), (80 * MINUTE, false)] {
+            system.deploys = vec![Deploy { is_rollback: true, ..deploy("api", at) }];
+            assert_eq!(incidents[0].rollback(&system).is_some(), is_named, "at second {}", at / SECOND);
+        }
+    }
+}
+
+#[test]
 fn a_dependency_is_the_deepest_cause() {
     check(&[Fault::Dead("Redis")], None, MINUTE, &["{Failing} Redis > api > stock + nginx"]);
     check(&[Fault::Slow("Redis", 1.0)], None, MINUTE, &["{Slow} Redis > api > stock + nginx"]);

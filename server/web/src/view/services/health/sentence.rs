@@ -103,7 +103,7 @@ impl Writer<'_> {
         let origin = &incident.origins[0];
         let since = incident.since();
         let deploy = incident.deploy(system);
-        let rollback = incident.troubles().find_map(|trouble| system.rollback_near(&trouble.node, trouble.until?));
+        let rollback = incident.rollback(system);
         html! {
             @match incident.origins.iter().map(|origin| origin.until).collect::<Option<BTreeSet<_>>>() {
                 Some(ends) => { "From " (clock(since)) " to " (clock(ends.last().copied().unwrap_or(since))) }

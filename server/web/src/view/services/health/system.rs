@@ -106,11 +106,4 @@ impl System {
         let own = self.deploys.iter().filter(|deploy| deploy.service == *name && !deploy.is_rollback);
         own.filter(|deploy| times.contains(&deploy.at)).max_by_key(|deploy| deploy.at)
     }
-
-    /// A service's rollback near a time.
-    pub(super) fn rollback_near(&self, node: &Node, at: Micros) -> Option<&Deploy> {
-        let Node::Service(name) = node else { return None };
-        let mut own = self.deploys.iter().filter(|deploy| deploy.service == *name && deploy.is_rollback);
-        own.find(|deploy| (deploy.at - at).abs() <= 2 * MINUTE)
-    }
 }
