@@ -17,6 +17,8 @@ use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 const HOURS: i64 = 49;
+/// The shop is so quiet that a stray error can change what the overview says, so every demo has the same history.
+const SEED: u64 = 7;
 /// Up to each age in minutes, the seconds in a window of metrics: no more than in a bucket of a chart that reaches there.
 const WINDOWS: [(i64, i64); 5] = [(20, 10), (70, 30), (190, 60), (25 * 60, 300), (i64::MAX, 900)];
 /// The ratio between the bounds of a timer's buckets.
@@ -37,7 +39,7 @@ pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
 /// # Errors
 /// If the listener does not accept it.
 pub async fn submit(listener: &Listener) -> Result<(), Failure> {
-    let (datagrams, metrics) = generate(Shop { random: StdRng::from_rng(&mut rand::rng()), start: super::now() });
+    let (datagrams, metrics) = generate(super::now());
     let metrics = to_protobuf(Signal::Metrics.request(), metrics.to_string().as_bytes()).map_err(Failure::failed)?;
     let socket = sockets().into_iter().find(|socket| socket.key == "metlog");
     let code = socket.ok_or_else(|| Failure::failed("this build has no Metlog socket"))?.code;
@@ -61,13 +63,14 @@ fn scrapes(now: i64) -> Vec<i64> {
 }
 
 /// Messages and spans as datagrams, and metrics as an OTLP request in JSON.
-fn generate(mut shop: Shop) -> (Vec<Vec<u8>>, Value) {
-    let now = shop.start;
+fn generate(now: i64) -> (Vec<Vec<u8>>, Value) {
+    // Incidents are judged by the minute, so the same requests must always share one.
+    let mut shop = Shop { random: StdRng::seed_from_u64(SEED), start: now - now % (60 * SECOND) };
     let mut datagrams = Datagrams::new("demo", None);
     let mut metrics = Vec::new();
     shop.releases().iter().for_each(|log| datagrams.add_log(now, log));
     let mut start = (now / HOUR - HOURS) * HOUR;
-    let mut at = shop.next(start);
+    let mut at = shop.next(shop.start - HOURS * HOUR);
     while start < now {
         let end = window_end(start, now);
         let mut series: BTreeMap<&str, Vec<Sample>> = BTreeMap::new();
@@ -118,4 +121,24 @@ fn histogram(values: impl ExactSizeIterator<Item = f64> + Clone, sum: f64) -> Va
     let counts: Vec<u64> = counts.into_values().chain([0]).collect();
     let [min, max] = [f64::min, f64::max].map(|pick| values.clone().reduce(pick));
     json!({"count": values.len(), "sum": sum, "min": min, "max": max, "explicitBounds": bounds, "bucketCounts": counts})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn revenue_cents(now: i64) -> f64 {
+        let (_, request) = generate(now);
+        let metrics = request["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array().unwrap();
+        let revenue = metrics.iter().filter(|metric| metric["name"] == "shop.revenue_cents");
+        revenue.map(|metric| metric["sum"]["dataPoints"][0]["asDouble"].as_f64().unwrap()).sum()
+    }
+
+    #[test]
+    fn demos_that_start_at_different_times_have_the_same_history() {
+        let midnight = 1_798_329_600 * SECOND;
+        let revenue = revenue_cents(midnight);
+        assert!(revenue > 0.0);
+        assert_eq!(revenue_cents(midnight + 7 * HOUR + 23 * 60 * SECOND).to_bits(), revenue.to_bits());
+    }
 }
