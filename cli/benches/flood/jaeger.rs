@@ -11,12 +11,8 @@ const DATAGRAMS: u64 = 5_000;
 struct Compact(Vec<u8>);
 
 impl Compact {
-    fn varint(&mut self, mut value: u64) -> &mut Self {
-        while value >= 0x80 {
-            self.0.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.0.push(value as u8);
+    fn varint(&mut self, value: u64) -> &mut Self {
+        metlog_model::wire::varint::put(value, &mut self.0);
         self
     }
 

@@ -408,12 +408,7 @@ fn bytes(number: u8, bytes: &[u8]) -> Vec<u8> {
 /// A timestamp, in seconds since 1970.
 fn moment(seconds: u64) -> Vec<u8> {
     let mut out = vec![1 << 3];
-    let mut rest = seconds;
-    while rest >= 0x80 {
-        out.push((rest & 0x7f) as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
+    metlog_model::wire::varint::put(seconds, &mut out);
     out
 }
 

@@ -2,12 +2,21 @@
 
 /// µs in a second.
 pub const SECOND: i64 = 1_000_000;
+/// µs in a minute.
+pub const MINUTE: i64 = 60 * SECOND;
 /// µs in an hour.
-pub const HOUR: i64 = 3_600 * SECOND;
+pub const HOUR: i64 = 60 * MINUTE;
+/// µs in a day of UTC.
+pub const DAY: i64 = 24 * HOUR;
 /// The earliest valid message timestamp: 1970-01-01.
 pub const TIMESTAMP_MIN: i64 = 0;
 /// The exclusive upper bound on message timestamps: 10000-01-01, when years need a fifth digit.
 pub const TIMESTAMP_END: i64 = 253_402_300_800 * SECOND;
+
+/// The start of the minute that a timestamp is in.
+pub fn minute_of(at: i64) -> i64 {
+    at - at.rem_euclid(MINUTE)
+}
 
 /// Hours since 1970-01-01 UTC: the unit of partitioning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

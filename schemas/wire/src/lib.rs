@@ -7,6 +7,7 @@ pub mod message;
 pub mod short;
 pub mod span;
 pub mod v1;
+pub mod varint;
 
 pub use message::{Message, Severity};
 

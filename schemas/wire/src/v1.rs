@@ -335,18 +335,11 @@ fn long_frame(input: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 #[inline(always)]
-fn varint(input: &[u8]) -> IResult<&[u8], u64> {
-    if let [byte @ ..0x80, rest @ ..] = input {
-        return Ok((rest, (*byte).into()));
+fn varint(mut input: &[u8]) -> IResult<&[u8], u64> {
+    match crate::varint::take(&mut input) {
+        Some(value) => Ok((input, value)),
+        None => Err(nom::Err::Error(nom::error::make_error(input, nom::error::ErrorKind::LengthValue))),
     }
-    let mut value = 0u64;
-    for (i, &byte) in input.iter().take(10).enumerate() {
-        value |= u64::from(byte & 0x7F) << (7 * i);
-        if byte & 0x80 == 0 {
-            return Ok((&input[i + 1..], value));
-        }
-    }
-    Err(nom::Err::Error(nom::error::make_error(input, nom::error::ErrorKind::LengthValue)))
 }
 
 #[inline(always)]

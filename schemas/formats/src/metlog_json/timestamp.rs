@@ -1,8 +1,6 @@
 //! Parses RFC 3339, as clients write it in practice, to µs since 1970 UTC.
 use super::Refusal;
-use metlog_model::time::{HOUR, SECOND, TIMESTAMP_END, TIMESTAMP_MIN, days_from_civil};
-
-const MINUTE: i64 = 60 * SECOND;
+use metlog_model::time::{HOUR, MINUTE, SECOND, TIMESTAMP_END, TIMESTAMP_MIN, days_from_civil};
 
 /// `2012-07-18T21:13:25`, then up to nine fractional digits (truncated to µs), then optionally `Z` or an offset
 /// `+hh:mm`. Also accepts a space for `T`, lower-case `t` and `z`, and `+hhmm` for `+hh:mm`. No offset means UTC.

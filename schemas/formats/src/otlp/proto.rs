@@ -1,4 +1,6 @@
 //! Field-level protobuf: a non-allocating cursor over a message's bytes, and a writer.
+use metlog_wire::varint;
+pub use metlog_wire::varint::put as put_varint;
 
 /// The bytes are not a protobuf message, or not the expected one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -183,36 +185,8 @@ impl<'a> Cursor<'a> {
     /// If it does not end within ten bytes.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
-        let (first, rest) = self.rest.split_first().ok_or(Malformed)?;
-        if *first < 0x80 {
-            self.rest = rest;
-            return Ok(u64::from(*first));
-        }
-        self.long_varint()
+        varint::take(&mut self.rest).ok_or(Malformed)
     }
-
-    #[inline]
-    fn long_varint(&mut self) -> Result<u64, Malformed> {
-        let mut value = 0u64;
-        for (at, byte) in self.rest.iter().take(10).enumerate() {
-            value |= u64::from(byte & 0x7f) << (7 * at);
-            if *byte < 0x80 {
-                self.rest = &self.rest[at + 1..];
-                return Ok(value);
-            }
-        }
-        Err(Malformed)
-    }
-}
-
-/// Appends a varint.
-#[inline]
-pub fn put_varint(mut value: u64, to: &mut Vec<u8>) {
-    while value >= 0x80 {
-        to.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    to.push(value as u8);
 }
 
 /// Appends a varint field.

@@ -1,5 +1,6 @@
 //! Thrift's compact protocol. Source: thrift/doc/specs/thrift-compact-protocol.md.
 use super::{Call, Error, FieldType, Protocol, Result, array, take};
+use metlog_wire::varint;
 
 /// The first byte of a call.
 pub(super) const PROTOCOL_ID: u8 = 0x82;
@@ -40,19 +41,11 @@ impl<'a> Compact<'a> {
 
     #[inline(always)]
     fn varint(&mut self) -> Result<u64> {
-        let first = self.u8()?;
-        if first < 0x80 {
-            return Ok(u64::from(first));
+        match varint::take(&mut self.rest) {
+            Some(value) => Ok(value),
+            None if self.rest.len() < varint::BYTES_MAX => Err(Error::Truncated),
+            None => Err(Error::Malformed),
         }
-        let mut value = u64::from(first & 0x7f);
-        for shift in (7..64).step_by(7) {
-            let byte = self.u8()?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(Error::Malformed)
     }
 
     #[inline(always)]

@@ -1,5 +1,6 @@
 //! The buckets of an OTLP histogram: how they are found in a sketch, and packed into doubles where they cannot be.
 use super::sketch::Bins;
+use crate::wire::varint;
 use std::collections::BTreeMap;
 
 /// Counts by sign (true for negative) and index; sorted, with no zero counts. What they lack of a point's count is in the
@@ -70,13 +71,7 @@ fn place((is_negative, index): (bool, i32)) -> i64 {
 /// The counts as numbers of variable length, seven bytes to a double.
 pub(super) fn pack(buckets: &Buckets) -> Vec<f64> {
     let mut bytes = Vec::new();
-    let mut put = |mut number: u64| {
-        while number >= 0x80 {
-            bytes.push(number as u8 | 0x80);
-            number >>= 7;
-        }
-        bytes.push(number as u8);
-    };
+    let mut put = |number: u64| varint::put(number, &mut bytes);
     let mut next = 0;
     for (key, count) in buckets {
         let distance = place(*key) - next;
@@ -97,18 +92,10 @@ pub(super) fn pack(buckets: &Buckets) -> Vec<f64> {
 
 /// The zeros that fill the last double read as jumps over nothing.
 pub(super) fn unpack(doubles: &[f64]) -> Buckets {
-    let mut bytes = doubles.iter().flat_map(|double| double.to_le_bytes().into_iter().take(BYTES_PER_DOUBLE));
-    let mut take = || {
-        let mut number = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = bytes.next()?;
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                break;
-            }
-        }
-        Some(number)
-    };
+    let bytes: Vec<u8> =
+        doubles.iter().flat_map(|double| double.to_le_bytes().into_iter().take(BYTES_PER_DOUBLE)).collect();
+    let mut rest = bytes.as_slice();
+    let mut take = || varint::take(&mut rest);
     let mut buckets = Buckets::new();
     let mut next = 0_i64;
     while let Some(count) = take() {

@@ -1,5 +1,6 @@
 //! The text form of values, as stored in attribute maps and compared by search.
 use super::{NESTING_MAX, Value};
+use crate::wire::varint;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, NO_PAD, STANDARD};
 use base64::{Engine as _, alphabet};
 use std::io::Write as _;
@@ -119,20 +120,6 @@ enum Field<'a> {
     Other,
 }
 
-/// Takes a varint off the front.
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0_u64;
-    for at in 0..10 {
-        let (first, rest) = bytes.split_first()?;
-        *bytes = rest;
-        value |= u64::from(first & 0x7f) << (7 * at);
-        if first & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
-}
-
 fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
     let (taken, rest) = bytes.split_at_checked(count)?;
     *bytes = rest;
@@ -141,12 +128,12 @@ fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
 
 /// Takes the next field's number and value off the front. `None` for invalid protobuf.
 fn field<'a>(bytes: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
-    let tag = varint(bytes)?;
+    let tag = varint::take(bytes)?;
     let field = match tag & 7 {
-        0 => Field::Varint(varint(bytes)?),
+        0 => Field::Varint(varint::take(bytes)?),
         1 => Field::Fixed64(u64::from_le_bytes(take(bytes, 8)?.try_into().ok()?)),
         2 => {
-            let length = usize::try_from(varint(bytes)?).ok()?;
+            let length = usize::try_from(varint::take(bytes)?).ok()?;
             Field::Bytes(take(bytes, length)?)
         }
         5 => take(bytes, 4).map(|_| Field::Other)?,

@@ -5,6 +5,7 @@ use super::span::{
 };
 use super::{MESSAGE_ORIGIN, encoder::Room, zigzag};
 use crate::span::{SpanKind, Status, Value};
+use crate::varint;
 
 /// Already encoded attributes, events or links.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -48,7 +49,7 @@ impl Encoded {
         name: &str,
         attributes: impl ExactSizeIterator<Item = (&'t str, Value<'t>)>,
     ) {
-        put_varint(&mut self.bytes, zigzag(after_nanos));
+        varint::put(zigzag(after_nanos), &mut self.bytes);
         put_bytes(&mut self.bytes, name.as_bytes());
         self.attributes(attributes);
     }
@@ -65,7 +66,7 @@ impl Encoded {
         self.bytes.extend_from_slice(&trace_id);
         self.bytes.extend_from_slice(&span_id);
         put_bytes(&mut self.bytes, trace_state.as_bytes());
-        put_varint(&mut self.bytes, flags.into());
+        varint::put(flags.into(), &mut self.bytes);
         self.attributes(attributes);
     }
 
@@ -79,11 +80,11 @@ impl Encoded {
         attributes: impl ExactSizeIterator<Item = (&'t str, Value<'t>)>,
         dropped: u32,
     ) {
-        put_varint(&mut self.bytes, attributes.len() as u64);
+        varint::put(attributes.len() as u64, &mut self.bytes);
         for (key, value) in attributes {
             put_attribute(&mut self.bytes, key, value);
         }
-        put_varint(&mut self.bytes, dropped.into());
+        varint::put(dropped.into(), &mut self.bytes);
         self.count += 1;
     }
 
@@ -91,21 +92,13 @@ impl Encoded {
     pub fn dropped_attributes(&mut self, count: u32) {
         if count > 0 && self.bytes.last() == Some(&0) {
             self.bytes.pop();
-            put_varint(&mut self.bytes, count.into());
+            varint::put(count.into(), &mut self.bytes);
         }
     }
 }
 
-fn put_varint(bytes: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    bytes.push(value as u8);
-}
-
 fn put_bytes(bytes: &mut Vec<u8>, text: &[u8]) {
-    put_varint(bytes, text.len() as u64);
+    varint::put(text.len() as u64, bytes);
     bytes.extend_from_slice(text);
 }
 
@@ -118,7 +111,7 @@ fn put_attribute(bytes: &mut Vec<u8>, key: &str, value: Value<'_>) {
         }
         Value::Int(number) => {
             bytes.push(INT);
-            put_varint(bytes, zigzag(number));
+            varint::put(zigzag(number), bytes);
         }
         Value::Double(number) => {
             bytes.push(DOUBLE);

@@ -7,6 +7,7 @@ use arrow_avro::schema::SCHEMA_METADATA_KEY;
 use arrow_avro::writer::WriterBuilder;
 use arrow_avro::writer::format::AvroFormat;
 use bytes::Bytes;
+use metlog_model::wire::varint;
 use metlog_store::checksum::{add_to_avro, check_avro};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -93,10 +94,5 @@ impl AvroFormat for Container {
 
 /// Appends a zigzag varint.
 fn push_length(bytes: &mut Vec<u8>, length: usize) {
-    let mut rest = length << 1;
-    while rest >= 0x80 {
-        bytes.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    bytes.push(rest as u8);
+    varint::put((length as u64) << 1, bytes);
 }

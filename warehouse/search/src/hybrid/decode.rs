@@ -1,6 +1,7 @@
 //! Reads levels and dictionary indices from a page.
 //!
 //! Each function takes `count` numbers of `width` bits, and gives `None` if the bytes do not have them.
+use metlog_model::wire::varint;
 
 enum Run<'b> {
     Repeated(u32),
@@ -25,9 +26,8 @@ fn runs(mut bytes: &[u8], width: usize, count: usize, mut visit: impl FnMut(Run<
     }
     let mut start = 0;
     while start < count {
-        let header_bytes = bytes.iter().take(5).position(|byte| byte & 0x80 == 0)? + 1;
-        let header = bytes[..header_bytes].iter().rev().fold(0, |header, byte| header << 7 | usize::from(byte & 0x7f));
-        let rest = &bytes[header_bytes..];
+        let mut rest = bytes;
+        let header = u32::try_from(varint::take(&mut rest)?).ok()? as usize;
         let length = header >> 1;
         let end = count.min(start + if header & 1 == 0 { length } else { 8 * length });
         if header & 1 == 0 {

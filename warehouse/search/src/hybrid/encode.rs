@@ -1,4 +1,5 @@
 //! Writes levels and dictionary indices into a page.
+use metlog_model::wire::varint;
 
 /// The lengths of a page's lists, as pairs of a length and its number of consecutive rows.
 #[derive(Default)]
@@ -87,24 +88,16 @@ fn pack_wide<const BYTES: usize>(indices: &[u32], bytes: &mut [u8]) {
     }
 }
 
-fn put_varint(mut number: u64, page: &mut Vec<u8>) {
-    while number >= 0x80 {
-        page.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    page.push(number as u8);
-}
-
 /// Appends a run of one value.
 fn repeated(count: usize, value: &[u8], page: &mut Vec<u8>) {
-    put_varint((count as u64) << 1, page);
+    varint::put((count as u64) << 1, page);
     page.extend_from_slice(value);
 }
 
 /// Appends a bit-packed run of zeros, padded to a multiple of eight values, and returns its bytes.
 fn packed(count: usize, width: usize, page: &mut Vec<u8>) -> &mut [u8] {
     let groups = count.div_ceil(8);
-    put_varint((groups as u64) << 1 | 1, page);
+    varint::put((groups as u64) << 1 | 1, page);
     let start = page.len();
     page.resize(start + groups * width, 0);
     &mut page[start..]

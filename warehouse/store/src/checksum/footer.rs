@@ -2,6 +2,7 @@
 //!
 //! A footer is a struct in Thrift's compact protocol. The `parquet` crate can only encode one anew, without the fields
 //! that it does not know, and panics on some damaged ones.
+use metlog_model::wire::varint;
 
 const STOP: u8 = 0;
 const TRUE: u8 = 1;
@@ -81,9 +82,8 @@ fn encode_list(key_values: &[(&str, &str)]) -> Vec<u8> {
     let short_size = key_values.len().min(LONG_LIST.into()) as u8;
     let mut bytes = vec![short_size << 4 | STRUCT];
     if short_size == LONG_LIST {
-        bytes.extend(encode_varint(key_values.len() as u64));
+        varint::put(key_values.len() as u64, &mut bytes);
     }
-    let binary = |text: &str| [&encode_varint(text.len() as u64), text.as_bytes()].concat();
     for (key, value) in key_values {
         bytes.extend(encode_struct(&[
             Field { id: KEY, kind: BINARY, value: &binary(key) },
@@ -102,7 +102,7 @@ fn encode_struct(fields: &[Field<'_>]) -> Vec<u8> {
             _ => {
                 let zigzag = (field.id << 1 ^ field.id >> 15).cast_unsigned();
                 bytes.push(field.kind);
-                bytes.extend(encode_varint(zigzag.into()));
+                varint::put(zigzag.into(), &mut bytes);
             }
         }
         bytes.extend(field.value);
@@ -112,13 +112,10 @@ fn encode_struct(fields: &[Field<'_>]) -> Vec<u8> {
     bytes
 }
 
-fn encode_varint(mut number: u64) -> Vec<u8> {
+fn binary(text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
-    while number >= 0x80 {
-        bytes.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    bytes.push(number as u8);
+    varint::put(text.len() as u64, &mut bytes);
+    bytes.extend(text.as_bytes());
     bytes
 }
 
@@ -135,15 +132,7 @@ impl<'b> Input<'b> {
     }
 
     fn varint(&mut self) -> Option<u64> {
-        let mut number = 0;
-        for shift in (0..u64::BITS).step_by(7) {
-            let byte = self.byte()?;
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Some(number);
-            }
-        }
-        None
+        varint::take(&mut self.0)
     }
 
     fn binary(&mut self) -> Option<&'b [u8]> {

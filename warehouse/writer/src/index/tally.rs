@@ -5,11 +5,10 @@ use crate::rows::Rows;
 use arrow::array::{Array, ArrayAccessor, AsArray};
 use arrow::datatypes::{DataType, Float64Type, Int32Type, Int64Type, TimestampMicrosecondType};
 use hashbrown::HashMap;
-use metlog_model::time::SECOND;
+use metlog_model::time::MINUTE;
 use metlog_search::dimensions::{Dimension, OF_TABLES};
 use metlog_search::tally::{CONNECTION_NAMES, Detail, Tally, TallyColumn, Value, authority, duration_bucket};
 
-const MINUTE: i64 = 60 * SECOND;
 /// With fewer rows in an average group, a tally would save little time, and take more than two bytes for each row.
 const GROUP_ROWS_MIN: usize = 8;
 
