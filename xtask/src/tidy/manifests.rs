@@ -43,6 +43,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("s3-tests", ""),
     ("xtask", ""),
     ("test-features", "metlog"),
+    ("test-libraries", ""),
     ("schemas-fuzz", "wire schemas"),
     ("listener-fuzz", "listener"),
 ];
@@ -57,7 +58,9 @@ pub fn check(breaches: &mut Vec<String>) -> TaskResult {
     imports(&tree(&[&direct[..], &["--no-dedupe"]].concat())?, breaches);
     let with_features =
         |selection: &[&str]| tree(&[selection, &["--prefix", "none", "--format", "{p} [{f}]"]].concat());
-    shared_build(&with_features(&["--edges", "normal,build"])?, &with_features(&["--workspace"])?, breaches);
+    let tests = with_features(&["--workspace"])?;
+    shared_build(&with_features(&["--edges", "normal,build"])?, &tests, "xtask/features", breaches);
+    shared_build(&with_features(&["--package", "metlog-test-libraries"])?, &tests, "xtask/libraries", breaches);
     small_agent(&tree(&["--package", AGENT, "--edges", "normal,build", "--prefix", "none"])?, breaches);
     let released = with_features(&["--package", BINARY, "--package", AGENT, "--edges", "normal,build"])?;
     no_test_features(&released, breaches);
@@ -98,11 +101,11 @@ fn small_agent(tree: &str, breaches: &mut Vec<String>) {
     }
 }
 
-/// Every package of the demo has the same features in the tests, so that it is compiled once.
-fn shared_build(demo: &str, tests: &str, breaches: &mut Vec<String>) {
+/// Every package of a smaller build has the same features in the workspace's tests, so that it is compiled once.
+fn shared_build(smaller: &str, tests: &str, directory: &str, breaches: &mut Vec<String>) {
     let packages = |tree: &str| -> BTreeSet<String> { tree.lines().map(|line| line.replace(" (*)", "")).collect() };
-    for package in packages(demo).difference(&packages(tests)) {
-        breaches.push(format!("{package}: the tests turn on more features; add them to xtask/features/Cargo.toml"));
+    for package in packages(smaller).difference(&packages(tests)) {
+        breaches.push(format!("{package}: the tests turn on more features; add them to {directory}/Cargo.toml"));
     }
 }
 
@@ -162,7 +165,7 @@ mod tests {
     #[test]
     fn reports_features_that_only_the_tests_turn_on() {
         let mut breaches = Vec::new();
-        shared_build("a v1 [x]\nb v1 [] (*)", "a v1 [x,y]\nb v1 []\nc v1 []", &mut breaches);
+        shared_build("a v1 [x]\nb v1 [] (*)", "a v1 [x,y]\nb v1 []\nc v1 []", "xtask/features", &mut breaches);
         assert_eq!(breaches.len(), 1);
         assert!(breaches[0].starts_with("a v1 [x]: "));
     }
