@@ -19,7 +19,8 @@ permissions:
   contents: read
 concurrency:
   group: ${{ github.event_name }}-${{ github.ref }}-${{ inputs.stages }}
-  cancel-in-progress: true
+  # On main, a later run does not test an earlier push's change.
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
   test:
     runs-on: ubuntu-latest
@@ -30,10 +31,13 @@ jobs:
     timeout-minutes: 180
     env:
       XDG_CACHE_HOME: /cache
+      CARGO_BUILD_BUILD_DIR: /cache/metlog/build
+      # Incremental state would not fit into the cache.
+      CARGO_INCREMENTAL: 0
     steps:
       - uses: actions/checkout@v4
         with:
-          # The stage `pytest-full` builds an earlier commit.
+          # The stages are chosen by what has changed since an earlier commit.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v4
@@ -56,4 +60,9 @@ jobs:
         run: |
           mkdir /opt/metlog
           for archive in dist/*/*-linux.tar.gz; do tar -xzf "$archive" --strip-components=1 -C /opt/metlog; done
-      - run: .ci/run ${{ inputs.artifact && '--binary /opt/metlog/bin/metlog' || '' }} ${{ inputs.stages }}
+      - env:
+          BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
+        # A run that was started by hand, or by a forced push, has no base.
+        run: |
+          if git cat-file -e "$BASE^{commit}"; then set -- --since "$BASE"; else set -- --all; fi
+          .ci/run "$@" ${{ inputs.artifact && '--binary /opt/metlog/bin/metlog' || '' }} ${{ inputs.stages }}

@@ -32,7 +32,6 @@ jobs:
         stages:
           - tidy lint dependencies rust advisories promql
           - toy crates targets
-          - deploy
     uses: ./.github/workflows/ci.yml
     with:
       stages: ${{ matrix.stages }}
@@ -45,6 +44,8 @@ jobs:
           - page clients pytest openapi engines graphite kills tracers flight iceberg otlp alerts statsd notebook
           - manual manual-full mesh kafka carbon s3
           - pytest-full prometheus
+          - views logs fleet warehouse queries metrics
+          - deploy
           - hive trino spark
           - attacks directions fabric fuzz
     uses: ./.github/workflows/ci.yml

@@ -26,9 +26,12 @@ fn run(name: &str) -> (Vec<Vec<u8>>, Vec<String>) {
 }
 
 fn command(name: &str) -> Command {
-    // `<target>/debug/deps/examples-…` runs this, `<target>/debug/examples/<name>` is the example.
+    // This program is `<build directory>/<profile>/deps/examples-…`.
     let this = std::env::current_exe().unwrap();
-    let path = this.parent().unwrap().parent().unwrap().join("examples").join(name);
+    let profile = this.iter().nth_back(2).unwrap();
+    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    let workspace = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let path = workspace.join(target).join(profile).join("examples").join(name);
     assert!(path.exists(), "{} is not built: `cargo test -p metlog --all-features` builds it", path.display());
     Command::new(path)
 }

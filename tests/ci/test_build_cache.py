@@ -1,41 +1,99 @@
-"""`.ci/run` tests the clone that it is in, although all clones share one build directory."""
+"""Clones and `.ci/run` share one build of the dependencies, and none ever runs another's code."""
 
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
+LONG_AGO = 1_000_000_000
 
 
-def make_clone(directory):
-    """A project with the real `.ci/run`, and an xtask that prints the directory's name."""
-    files = {
-        "Cargo.toml": '[package]\nname = "xtask"\nedition = "2024"\n[workspace]\n',
-        ".cargo/config.toml": '[alias]\nxtask = "run --offline --"\n',
-        ".ci/run": (ROOT / ".ci/run").read_text(),
-        "src/main.rs": f'fn main() {{ print!("{directory.name}"); }}\n',
-    }
-    for name, text in files.items():
-        (directory / name).parent.mkdir(parents=True, exist_ok=True)
-        (directory / name).write_text(text)
-    shutil.copy(ROOT / "rust-toolchain.toml", directory)
-    subprocess.run(["git", "init", "--quiet", directory], check=True)
-    return directory
+@pytest.fixture(autouse=True)
+def own_caches(tmp_path, monkeypatch):
+    for name in [name for name in os.environ if name.startswith(("CARGO_", "CLIPPY_", "GIT_"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("CARGO_HOME", str(tmp_path / "cargo"))
+    monkeypatch.setenv("METLOG_CACHE", str(tmp_path / "cache"))
+    write(tmp_path / "library/Cargo.toml", manifest("library"))
+    write(tmp_path / "library/src/lib.rs", "")
 
 
-def test_each_clone_runs_its_own_code_and_a_repeat_compiles_nothing(tmp_path):
-    first, second = make_clone(tmp_path / "first"), make_clone(tmp_path / "second clone")
-    environment = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target")}
-    for clone, compiles in [(first, True), (second, True), (second, False), (first, True)]:
-        run = subprocess.run(["bash", clone / ".ci/run"], env=environment, capture_output=True, text=True, check=False)
-        assert (run.returncode, run.stdout, "Compiling" in run.stderr) == (0, clone.name, compiles), run.stderr
+def write(file, text):
+    """All files have the same old time, so that only their content can tell them apart."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text)
+    os.utime(file, (LONG_AGO, LONG_AGO))
 
 
-def test_clone_with_a_development_build_reuses_it(tmp_path):
-    clone = make_clone(tmp_path / "built")
-    environment = {name: value for name, value in os.environ.items() if name != "CARGO_TARGET_DIR"}
-    environment["XDG_CACHE_HOME"] = str(tmp_path / "cache")
-    subprocess.run(["cargo", "build", "--offline"], cwd=clone, env=environment, check=True)
-    run = subprocess.run(["bash", clone / ".ci/run"], env=environment, capture_output=True, text=True, check=False)
-    assert (run.returncode, run.stdout, "Compiling" in run.stderr) == (0, "built", False), run.stderr
+def manifest(name):
+    return f'[package]\nname = "{name}"\nedition = "2024"\n'
+
+
+def say(clone, word):
+    write(clone / "src/word.rs", f'pub const WORD: &str = "{word}";')
+
+
+def make_clone(clone, word):
+    """A project with the real `.ci/run` and Cargo settings, and an xtask that prints the word."""
+    dependencies = f'[dependencies]\nmember.path = "member"\nlibrary.path = "{clone.parent}/library"\n'
+    write(clone / "Cargo.toml", manifest("xtask") + "[workspace]\n" + dependencies)
+    write(clone / "member/Cargo.toml", manifest("member"))
+    write(clone / "member/src/lib.rs", "")
+    write(clone / "src/main.rs", 'mod word; fn main() { print!("{}", word::WORD); }')
+    say(clone, word)
+    write(clone / ".cargo/config.toml", (ROOT / ".cargo/config.toml").read_text().replace("run --quiet", "run"))
+    shutil.copytree(ROOT / ".ci", clone / ".ci")
+    for name in [".cargo/per-clone", ".gitignore", "rust-toolchain.toml"]:
+        shutil.copy(ROOT / name, clone / name)
+    run(clone, "git init && git add . && git -c user.name=test -c user.email=test@example.org commit -m.")
+    return clone
+
+
+def run(clone, command):
+    """Returns the output, and the crates that were compiled."""
+    done = subprocess.run(command, shell=True, cwd=clone, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout, set(re.findall(r"Compiling (\w+)", done.stderr))
+
+
+def test_ci_compiles_exactly_the_crates_whose_content_changed(tmp_path):
+    first = make_clone(tmp_path / "first", "one")
+    assert run(first, ".ci/run") == ("one", {"library", "member", "xtask"})
+    assert run(make_clone(tmp_path / "same", "one"), ".ci/run") == ("one", set())
+    assert run(make_clone(tmp_path / "another clone", "two"), ".ci/run") == ("two", {"xtask"})
+    assert run(first, ".ci/run") == ("one", {"xtask"})
+    say(first, "new")
+    assert run(first, ".ci/run") == ("new", {"xtask"})
+
+
+def test_ci_keeps_no_file_of_an_earlier_run(tmp_path):
+    clone = make_clone(tmp_path / "clone", "one")
+    run(clone, ".ci/run")
+    say(tmp_path / "cache/ci", "edited in the copy")
+    write(tmp_path / "cache/ci/build.rs", "left behind")
+    assert run(clone, ".ci/run")[0] == "one"
+    (clone / "src/word.rs").unlink()
+    with pytest.raises(AssertionError, match="file not found for module `word`"):
+        run(clone, ".ci/run")
+
+
+def test_working_clones_and_ci_share_only_the_dependencies(tmp_path):
+    first = make_clone(tmp_path / "first", "one")
+    second = make_clone(tmp_path / "second", "two")
+    assert run(first, "cargo run") == ("one", {"library", "member", "xtask"})
+    assert run(second, "cargo run") == ("two", {"member", "xtask"})
+    assert run(make_clone(tmp_path / "third", "six"), ".ci/run") == ("six", {"member", "xtask"})
+    assert run(first, ".ci/run") == ("one", set())
+
+
+def test_clippy_does_not_trust_its_verdict_on_another_clone(tmp_path):
+    clean = make_clone(tmp_path / "clean", "one")
+    faulty = make_clone(tmp_path / "faulty", "one")
+    write(faulty / "member/src/lib.rs", "fn unused() {}")
+    run(clean, "cargo clippy --workspace -- -D warnings")
+    with pytest.raises(AssertionError, match="never used"):
+        run(faulty, "cargo clippy --workspace -- -D warnings")

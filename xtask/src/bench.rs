@@ -1,10 +1,10 @@
-//! `cargo xtask bench`: benchmarks of the whole process, on the release binary.
+//! `cargo xtask bench`: benchmarks of the whole process, on the profile `checks`.
 use crate::TaskResult;
 use crate::arguments::Arguments;
 use crate::command::run;
 use crate::stages::{NOTEBOOK, script};
 use crate::tools::{self, PYTHON, Tool};
-use crate::workspace::{cargo, packaged_binaries, release_binary};
+use crate::workspace::{cargo, checks_binaries};
 
 /// Options that are passed on to a script as they are.
 const SETTINGS: [&str; 7] = ["--million", "--megabytes", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
@@ -58,8 +58,7 @@ pub fn measure(arguments: &Arguments) -> TaskResult {
             tools::install(&[LNAV])?;
         }
         let mut script = script(*python, file);
-        let build = if *name == "host" { packaged_binaries } else { release_binary };
-        script.args(*before).arg(arguments.binary_or(build)?);
+        script.args(*before).arg(arguments.binary_or(checks_binaries)?);
         script.args(SETTINGS.iter().flat_map(|setting| arguments.forward(setting)));
         script.args(SWITCHES.into_iter().filter(|switch| arguments.has(switch)));
         for option in FILES.into_iter().chain(["--against"]) {
@@ -69,7 +68,8 @@ pub fn measure(arguments: &Arguments) -> TaskResult {
         }
         return run(&mut script);
     }
-    let mut flood = cargo(&["bench", "--locked", "--package", "metlog-cli", "--bench", "flood", "--"]);
+    let mut flood =
+        cargo(&["bench", "--profile", "checks", "--locked", "--package", "metlog-cli", "--bench", "flood", "--"]);
     for option in ["--binary", "--against"] {
         if let Some(binary) = arguments.file(option)? {
             flood.arg(option).arg(binary);

@@ -59,13 +59,6 @@ pub fn wrap<'a>(script: &'a mut Command, inner: &Command) -> &'a mut Command {
     script.arg(inner.get_program()).args(inner.get_args())
 }
 
-/// The same command, yielding the processor to others. The lowest priority would starve it on a busy machine.
-pub fn at_low_priority(inner: &Command) -> Command {
-    let mut nice = Command::new("nice");
-    wrap(nice.args(["-n", "10"]), inner);
-    nice
-}
-
 /// Copies the command's output to `to`, and returns its lines.
 fn tee(command: &mut Command, mut to: impl Write + Send + 'static) -> std::io::Result<(ExitStatus, Vec<String>)> {
     let (reader, writer) = std::io::pipe()?;
@@ -106,13 +99,5 @@ mod tests {
             tee(Command::new("sh").args(["-c", "echo FAIL early >&2; seq 20; exit 3"]), std::io::sink()).unwrap();
         assert_eq!(status.code(), Some(3));
         assert_eq!(quote(&output).replace("\n  |", ""), " FAIL early 1 2 3 4 5 6 7 13 14 15 16 17 18 19 20");
-    }
-
-    #[test]
-    fn low_priority_keeps_arguments_and_environment() {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", "echo $WORD $(nice)"]).env("WORD", "kept");
-        let own: i32 = output(&mut Command::new("nice")).unwrap().trim().parse().unwrap();
-        assert_eq!(output(&mut at_low_priority(&shell)).unwrap(), format!("kept {}\n", (own + 10).min(19)));
     }
 }

@@ -25,7 +25,7 @@ pub fn run() -> Result<(), String> {
     let count = |case: &str| {
         let mut bench = cargo(&["bench", "--locked", "--quiet", "--package", "metlog-benches", "--features", "run"]);
         // Run only this case, once.
-        bench.args(["--bench", "decode", "--", "--test", "--exact", case]);
+        bench.args(["--profile", "checks", "--bench", "decode", "--", "--test", "--exact", case]);
         bench.env(runner(), "valgrind --tool=callgrind --callgrind-out-file=/dev/null");
         let output = bench.output().map_err(|error| format!("cargo: {error}"))?;
         let said = String::from_utf8_lossy(&output.stderr);

@@ -4,6 +4,7 @@ mod bench;
 mod command;
 mod configuration;
 mod instructions;
+mod parallel;
 mod paths;
 mod release;
 mod stages;
@@ -16,14 +17,16 @@ use arguments::Arguments;
 use paths::root;
 use stages::Context;
 use std::process::ExitCode;
-use workspace::{packaged_binaries, release_binary};
+use workspace::{checks_binaries, packaged_binaries};
 
 /// An error is only ever printed.
 type TaskResult = Result<(), String>;
 
 const HELP: &str = "\
-cargo xtask test [--binary FILE] [STAGE…]    the stages of CI, or those named, unless they passed with the same inputs
-cargo xtask test --again …                   the same, even if they did
+cargo xtask test [--since COMMIT]            the stages of CI that the change calls for
+cargo xtask test --all [--binary FILE]       all stages of CI
+cargo xtask test [--binary FILE] STAGE…      those named
+cargo xtask test --again …                   even those that have passed with the same inputs
 cargo xtask test --full …                    also the stages that need root, a quiet machine or minutes, all optimised
 cargo xtask proven [--full] [--binary FILE] [STAGE…]
                                              each stage's recorded result and duration for the present files
@@ -81,8 +84,8 @@ cargo xtask fuzz [--binary FILE] [--seconds N] [TARGET…]
                                              the decoders under libFuzzer, for ten seconds each by default
 cargo xtask instructions                     what the decoders cost, in instructions; needs valgrind
 
-Where no binary is named, the stages of CI use the development build, and the full tier the profile `checks`. Packages,
-the stage `deploy` and `bench host` use the profile `dist`, and other measurements the release build.
+Where no binary is named, the stages of CI use the development build, and the full tier and measurements the profile
+`checks`. Only `package` and `release` use the profile `dist`.
 metlog-agent is taken from the directory of the binary.";
 
 fn main() -> ExitCode {
@@ -98,10 +101,11 @@ fn main() -> ExitCode {
 
 fn dispatch(command: &str, words: impl Iterator<Item = String>) -> TaskResult {
     let parse = |known: &[&str]| Arguments::parse(words, known);
-    let on_release =
-        |arguments: Arguments| arguments.binary_or(release_binary).map(|binary| Context { binary, arguments });
+    let optimised =
+        |arguments: Arguments| arguments.binary_or(checks_binaries).map(|binary| Context { binary, arguments });
     match command {
-        "test" => suite::test(&parse(&["--again", "--binary", "--full"])?),
+        "test" => suite::test(&parse(&["--again", "--all", "--binary", "--full", "--since"])?),
+        "stage" => suite::run_with_limit(&parse(&["--binary"])?),
         "proven" => suite::proven(&parse(&["--binary", "--full"])?),
         "setup" => {
             suite::install(&parse(&["--full"])?)?;
@@ -110,17 +114,24 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> TaskResult {
         }
         "tidy" => tidy::check(),
         "reference" => reference(&parse(&[])?),
-        "clients" | "deploy" | "kafka" | "otlp" | "pytest" => suite::run_one(command, parse(&["--binary"])?),
+        "clients" | "deploy" | "kafka" | "otlp" => suite::run_one(command, parse(&["--binary"])?),
+        "pytest" => {
+            let mut arguments = parse(&["--binary"])?;
+            if arguments.names.is_empty() {
+                arguments.names.push("tests".to_owned());
+            }
+            suite::run_one(command, arguments)
+        }
         "attack" => suite::run_one("attacks", parse(&["--binary"])?),
         "page" => suite::run_one(command, parse(&["--binary", "--shots"])?),
-        "fabric" => stages::mesh::measure(&on_release(parse(&["--binary", "--write"])?)?, command),
+        "fabric" => stages::mesh::measure(&optimised(parse(&["--binary", "--write"])?)?, command),
         "mesh" => {
             let mut arguments = parse(&["--binary", "--write"])?;
             if arguments.names.is_empty() {
                 return suite::run_one(command, arguments);
             }
             let measurement = arguments.names.remove(0);
-            stages::mesh::measure(&on_release(arguments)?, &measurement)
+            stages::mesh::measure(&optimised(arguments)?, &measurement)
         }
         "package" => {
             let arguments = parse(&["--binary"])?;

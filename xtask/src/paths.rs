@@ -1,7 +1,7 @@
 //! Where the workspace, the installed tools and the build outputs are.
 use std::path::{Path, PathBuf};
 
-/// The workspace directory. Determined at run time, since clones that share build outputs also share this program.
+/// The workspace directory.
 pub fn root() -> PathBuf {
     let manifest = std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| PathBuf::from("xtask"), PathBuf::from);
     manifest.parent().map_or_else(PathBuf::new, Path::to_owned)
@@ -16,7 +16,7 @@ pub fn cache() -> PathBuf {
         .unwrap_or_else(|| root().join("target/cache"))
 }
 
-/// Where Cargo puts what it builds.
+/// Where Cargo puts the programs that it builds.
 pub fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }

@@ -16,20 +16,17 @@ pub fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
-/// The README's test command. Selecting fewer packages would change features, and compile DataFusion again.
+/// The README's test command, with a time limit and the time of each test.
 pub fn cargo_test(arguments: &[&str]) -> Command {
-    cargo(&[&["test", "--workspace", "--locked"], arguments].concat())
+    let runner = "target.'cfg(unix)'.runner='.ci/timed-tests'";
+    cargo(&[&["test", "--workspace", "--locked", "--config", runner], arguments].concat())
 }
 
-/// Builds the binary that `cargo install` gives.
-pub fn release_binary() -> Result<PathBuf, String> {
-    run(&mut cargo(&["build", "--release", "--locked", "--package", "metlog-cli"]))?;
-    Ok(target().join("release/metlog"))
-}
-
-/// Where [`packaged_binaries`] puts `metlog`.
-pub fn packaged_binary_path() -> PathBuf {
-    target().join("dist/metlog")
+/// Builds `metlog` for benchmarks and the full tier, with `metlog-agent` beside it.
+pub fn checks_binaries() -> Result<PathBuf, String> {
+    let programs = ["--package", "metlog-cli", "--package", "metlog-agent"];
+    run(cargo(&["build", "--profile", "checks", "--locked"]).args(programs))?;
+    Ok(target().join("checks/metlog"))
 }
 
 /// Builds `metlog` as packages have it, with `metlog-agent` beside it.
@@ -38,7 +35,7 @@ pub fn packaged_binaries() -> Result<PathBuf, String> {
     for package in ["metlog-cli", "metlog-agent"] {
         run(&mut cargo(&["build", "--profile", "dist", "--locked", "--package", package]))?;
     }
-    Ok(packaged_binary_path())
+    Ok(target().join("dist/metlog"))
 }
 
 /// Files that git tracks, plus new ones that it does not ignore, so that checks see them before they are committed.

@@ -51,15 +51,25 @@ pub fn release(binary: &Path, directory: &Path) -> TaskResult {
 pub fn test(context: &Context) -> TaskResult {
     let cache = cache();
     let arguments = &context.arguments;
+    let binary = stripped(&context.binary, &cache.join("stripped"))?;
     debian(&cache.join("debian.tar"))?;
     if ["archives", "deb", "wheel"].iter().any(|check| arguments.selects(check)) {
-        release(&context.binary, &cache.join("packages"))?;
+        release(&binary, &cache.join("packages"))?;
     }
-    let mut script = context.script(PYTHON, "tests/deploy");
+    let mut script = super::script(PYTHON, "tests/deploy");
     if arguments.selects("compose") {
         script.env("METLOG_TEST_RUST_DEMO", rust_demo()?);
     }
-    run(script.arg(cache).args(&arguments.names))
+    run(script.args([binary, cache]).args(&arguments.names))
+}
+
+/// Copies both programs without their symbols, which the profile `checks` keeps and a Debian package must not have.
+fn stripped(binary: &Path, directory: &Path) -> Result<PathBuf, String> {
+    std::fs::create_dir_all(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+    for (name, program) in [("metlog", binary), ("metlog-agent", &binary.with_file_name("metlog-agent"))] {
+        run(Command::new("strip").arg(program).arg("-o").arg(directory.join(name)))?;
+    }
+    Ok(directory.join("metlog"))
 }
 
 fn rust_demo() -> Result<PathBuf, String> {

@@ -22,7 +22,7 @@ pub fn test(context: &Context) -> crate::TaskResult {
     // Only our own crates are instrumented, and flags by package are an unstable feature of Cargo.
     let mut build =
         cargo(&["build", "--locked", "--package", "metlog-schemas-fuzz", "--features", "run", "-Zprofile-rustflags"]);
-    build.env("RUSTC_BOOTSTRAP", "1").env("CARGO_TARGET_DIR", &built).args(["--config", "profile.dev.debug=false"]);
+    build.env("RUSTC_BOOTSTRAP", "1").env("CARGO_TARGET_DIR", &built).env("CARGO_BUILD_BUILD_DIR", &built);
     for package in INSTRUMENTED {
         build.arg("--config").arg(format!("profile.dev.package.{package}.rustflags={COVERAGE}"));
         build.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=1"));

@@ -1,7 +1,8 @@
 //! Linters and type checkers for Rust, Python, JavaScript and workflows, and the policy for dependencies.
 use super::page;
 use crate::TaskResult;
-use crate::command::{self, at_low_priority, output, output_of_any_status};
+use crate::command::{output, output_of_any_status, run};
+use crate::parallel::both;
 use crate::paths::{cache, read};
 use crate::tools::Tool;
 use crate::workspace::{cargo, files};
@@ -24,11 +25,21 @@ pub fn check() -> TaskResult {
     let scripts = checked(files()?, &read(EXEMPT)?)?;
     let optional_targets =
         "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets,metlog-benches/run,metlog-s3-tests/run";
-    let clippy =
-        ["clippy", "--workspace", "--locked", "--all-targets", "--features", optional_targets, "--", "-D", "warnings"];
-    // Clippy is last: while it runs, the Rust tests could not begin, since it holds Cargo's lock.
-    let outcomes = [python(&scripts), javascript(&scripts), web_ui(), workflows(&scripts), run(&cargo(&clippy))];
-    let failures: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
+    let clippy = [
+        "clippy",
+        "--workspace",
+        "--locked",
+        "--all-targets",
+        "--keep-going",
+        "--features",
+        optional_targets,
+        "--",
+        "-D",
+        "warnings",
+    ];
+    let (of_scripts, of_rust) =
+        both(|| [python(&scripts), javascript(&scripts), web_ui(), workflows(&scripts)], || run(&mut cargo(&clippy)));
+    let failures: Vec<String> = of_scripts.into_iter().chain([of_rust]).filter_map(Result::err).collect();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 
@@ -52,12 +63,7 @@ pub fn missing_advisories() -> Option<String> {
 
 fn deny(checks: &[&str]) -> TaskResult {
     let check = ["--workspace", "--locked", "check", "--config", "xtask/lint/deny.toml", "--hide-inclusion-graph"];
-    command::run(CARGO_DENY.command("cargo-deny").args(check).args(checks))
-}
-
-/// Linters run beside the Rust tests, and must not slow them down.
-fn run(linter: &Command) -> TaskResult {
-    command::run(&mut at_low_priority(linter))
+    run(CARGO_DENY.command("cargo-deny").args(check).args(checks))
 }
 
 fn python(scripts: &[PathBuf]) -> TaskResult {
@@ -95,7 +101,7 @@ fn javascript(scripts: &[PathBuf]) -> TaskResult {
     let mut tsc = NODE.command("tsc");
     tsc.args(["--noEmit", "--strict", "--allowJs", "--checkJs", "--pretty", "false", "--module", "nodenext"]);
     tsc.args(["--target", "es2022", "--types", "node", "--typeRoots"]).arg(NODE.path().join("@types"));
-    let (is_clean, report) = output_of_any_status(&mut at_low_priority(tsc.args(&source)))?;
+    let (is_clean, report) = output_of_any_status(tsc.args(&source))?;
     if !is_clean && !report.contains("error TS") {
         return Err(format!("tsc failed:\n{report}"));
     }

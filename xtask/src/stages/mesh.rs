@@ -28,8 +28,17 @@ pub fn measure(context: &Context, name: &str) -> TaskResult {
     tools::install(needs)?;
     let mut script = context.script(PYTHON, file);
     if name == "simulation" {
-        run(&mut cargo(&["build", "--release", "--locked", "--package", "metlog-mesh", "--example", "plan"]))?;
-        script.arg(target().join("release/examples/plan"));
+        run(&mut cargo(&[
+            "build",
+            "--profile",
+            "checks",
+            "--locked",
+            "--package",
+            "metlog-mesh",
+            "--example",
+            "plan",
+        ]))?;
+        script.arg(target().join("checks/examples/plan"));
     }
     run(script.args(&context.arguments.names).args(context.arguments.forward("--write")))
 }

@@ -11,6 +11,7 @@ mod packages;
 pub mod page;
 mod prometheus;
 mod promql;
+pub mod pytest;
 mod tracing;
 
 use crate::TaskResult;
@@ -20,17 +21,17 @@ use crate::paths::{cache, root};
 use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
 use crate::workspace::{cargo, cargo_test};
-use Lane::{Alone, Lint, Source, System};
+use Lane::{Alone, Source, Static, System};
+use pytest::{FLEET, LOGS, METRICS, QUERIES, VIEWS, WAREHOUSE};
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 pub struct Stage {
     pub name: &'static str,
     pub tier: Tier,
     pub lane: Lane,
     pub needs: &'static [Tool],
-    /// Whether it needs the very build that packages contain, rather than a quicker one.
-    pub tests_packages: bool,
     /// Why it can check nothing on this machine, if so. It is then reported as skipped.
     pub obstacle: fn() -> Option<String>,
     pub run: fn(&Context) -> TaskResult,
@@ -38,7 +39,7 @@ pub struct Stage {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Tier {
-    /// Deterministic, and needs no root.
+    /// Deterministic, and needs no root. Some run only after certain changes: see `suite/change.rs`.
     Ci,
     /// Needs root, a quiet machine, another build or minutes of waiting.
     Full,
@@ -47,10 +48,10 @@ pub enum Tier {
 /// When a stage runs. The stages of a lane start in the order of [`STAGES`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// Before the others; needs no binary.
+    /// First, before anything is built. If one fails, the other lanes do not run.
+    Static,
+    /// Compiles what it tests.
     Source,
-    /// Beside `Source`, in the time that the Rust tests spend waiting; needs no binary.
-    Lint,
     /// Several at a time, so they must share no port or directory.
     System,
     /// Last, with the machine to itself.
@@ -67,7 +68,12 @@ impl Lane {
 impl Stage {
     /// Whether it tests the binary rather than the source.
     pub fn needs_binary(&self) -> bool {
-        !matches!(self.lane, Source | Lint)
+        !matches!(self.lane, Static | Source)
+    }
+
+    /// After this long it is taken to hang.
+    pub fn time_limit(&self) -> Duration {
+        Duration::from_mins(if self.tier == Tier::Ci { 30 } else { 60 })
     }
 }
 
@@ -101,16 +107,12 @@ pub fn script(python: Tool, file: &str) -> Command {
 pub const GRAPHITE: Tool = Python("graphite");
 pub const NOTEBOOK: Tool = Python("notebook");
 const PYTEST: Tool = Python("pytest");
-const LOGGER: Tool = Tool::System("logger", "bsdutils");
 const CURL: Tool = Tool::System("curl", "curl");
 const RSYNC: Tool = Tool::System("rsync", "rsync");
 const RCLONE: Tool = Tool::System("rclone", "rclone");
 const FAKETIME: Tool = Tool::System("faketime", "faketime");
 const HELM: Tool = Conda("helm", &["kubernetes-helm=4.2.0"]);
 const NGINX: Tool = Conda("nginx", &["nginx=1.31.1"]);
-const RSYSLOG: Tool = Tool::System("/usr/sbin/rsyslogd", "rsyslog");
-const RSYSLOG_TLS: Tool = Tool::System("/usr/share/doc/rsyslog-gnutls", "rsyslog-gnutls");
-const RSYSLOG_BULK: Tool = Tool::System("/usr/share/doc/rsyslog-elasticsearch", "rsyslog-elasticsearch");
 const JOURNAL_REMOTE: Tool = Tool::System("/lib/systemd/systemd-journal-remote", "systemd-journal-remote");
 const NODE_EXPORTER: Tool = Tool::System("prometheus-node-exporter", "prometheus-node-exporter");
 const KUBERNETES: Tool = Conda("kubernetes", &["kubernetes-server=1.34.3", "etcd=3.4.16"]);
@@ -118,7 +120,7 @@ const ALERTMANAGER: Tool = Tool::System("prometheus-alertmanager", "prometheus-a
 const SEAWEEDFS: Tool = Conda("seaweedfs", &["seaweedfs=4.18"]);
 
 const fn ci(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> TaskResult) -> Stage {
-    Stage { name, tier: Tier::Ci, lane, needs, tests_packages: false, obstacle: || None, run }
+    Stage { name, tier: Tier::Ci, lane, needs, obstacle: || None, run }
 }
 
 const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> TaskResult) -> Stage {
@@ -127,9 +129,9 @@ const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&C
 
 #[rustfmt::skip]
 pub const STAGES: &[Stage] = &[
-    ci("tidy", Source, &[], |_| crate::tidy::check().and_then(|()| formatting())),
-    ci("lint", Lint, lint::NEEDS, |_| lint::check()),
-    ci("dependencies", Source, &[lint::CARGO_DENY], |_| lint::dependencies()),
+    ci("tidy", Static, &[], |_| crate::tidy::check().and_then(|()| formatting())),
+    ci("dependencies", Static, &[lint::CARGO_DENY], |_| lint::dependencies()),
+    ci("lint", Static, lint::NEEDS, |_| lint::check()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
     Stage { obstacle: lint::missing_advisories, ..full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()) },
     full("promql", Source, &[promql::GO], |_| promql::test()),
@@ -140,7 +142,13 @@ pub const STAGES: &[Stage] = &[
     // The longest first, so that none is left to run by itself at the end.
     ci("page", System, page::NEEDS, page::test),
     ci("clients", System, clients::NEEDS, clients::test),
-    ci("pytest", System, &[PYTEST, FAKETIME, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS, RSYSLOG_BULK, JOURNAL_REMOTE, Python("shippers"), Node("shippers"), Jars("shippers")], |it| pytest(it, "not full")),
+    ci(VIEWS.stage, System, VIEWS.needs, |it| VIEWS.test(it)),
+    ci(LOGS.stage, System, LOGS.needs, |it| LOGS.test(it)),
+    ci(FLEET.stage, System, FLEET.needs, |it| FLEET.test(it)),
+    ci(WAREHOUSE.stage, System, WAREHOUSE.needs, |it| WAREHOUSE.test(it)),
+    ci(QUERIES.stage, System, QUERIES.needs, |it| QUERIES.test(it)),
+    ci(METRICS.stage, System, METRICS.needs, |it| METRICS.test(it)),
+    ci("pytest", System, &[PYTEST, crate::tools::NODE], pytest::others),
     ci("manual", System, &[PYTEST, CURL, RSYNC, NGINX, NODE_EXPORTER, JOURNAL_REMOTE, GRAPHITE, page::BROWSER, CHROMIUM], |it| manual(it, "not full")),
     ci("openapi", System, &[Python("schemathesis")], openapi),
     ci("engines", System, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
@@ -158,7 +166,7 @@ pub const STAGES: &[Stage] = &[
     ci("statsd", System, &[GRAPHITE, Node("statsd")], statsd),
     ci("notebook", System, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
 
-    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER, HELM, KUBERNETES, Tool::Go("shippers"), Tool::System("openssl", "openssl")], |it| pytest(it, "full")),
+    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER, HELM, KUBERNETES, Tool::Go("shippers"), Tool::System("openssl", "openssl")], pytest::full),
     full("manual-full", Alone, &[PYTEST, SEAWEEDFS, RCLONE, HELM], |it| manual(it, "full")),
     full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
     full("trino", Alone, engines::TRINO_NEEDS, engines::trino),
@@ -168,8 +176,7 @@ pub const STAGES: &[Stage] = &[
     full("directions", Alone, &[Root, PYTHON, IP, NFTABLES], |it| run(&mut it.script(PYTHON, "tests/mesh/mesh_directions.py"))),
     full("fabric", Alone, &[Root, mesh::PYTHON, IP, NFTABLES], |it| run(it.script(mesh::PYTHON, mesh::FABRIC).arg("--short"))),
     full("fuzz", Alone, fuzz::NEEDS, fuzz::test),
-    // Last, since its build takes an hour.
-    Stage { tests_packages: true, ..full("deploy", Alone, deploy::NEEDS, deploy::test) },
+    full("deploy", Alone, deploy::NEEDS, deploy::test),
 ];
 
 fn formatting() -> TaskResult {
@@ -221,13 +228,6 @@ fn openapi(context: &Context) -> TaskResult {
 
 fn statsd(context: &Context) -> TaskResult {
     run(context.script(GRAPHITE, "tests/graphite/second_opinion.py").arg(Node("statsd").path()))
-}
-
-/// The system tests named `test_*.py` that match a marker expression.
-fn pytest(context: &Context, markers: &str) -> TaskResult {
-    let mut pytest = pytest_command(context, PYTEST);
-    pytest.args(["-m", markers]).args(&context.arguments.names);
-    run(pytest.args(context.arguments.names.is_empty().then_some("tests")))
 }
 
 fn pytest_command(context: &Context, python: Tool) -> Command {

@@ -17,7 +17,7 @@ pub fn check() -> crate::TaskResult {
     let folder = target().join(format!("package-{}", now.as_micros()));
     // Includes the developer's local changes.
     let mut package = cargo(&[&["package", "--locked", "--all-features", "--allow-dirty"][..], &named].concat());
-    let packaged = run(package.env("CARGO_TARGET_DIR", &folder));
+    let packaged = run(package.env("CARGO_TARGET_DIR", &folder).env("CARGO_BUILD_BUILD_DIR", &folder));
     let _ = std::fs::remove_dir_all(&folder);
     packaged?;
     let mut doc = cargo(&[&["doc", "--locked", "--all-features", "--no-deps"][..], &named].concat());

@@ -4,7 +4,7 @@ use crate::arguments::Arguments;
 use crate::command::run;
 use crate::paths::target;
 use crate::stages::{Stage, Tier};
-use crate::workspace::{cargo, packaged_binaries, packaged_binary_path};
+use crate::workspace::{cargo, checks_binaries};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,20 +15,17 @@ pub enum Build {
     Development,
     /// As fast as a release, but rebuilt in minutes.
     Checks,
-    /// What packages contain. Its link-time optimisation takes an hour, so only the stage that tests packages has it.
-    Dist,
     /// The one that `--binary` names.
     Given(PathBuf),
 }
 
 impl Build {
-    pub fn of(stage: &Stage, arguments: &Arguments) -> Result<Build, String> {
+    pub fn new(stage: &Stage, arguments: &Arguments) -> Result<Build, String> {
         if !stage.needs_binary() {
             return Ok(Build::Source);
         }
         Ok(match arguments.file("--binary")? {
             Some(binary) => Build::Given(binary),
-            None if stage.tests_packages => Build::Dist,
             None if stage.tier == Tier::Full || arguments.has("--full") => Build::Checks,
             None => Build::Development,
         })
@@ -40,7 +37,6 @@ impl Build {
             Build::Source => PathBuf::new(),
             Build::Development => target().join("debug/metlog"),
             Build::Checks => target().join("checks/metlog"),
-            Build::Dist => packaged_binary_path(),
             Build::Given(binary) => binary.clone(),
         }
     }
@@ -50,11 +46,7 @@ impl Build {
         match self {
             Build::Source | Build::Given(_) => (),
             Build::Development => run(&mut cargo(&["build", "--locked"]))?,
-            Build::Checks => {
-                let programs = ["--package", "metlog-cli", "--package", "metlog-agent"];
-                run(cargo(&["build", "--profile", "checks", "--locked"]).args(programs))?;
-            }
-            Build::Dist => return packaged_binaries(),
+            Build::Checks => return checks_binaries(),
         }
         Ok(self.binary())
     }
@@ -65,7 +57,6 @@ impl Build {
             Build::Source => "source".to_owned(),
             Build::Development => "dev".to_owned(),
             Build::Checks => "checks".to_owned(),
-            Build::Dist => "dist".to_owned(),
             Build::Given(binary) => {
                 let mut programs = vec![binary.clone(), binary.with_file_name("metlog-agent")];
                 programs.retain(|program| program.exists());
@@ -82,12 +73,12 @@ mod tests {
 
     fn stages_on(build: &Build, words: &[&str]) -> Vec<&'static str> {
         let arguments = Arguments::parse(words.iter().map(|word| (*word).to_owned()), &["--full"]).unwrap();
-        STAGES.iter().filter(|it| Build::of(it, &arguments).unwrap() == *build).map(|it| it.name).collect()
+        STAGES.iter().filter(|it| Build::new(it, &arguments).unwrap() == *build).map(|it| it.name).collect()
     }
 
     #[test]
-    fn only_deploy_waits_for_link_time_optimisation() {
-        assert_eq!(stages_on(&Build::Dist, &["--full"]), ["deploy"]);
+    fn only_the_full_tier_waits_for_an_optimised_build() {
+        assert!(stages_on(&Build::Checks, &[]).contains(&"deploy"));
         assert_eq!(stages_on(&Build::Development, &["--full"]), [""; 0]);
         assert!(stages_on(&Build::Checks, &["--full"]).contains(&"page"));
         assert!(stages_on(&Build::Development, &[]).contains(&"page"));

@@ -10,6 +10,7 @@
 //! `tidy` and `lint` read all files, and the two `manual` stages all pages.
 use crate::command::output;
 use crate::paths::root;
+use crate::stages::pytest;
 use crate::tidy::is_test;
 use crate::workspace::files;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -19,23 +20,21 @@ use std::process::Command;
 /// Test files, or their directories, with the only stages that use them.
 const PRIVATE: &[(&str, &[&str])] = &[
     ("tests/attacks", &["attacks"]),
-    ("tests/deploy", &["deploy"]),
+    ("tests/deploy", &["deploy", "pytest", "pytest-full"]),
     ("docker/release.py", &["deploy"]),
     ("tests/engines", &["hive", "iceberg", "spark", "trino", "manual"]),
     ("tests/manual", &["manual", "manual-full"]),
-    ("tests/metrics", &["pytest", "pytest-full", "prometheus"]),
-    ("tests/page", &["page", "pytest", "pytest-full", "manual", "manual-full", "deploy"]),
-    ("tests/prometheus", &["pytest", "pytest-full", "prometheus", "manual"]),
+    ("tests/metrics", &["metrics", "pytest-full", "prometheus"]),
+    ("tests/page", &["page", "views", "logs", "pytest-full", "manual", "manual-full", "deploy"]),
+    ("tests/prometheus", &["metrics", "pytest-full", "prometheus", "manual"]),
     ("tests/query/grafana.py", &["flight"]),
     ("tests/query/notebook.py", &["notebook"]),
     ("tests/tracing/trace_readers.py", &["otlp"]),
     ("clients/js/test", &["clients"]),
     ("clients/python/tests", &["clients"]),
 ];
-/// Any other file named `test_*.py` is run by these.
-const PYTEST_STAGES: &[&str] = &["pytest", "pytest-full"];
 /// The stages that run Rust tests.
-const RUST_STAGES: &[&str] = &["rust", "promql", "toy", "crates", "carbon", "s3", "kafka", "mesh"];
+pub const RUST_STAGES: &[&str] = &["rust", "promql", "toy", "crates", "carbon", "s3", "kafka", "mesh"];
 
 /// The files of the workspace, as they are at one time.
 pub struct Tree {
@@ -81,7 +80,7 @@ impl Tree {
             return true;
         }
         if !is_page(&file.path) {
-            return stage == "lint" || only_users(&file.path).is_none_or(|stages| stages.contains(&stage));
+            return stage == "lint" || may_use(stage, &file.path);
         }
         let name = file.path.file_name().unwrap_or_default();
         let mut readers = self.files.iter().filter(|reader| reader.named_pages.iter().any(|page| name == &**page));
@@ -101,18 +100,18 @@ fn is_page(file: &Path) -> bool {
     is_text_or_picture && (file.starts_with("docs") || file.iter().count() == 1)
 }
 
-/// `None` if any stage may use the file.
-fn only_users(file: &Path) -> Option<&'static [&'static str]> {
+/// False if the file is a test that only other stages run.
+pub fn may_use(stage: &str, file: &Path) -> bool {
     if let Some((_, stages)) = PRIVATE.iter().find(|(path, _)| file.starts_with(path)) {
-        return Some(stages);
+        return stages.contains(&stage);
     }
-    let name = file.file_name()?.to_str()?;
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
     if name.ends_with(".rs") && is_test(file) {
-        Some(RUST_STAGES)
+        RUST_STAGES.contains(&stage)
     } else if file.starts_with("tests") && name.starts_with("test_") && name.ends_with(".py") {
-        Some(PYTEST_STAGES)
+        stage == pytest::stage_of(file) || stage == "pytest-full"
     } else {
-        None
+        true
     }
 }
 
@@ -121,7 +120,7 @@ fn reads_pages_in(reader: &Path, stage: &str) -> bool {
     if reader.extension().is_some_and(|extension| extension == "rs") {
         return ["rust", "promql"].contains(&stage);
     }
-    only_users(reader).is_none_or(|stages| stages.contains(&stage))
+    may_use(stage, reader)
 }
 
 /// The names of Markdown files at the end of a string or path, such as `rules.md` in `"docs/rules.md"`.
@@ -174,7 +173,7 @@ mod tests {
     #[test]
     fn a_test_reruns_only_the_stages_that_run_it() {
         assert_eq!(rerun_after_editing("tests/attacks/junk.py"), ["tidy", "lint", "attacks"]);
-        assert_eq!(rerun_after_editing("tests/logs/test_files.py"), ["tidy", "lint", "pytest", "pytest-full"]);
+        assert_eq!(rerun_after_editing("tests/logs/test_files.py"), ["tidy", "lint", "logs", "pytest-full"]);
         assert!(!rerun_after_editing("listener/src/tests.rs").contains(&"page"));
     }
 
@@ -195,7 +194,7 @@ mod tests {
 
     #[test]
     fn rules_name_existing_files_and_stages() {
-        let named = PRIVATE.iter().flat_map(|(_, stages)| *stages).chain(PYTEST_STAGES).chain(RUST_STAGES);
+        let named = PRIVATE.iter().flat_map(|(_, stages)| *stages).chain(RUST_STAGES);
         let unknown: Vec<_> = named.filter(|name| STAGES.iter().all(|stage| stage.name != **name)).collect();
         assert_eq!(unknown, [&""; 0]);
         let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

@@ -1,18 +1,22 @@
 //! `cargo xtask test`: selects stages, installs what they need, and runs those that have not passed with the same inputs.
 mod build;
+mod change;
 mod inputs;
+mod limit;
 mod record;
 
 use crate::arguments::Arguments;
 use crate::command::run;
+use crate::parallel::{both, in_parallel};
 use crate::paths::cache;
 use crate::stages::{Context, Lane, STAGES, Stage, Tier};
 use crate::workspace::cargo_test;
 use crate::{TaskResult, tools};
 use build::Build;
+use change::Change;
 use inputs::Tree;
 use record::{Record, Records, Verdict};
-use std::sync::{Mutex, PoisonError};
+use std::process::Command;
 use std::time::Instant;
 
 /// A stage with all that its result depends on.
@@ -32,20 +36,26 @@ impl Job {
         self.record().is_some_and(|record| record.verdict == Verdict::Passed)
     }
 
+    /// This program again, for [`run_with_limit`]. Cargo may have replaced its file by now.
+    fn command(&self) -> Command {
+        let mut command = Command::new("/proc/self/exe");
+        command.args(["stage", self.stage.name]);
+        if self.stage.needs_binary() {
+            command.arg("--binary").arg(self.build.binary());
+        }
+        command
+    }
+
     /// Runs the stage unless its tools could not be `installed`, and records the result.
     fn run(&self, installed: &TaskResult) -> Result<Verdict, String> {
         let name = self.stage.name;
-        let binary = installed.clone().and_then(|()| match self.build {
-            Build::Dist => self.build.compile(),
-            _ => Ok(self.build.binary()),
-        });
         let start = Instant::now();
-        let result = binary.and_then(|binary| match (self.stage.obstacle)() {
+        let result = installed.clone().and_then(|()| match (self.stage.obstacle)() {
             Some(why) => {
                 eprintln!("stage {name} cannot run here: {why}");
                 Ok(Verdict::Skipped)
             }
-            None => (self.stage.run)(&Context { binary, arguments: Arguments::default() }).map(|()| Verdict::Passed),
+            None => run(&mut self.command()).map(|()| Verdict::Passed),
         });
         let record =
             Record { verdict: *result.as_ref().unwrap_or(&Verdict::Failed), seconds: start.elapsed().as_secs() };
@@ -59,32 +69,78 @@ impl Job {
     }
 }
 
-/// Runs the named stages, or all of the tier. Without `--again`, it leaves out those that are proven.
+/// Runs the named stages, or those that the change calls for. Without `--again`, it leaves out those that are proven.
 ///
 /// # Errors
 /// The stages that failed or could not run, or a name that no stage has.
 pub fn test(arguments: &Arguments) -> TaskResult {
+    let start = Instant::now();
+    let commit = change::clean_commit();
     let is_due = |job: &Job| arguments.has("--again") || !job.is_proven();
-    let (due, proven): (Vec<Job>, Vec<Job>) = jobs(arguments)?.into_iter().partition(is_due);
+    let (due, proven): (Vec<Job>, Vec<Job>) = called_for(arguments)?.into_iter().partition(is_due);
     for job in &proven {
         eprintln!("stage {}: passed before, with the same inputs", job.stage.name);
     }
-    // Installing mostly waits for the network, so it runs while the compiler does.
-    let (installed, compiled) =
-        both(|| due.iter().map(|job| tools::install(job.stage.needs)).collect::<Vec<_>>(), || compile(&due));
-    compiled?;
-    let run_lane = |lane: Lane| {
-        let selected = due.iter().zip(&installed).filter(|(job, _)| job.stage.lane == lane);
-        in_parallel(lane.width(), selected, |(job, installed)| job.run(installed))
-    };
-    let (source, lint) = both(|| run_lane(Lane::Source), || run_lane(Lane::Lint));
-    let results = [source, lint, run_lane(Lane::System), run_lane(Lane::Alone)].concat();
+    let results = run_jobs(&due)?;
+    eprintln!("all stages took {} s", start.elapsed().as_secs());
     let count = |verdict: Verdict| results.iter().filter(|result| **result == Ok(verdict)).count();
     let passed = proven.len() + count(Verdict::Passed);
     let skipped = count(Verdict::Skipped);
     let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
     println!("stages: {passed} passed, {} failed, {skipped} skipped", failures.len());
-    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+    if !failures.is_empty() {
+        return Err(failures.join("\n"));
+    }
+    let is_whole = arguments.names.is_empty() && !arguments.has("--since") && !arguments.has("--binary");
+    match commit {
+        Some(commit) if is_whole && change::clean_commit().as_ref() == Some(&commit) => change::remember_base(&commit),
+        _ => Ok(()),
+    }
+}
+
+/// The selected jobs, without those that the change gives no reason to run.
+fn called_for(arguments: &Arguments) -> Result<Vec<Job>, String> {
+    let jobs = jobs(arguments)?;
+    if !arguments.names.is_empty() || ["--all", "--full", "--binary"].iter().any(|option| arguments.has(option)) {
+        return Ok(jobs);
+    }
+    let Some(change) = Change::read(arguments.option("--since"))? else { return Ok(jobs) };
+    let (called_for, others): (Vec<Job>, Vec<Job>) = jobs.into_iter().partition(|job| change.calls_for(job.stage.name));
+    for job in others {
+        eprintln!("stage {}: left out, as its subject has not changed since {:.8}", job.stage.name, change.base);
+    }
+    Ok(called_for)
+}
+
+/// Runs one lane after the other. A failed static check or build ends the run, since the rest takes far longer.
+fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
+    let (checks, tests): (Vec<&Job>, Vec<&Job>) = jobs.iter().partition(|job| job.stage.lane == Lane::Static);
+    let mut results = Vec::new();
+    for check in checks {
+        results.push(check.run(&tools::install(check.stage.needs)));
+        if results.iter().any(Result::is_err) {
+            return Ok(results);
+        }
+    }
+    // Installing mostly waits for the network, so it runs while the compiler does.
+    let (installed, compiled) =
+        both(|| tests.iter().map(|job| tools::install(job.stage.needs)).collect::<Vec<_>>(), || compile(jobs));
+    compiled?;
+    for lane in [Lane::Source, Lane::System, Lane::Alone] {
+        let selected = tests.iter().zip(&installed).filter(|(job, _)| job.stage.lane == lane);
+        results.extend(in_parallel(lane.width(), selected, |(job, installed)| job.run(installed)));
+    }
+    Ok(results)
+}
+
+/// Runs a stage in this process, which [`test`] has started for it.
+pub fn run_with_limit(arguments: &Arguments) -> TaskResult {
+    let stage = find(&arguments.names.concat())?;
+    limit::enforce(stage.name, stage.time_limit());
+    let binary = arguments.file("--binary")?.unwrap_or_default();
+    let result = (stage.run)(&Context { binary, arguments: Arguments::default() });
+    eprintln!("stage {}: used {} CPU s", stage.name, limit::cpu_seconds());
+    result
 }
 
 /// Prints the recorded result of each stage for the present files.
@@ -110,7 +166,7 @@ pub fn proven(arguments: &Arguments) -> TaskResult {
 pub fn run_one(name: &str, arguments: Arguments) -> TaskResult {
     let stage = find(name)?;
     tools::install(stage.needs)?;
-    (stage.run)(&Context { binary: Build::of(stage, &arguments)?.compile()?, arguments })
+    (stage.run)(&Context { binary: Build::new(stage, &arguments)?.compile()?, arguments })
 }
 
 /// Installs what the named stages need, or all of the tier.
@@ -135,7 +191,7 @@ fn jobs(arguments: &Arguments) -> Result<Vec<Job>, String> {
     let tree = Tree::read()?;
     let mut jobs: Vec<Job> = Vec::new();
     for stage in select(arguments)? {
-        let build = Build::of(stage, arguments)?;
+        let build = Build::new(stage, arguments)?;
         // Hashing a given binary takes seconds, so it is done once.
         let known = jobs.iter().find(|job| job.build == build).map(|job| job.build_name.clone());
         let build_name = known.map_or_else(|| build.name(), Ok)?;
@@ -148,39 +204,15 @@ fn records() -> Records {
     Records { directory: cache().join("results") }
 }
 
-/// Builds what the stages share. The packages' build waits for its own stage, which is the last.
+/// Builds what the stages share.
 fn compile(jobs: &[Job]) -> TaskResult {
-    if jobs.iter().any(|job| job.stage.name == "rust") {
-        // This builds the development binary too, whose chain of crates alone leaves cores idle. If it fails, so does
-        // the stage.
-        _ = run(&mut cargo_test(&["--no-run"]));
+    if jobs.iter().any(|job| inputs::RUST_STAGES.contains(&job.stage.name)) {
+        // This builds the development binary too, whose chain of crates alone leaves cores idle.
+        run(&mut cargo_test(&["--no-run"]))?;
     }
     let shared = [Build::Development, Build::Checks];
     let mut needed = shared.iter().filter(|build| jobs.iter().any(|job| job.build == **build));
     needed.try_for_each(|build| build.compile().map(drop))
-}
-
-fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
-    std::thread::scope(|scope| {
-        let first = scope.spawn(first);
-        let second = second();
-        (first.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), second)
-    })
-}
-
-/// Does the work for each item, for at most `width` at a time. The results are in no particular order.
-fn in_parallel<I, R: Send>(
-    width: usize,
-    items: impl Iterator<Item = I> + Send,
-    work: impl Fn(I) -> R + Sync,
-) -> Vec<R> {
-    let items = Mutex::new(items);
-    let next = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
-    let worker = || std::iter::from_fn(next).map(&work).collect::<Vec<_>>();
-    std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..width).map(|_| scope.spawn(worker)).collect();
-        workers.into_iter().flat_map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
-    })
 }
 
 #[cfg(test)]
@@ -206,22 +238,6 @@ mod tests {
     fn rust_tests_install_nothing_and_only_the_full_tier_needs_root() {
         assert!(find("rust").unwrap().needs.is_empty());
         assert!(STAGES.iter().all(|stage| stage.tier == Tier::Full || !stage.needs.contains(&Tool::Root)));
-    }
-
-    #[test]
-    fn a_long_item_holds_up_no_others() {
-        let (done, waiting) = std::sync::mpsc::channel();
-        let waiting = Mutex::new(waiting);
-        let mut results = in_parallel(2, 0..5, |item| {
-            match item {
-                0 => waiting.lock().unwrap().recv_timeout(std::time::Duration::from_secs(60)).unwrap(),
-                4 => done.send(()).unwrap(),
-                _ => (),
-            }
-            item
-        });
-        results.sort_unstable();
-        assert_eq!(results, [0, 1, 2, 3, 4]);
     }
 
     #[test]

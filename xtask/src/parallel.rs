@@ -1,0 +1,46 @@
+//! Runs work on several threads.
+use std::sync::{Mutex, PoisonError};
+
+pub fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
+    std::thread::scope(|scope| {
+        let first = scope.spawn(first);
+        let second = second();
+        (first.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), second)
+    })
+}
+
+/// Does the work for each item, for at most `width` at a time. The results are in no particular order.
+pub fn in_parallel<I, R: Send>(
+    width: usize,
+    items: impl Iterator<Item = I> + Send,
+    work: impl Fn(I) -> R + Sync,
+) -> Vec<R> {
+    let items = Mutex::new(items);
+    let next = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let worker = || std::iter::from_fn(next).map(&work).collect::<Vec<_>>();
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..width).map(|_| scope.spawn(worker)).collect();
+        workers.into_iter().flat_map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_item_holds_up_no_others() {
+        let (done, waiting) = std::sync::mpsc::channel();
+        let waiting = Mutex::new(waiting);
+        let mut results = in_parallel(2, 0..5, |item| {
+            match item {
+                0 => waiting.lock().unwrap().recv_timeout(std::time::Duration::from_secs(60)).unwrap(),
+                4 => done.send(()).unwrap(),
+                _ => (),
+            }
+            item
+        });
+        results.sort_unstable();
+        assert_eq!(results, [0, 1, 2, 3, 4]);
+    }
+}

@@ -1,0 +1,78 @@
+//! The system tests named `test_*.py`: which stage runs which directories, and what these need.
+use super::{Context, FAKETIME, JOURNAL_REMOTE, PYTEST, page, pytest_command};
+use crate::TaskResult;
+use crate::command::run;
+use crate::tools::Tool::{self, Jars, Node, Python, System};
+use crate::tools::{self, CHROMIUM};
+use std::path::Path;
+
+/// The tests spend much of their time waiting for windows and segments, so this may be more than the cores.
+const IN_PARALLEL: [&str; 2] = ["--numprocesses=3", "--dist=worksteal"];
+
+/// Directories of tests that are a stage of their own. The stage `pytest` runs all others.
+pub struct Area {
+    pub stage: &'static str,
+    directories: &'static [&'static str],
+    pub needs: &'static [Tool],
+}
+
+pub const VIEWS: Area = Area {
+    stage: "views",
+    directories: &["tests/page"],
+    needs: &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM],
+};
+pub const LOGS: Area = Area {
+    stage: "logs",
+    directories: &["tests/logs", "tests/rules", "tests/tracing"],
+    needs: &[
+        PYTEST,
+        System("logrotate", "logrotate"),
+        System("logger", "bsdutils"),
+        System("/usr/sbin/rsyslogd", "rsyslog"),
+        System("/usr/share/doc/rsyslog-gnutls", "rsyslog-gnutls"),
+        System("/usr/share/doc/rsyslog-elasticsearch", "rsyslog-elasticsearch"),
+        JOURNAL_REMOTE,
+        Python("shippers"),
+        Node("shippers"),
+        Jars("shippers"),
+        Node("otlp"),
+        page::BROWSER,
+        CHROMIUM,
+    ],
+};
+pub const FLEET: Area = Area { stage: "fleet", directories: &["tests/fleet", "tests/reload"], needs: &[PYTEST] };
+pub const WAREHOUSE: Area =
+    Area { stage: "warehouse", directories: &["tests/warehouse", "tests/stores"], needs: &[PYTEST, FAKETIME] };
+pub const QUERIES: Area = Area { stage: "queries", directories: &["tests/query", "tests/graphite"], needs: &[PYTEST] };
+pub const METRICS: Area =
+    Area { stage: "metrics", directories: &["tests/metrics", "tests/prometheus"], needs: &[PYTEST, Node("otlp")] };
+const AREAS: [Area; 6] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS];
+
+impl Area {
+    pub fn test(&self, context: &Context) -> TaskResult {
+        run(pytest_command(context, PYTEST).args(IN_PARALLEL).args(["-m", "not full"]).args(self.directories))
+    }
+}
+
+/// The stage of CI that runs a file of tests.
+pub fn stage_of(file: &Path) -> &'static str {
+    let has_file = |area: &&Area| area.directories.iter().any(|directory| file.starts_with(directory));
+    AREAS.iter().find(has_file).map_or("pytest", |area| area.stage)
+}
+
+/// The tests outside all areas, or any that the arguments select.
+pub fn others(context: &Context) -> TaskResult {
+    let mut pytest = pytest_command(context, PYTEST);
+    pytest.args(["-m", "not full"]);
+    if !context.arguments.names.is_empty() {
+        AREAS.iter().try_for_each(|area| tools::install(area.needs))?;
+        return run(pytest.args(&context.arguments.names));
+    }
+    let elsewhere = AREAS.iter().flat_map(|area| area.directories).map(|directory| format!("--ignore={directory}"));
+    run(pytest.args(IN_PARALLEL).args(elsewhere).arg("tests"))
+}
+
+/// The tests marked `full`, one at a time.
+pub fn full(context: &Context) -> TaskResult {
+    run(pytest_command(context, PYTEST).args(["-m", "full", "tests"]))
+}
