@@ -121,8 +121,8 @@ impl<'r> Evaluator<'r> {
             found.push((path, leaves));
         }
         let mut leaves: Vec<Leaf> = found.iter().flat_map(|(_, leaves)| leaves.iter().cloned()).collect();
-        leaves.sort_by(|a, b| a.path.cmp(&b.path));
-        leaves.dedup_by(|a, b| a.path == b.path);
+        leaves.sort_by(|a, b| a.key().cmp(&b.key()));
+        leaves.dedup_by(|a, b| a.key() == b.key());
         if leaves.len() > LEAVES_MAX {
             let message = format!("the targets match more than {LEAVES_MAX} series; narrow them");
             return Err(Error::new(ErrorKind::Limit, message));
@@ -140,7 +140,9 @@ impl<'r> Evaluator<'r> {
             points.extend(leaves.iter().filter_map(|leaf| Some((leaf.path.clone(), span.nulls(leaf)?))));
         }
         let mut state = self.state();
-        for (path, leaves) in found {
+        for (path, mut leaves) in found {
+            leaves.sort_by(|a, b| a.path.cmp(&b.path));
+            leaves.dedup_by(|a, b| a.path == b.path);
             let series = leaves.iter().filter_map(|leaf| Some(series(&path, leaf, points.get(&leaf.path)?)));
             let mut series: Vec<Series> = series.collect();
             series.sort_by(|a, b| a.name.cmp(&b.name));

@@ -6,6 +6,8 @@
 //! Rows from several hosts, and windows shorter than the step, merge into one point: counts and sums add up, bounds
 //! widen, and a mean covers all samples; a gauge takes the last value, by time and then by host. The median, and the
 //! means and bounds within percentiles, cannot be merged exactly: see `docs/graphite.md`.
+//!
+//! Series that share a path merge in the same way, as in the Graphite sink, except that their gauges add up.
 use super::names::key_of;
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::tree::{Leaf, Wanted};
@@ -17,6 +19,7 @@ use metlog_model::table::timestamp_type;
 use metlog_model::time::{Hour, SECOND};
 use metlog_model::window::MetricKind;
 use metlog_read::error::{Error, ErrorKind};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Maximum points across all series in a request.
@@ -124,7 +127,7 @@ fn gcd(a: i64, b: i64) -> i64 {
 }
 
 /// Rows of a series.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Gathered {
     /// Time in µs, window length in seconds, and host index.
     at: Vec<(i64, f64, usize)>,
@@ -133,7 +136,16 @@ struct Gathered {
     numbers: Vec<f64>,
 }
 
-/// Fetches the leaves' points, by path. Leaves without any value are omitted.
+impl Gathered {
+    fn append(&mut self, other: &Gathered) {
+        let first_host = self.hosts.len();
+        self.at.extend(other.at.iter().map(|(time, seconds, host)| (*time, *seconds, first_host + host)));
+        self.hosts.extend_from_slice(&other.hosts);
+        self.numbers.extend_from_slice(&other.numbers);
+    }
+}
+
+/// Fetches the points of leaves that are sorted by path. Paths without any value are omitted.
 ///
 /// # Errors
 /// Query errors, and [`ErrorKind::Limit`] if there are too many points.
@@ -152,10 +164,9 @@ pub async fn fetch(
             .ok_or_else(|| Error::new(ErrorKind::Internal, "the metrics query returned unexpected columns"))?;
     }
     let mut points = HashMap::new();
-    for leaf in leaves {
-        let of_series = gathered.get(leaf.series.key.as_str());
-        if let Some(found) = of_series.and_then(|gathered| plan.points(leaf, gathered)) {
-            points.insert(leaf.path.clone(), found);
+    for of_path in leaves.chunk_by(|a, b| a.path == b.path) {
+        if let Some(found) = plan.points_of_path(of_path, &gathered) {
+            points.insert(of_path[0].path.clone(), found);
         }
     }
     Ok(points)
@@ -282,8 +293,28 @@ impl Plan {
         Some(())
     }
 
-    fn points(&self, leaf: &Leaf, gathered: &Gathered) -> Option<Points> {
-        let (first, step, mut values) = self.span.nulls(leaf)?;
+    /// The points of the leaves that share a path; usually there is just one.
+    fn points_of_path(&self, leaves: &[Leaf], gathered: &HashMap<&str, Gathered>) -> Option<Points> {
+        let coarsest = leaves.iter().max_by_key(|leaf| self.span.step(leaf))?;
+        // The rows of one statistic are pooled. Each gauge stays apart, since it keeps its own value while it is idle.
+        let mut pools: BTreeMap<_, (&Leaf, Cow<'_, Gathered>)> = BTreeMap::new();
+        for leaf in leaves {
+            let rows = gathered.get(leaf.series.key.as_str())?;
+            let gauge = (leaf.series.kind == MetricKind::Gauge).then_some(&leaf.series.key);
+            let pool = pools.entry((&leaf.wanted, gauge));
+            pool.and_modify(|(_, pool)| pool.to_mut().append(rows)).or_insert((leaf, Cow::Borrowed(rows)));
+        }
+        let each = pools.values().filter_map(|(leaf, rows)| self.points(leaf, rows, self.span.nulls(coarsest)?));
+        each.reduce(|(first, step, mut sums), (_, _, values)| {
+            for (sum, value) in sums.iter_mut().zip(values) {
+                *sum = sum.iter().copied().chain(value).reduce(|a, b| a + b);
+            }
+            (first, step, sums)
+        })
+    }
+
+    fn points(&self, leaf: &Leaf, gathered: &Gathered, nulls: Points) -> Option<Points> {
+        let (first, step, mut values) = nulls;
         let places: Vec<usize> = columns_of(&leaf.wanted)
             .iter()
             .filter_map(|column| self.columns.iter().position(|other| other == column))

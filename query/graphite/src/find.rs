@@ -73,6 +73,7 @@ pub(super) fn found(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiEr
     let has_variants = parameters.integer("automatic_variants", 0)? != 0;
     let asked = if format == "completer" { completed(query, has_variants) } else { query.to_owned() };
     let mut found = search(tree, &asked)?;
+    found.dedup_by(|a, b| a.path == b.path && a.leaf.is_some() == b.leaf.is_some());
     found.retain(|found| found.leaf.is_some() || !leaves_only);
     found.sort_by(|a, b| a.name().cmp(b.name()));
     Ok(match format {

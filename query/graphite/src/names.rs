@@ -138,7 +138,7 @@ impl Names {
     }
 
     /// As much of [`Names::tree`] as these paths need. Older hours add nothing to a path without wildcards that names a
-    /// series of the range's last hour, so they are not read for it.
+    /// series of the range's last hour, so they are not read for it. With tags, it may also name older series.
     ///
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
@@ -152,7 +152,7 @@ impl Names {
     ) -> Result<Arc<Tree>, Error> {
         let recent = until.min(now) - 3_600;
         let older = self.missing(rows.reader(), from.div_euclid(3_600), recent.div_euclid(3_600) - 1, now, 1);
-        if older.is_some() && !paths.iter().any(|path| path.contains(['*', '?', '[', '{', '('])) {
+        if older.is_some() && !paths.iter().any(|path| path.contains(['*', '?', '[', '{', '(', ';'])) {
             let tree = self.tree(rows, recent, until, now).await?;
             let is_series = |path: &String| tree.find(path, 2).is_ok_and(|it| it.iter().any(|it| it.leaf.is_some()));
             if paths.iter().all(is_series) {

@@ -133,6 +133,7 @@ pub fn pairs(tags: &str) -> BTreeMap<&str, &str> {
 /// A tag's values, and how many paths have each; `name` counts as a tag.
 pub fn values(tree: &Tree, tag: &str) -> BTreeMap<String, usize> {
     let mut found: BTreeMap<String, usize> = BTreeMap::new();
+    let mut counted = BTreeSet::new();
     for series in tree.series() {
         let tags = pairs(&series.tags);
         if tag != "name" && !tags.contains_key(tag) {
@@ -140,7 +141,9 @@ pub fn values(tree: &Tree, tag: &str) -> BTreeMap<String, usize> {
         }
         for leaf in tree.leaves_of(series) {
             let value = if tag == "name" { Some(name_of(&leaf.path)) } else { tags.get(tag).copied() };
-            if let Some(value) = value {
+            if let Some(value) = value
+                && counted.insert(leaf.path.clone())
+            {
                 *found.entry(value.to_owned()).or_default() += 1;
             }
         }

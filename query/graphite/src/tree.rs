@@ -40,7 +40,7 @@ pub enum Wanted {
     Percentile(String),
 }
 
-/// Something that has points.
+/// Something that has points. Leaves of different series can share a path, and their points are then combined.
 #[derive(Debug, Clone)]
 pub struct Leaf {
     /// Its path, with its tags.
@@ -49,6 +49,13 @@ pub struct Leaf {
     pub series: Arc<Identity>,
     /// Which of its statistics.
     pub wanted: Wanted,
+}
+
+impl Leaf {
+    /// What tells it from other leaves; it sorts by path.
+    pub fn key(&self) -> (&str, &str, &Wanted) {
+        (&self.path, &self.series.key, &self.wanted)
+    }
 }
 
 /// A branch or a leaf whose path matches a pattern.
@@ -121,7 +128,11 @@ impl Tree {
         let percentiles = series.percentiles.iter().filter(|_| series.kind == MetricKind::Timer);
         let percentiles = percentiles.map(|name| (TIMERS, format!(".{name}"), Wanted::Percentile(name.clone())));
         let leaf = |(namespace, suffix, wanted): (&str, String, Wanted)| {
-            let path = [&series.prefix, namespace, &series.name, &suffix, &series.tags].concat();
+            let mut path = [&series.prefix, namespace, &series.name, &suffix, &series.tags].concat();
+            if series.tags.is_empty() && path.split('.').any(str::is_empty) {
+                // As in the tree, which has no empty nodes.
+                path = path.split('.').filter(|part| !part.is_empty()).collect::<Vec<_>>().join(".");
+            }
             Leaf { path, series: Arc::clone(series), wanted }
         };
         numbers.chain(percentiles).map(leaf).collect()
@@ -172,8 +183,8 @@ impl Tree {
             if has_more {
                 found.push(PathMatch { path: here.clone(), leaf: None });
             }
-            if let Some(leaf) = self.leaf_at(child, &here) {
-                found.push(PathMatch { path: here, leaf: Some(leaf) });
+            for leaf in self.leaves_at(child, &here) {
+                found.push(PathMatch { path: here.clone(), leaf: Some(leaf) });
             }
         };
         match pattern.exact() {
@@ -189,8 +200,7 @@ impl Tree {
         }
         if rest.is_empty() {
             for (name, series, wanted) in self.numbers_below(node) {
-                let is_hidden = node.children.get(name.as_str()).is_some_and(|child| self.leaf_at(child, "").is_some());
-                if found.len() <= max && pattern.matches(&name) && !is_hidden {
+                if found.len() <= max && pattern.matches(&name) {
                     let leaf = Leaf { path: below(&name), series: Arc::clone(series), wanted };
                     found.push(PathMatch { path: below(&name), leaf: Some(leaf) });
                 }
@@ -211,8 +221,8 @@ impl Tree {
     }
 
     /// The series whose statistic is at the node itself.
-    fn leaf_at(&self, node: &Node, path: &str) -> Option<Leaf> {
-        node.series.iter().find_map(|(series, namespace)| {
+    fn leaves_at(&self, node: &Node, path: &str) -> impl Iterator<Item = Leaf> {
+        node.series.iter().filter_map(move |(series, namespace)| {
             let of_kind = self.naming.statistics(series.kind).iter();
             let own = of_kind.clone().find(|it| it.namespace == *namespace && it.suffix.is_empty())?;
             let series = Arc::clone(series);
