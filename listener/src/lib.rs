@@ -200,7 +200,7 @@ impl Listener {
     pub fn start_with(
         config: Config,
         options: Options,
-        sinks: Vec<Box<dyn Sink>>,
+        mut sinks: Vec<Box<dyn Sink>>,
         runtime: &Handle,
     ) -> Result<Listener, StartError> {
         let mut stores = sinks.iter().filter(|sink| sink.role() == Role::Store);
@@ -220,10 +220,12 @@ impl Listener {
         left_out.extend(unused_sockets());
         left_out.iter().for_each(|warning| tracing::warn!("{warning}"));
         let (found, damage) = recovery::open(&config, &options, &names, store, clock::wall()).map_err(data)?;
+        let queues = delivery::open_queues(&config, &mut sinks).map_err(data)?;
         let clock = Arc::new(SystemClock::default());
         let worker_of_files = sources.len() + intake::submit::WORKERS;
         let first_of_requests = sources.len();
         let mut pipeline = Pipeline::new(config, worker_of_files + 1, found, clock);
+        pipeline.outbox.set_queues(queues);
         pipeline.sealer.saves_memory = options.saves_memory;
         pipeline.syncer.is_off.store(options.is_temporary, Ordering::Relaxed);
         let pipeline = Arc::new(pipeline);
@@ -363,6 +365,7 @@ impl Listener {
         let pipeline = self.inner.pipeline.clone();
         let submit = self.inner.submit.clone();
         let drained = async {
+            pipeline.outbox.hurry();
             submit.finished().await;
             while pipeline.active.has_open_data() {
                 tokio::time::sleep(TICK).await;

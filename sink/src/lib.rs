@@ -5,7 +5,7 @@
 //!
 //! A listener gives each sink one [`Batch`] at a time, and keeps the batch's journal segment until the sink has
 //! returned a [`Receipt`]. After an error or a crash it sends the same batch again. So a sink needs no queue of its
-//! own, but it must be able to repeat a write.
+//! own, but it must be able to repeat a write. Only Graphite has one, since it needs so little of each segment.
 //!
 //! # Invariants
 //!
@@ -39,6 +39,8 @@ use metlog_model::window::Window;
 use metlog_store::secret::redact;
 use set_aside::Redelivery;
 use std::fmt::Display;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -167,6 +169,14 @@ pub trait Sink: Send {
     fn redeliver<'a>(&'a mut self, _listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
+    /// Lets a sink keep up to `bytes_max` of undelivered windows in a data directory. If it returns a queue, the caller
+    /// must run [`graphite::Queue::deliver`]: from then on, `write` only waits until the batch is safe in that queue.
+    ///
+    /// # Errors
+    /// If the queue that an earlier process left cannot be listed.
+    fn open_queue(&mut self, _data: &Path, _bytes_max: u64) -> io::Result<Option<Arc<graphite::Queue>>> {
+        Ok(None)
+    }
     /// Set for the sink that takes segments as the journal has them, instead of batches.
     #[doc(hidden)]
     fn as_forward(&mut self) -> Option<&mut forward::Forward> {
@@ -203,6 +213,10 @@ impl<S: Sink + ?Sized> Sink for Box<S> {
 
     fn redeliver<'a>(&'a mut self, listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
         (**self).redeliver(listener)
+    }
+
+    fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Option<Arc<graphite::Queue>>> {
+        (**self).open_queue(data, bytes_max)
     }
 
     fn as_forward(&mut self) -> Option<&mut forward::Forward> {

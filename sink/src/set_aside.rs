@@ -8,13 +8,19 @@ use std::path::{Path, PathBuf};
 /// replaces itself.
 pub(crate) fn set_aside(folder: &Path, id: &str, extension: &str, body: &[u8], reason: &str) -> io::Result<()> {
     std::fs::create_dir_all(folder)?;
-    for (name, bytes) in [(format!("{id}.reason.txt"), reason.as_bytes()), (format!("{id}.{extension}"), body)] {
-        let unfinished = folder.join(format!(".{name}.part"));
-        let mut file = File::create(&unfinished)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        std::fs::rename(unfinished, folder.join(name))?;
+    write_synced(folder, &format!("{id}.reason.txt"), reason.as_bytes())?;
+    write_synced(folder, &format!("{id}.{extension}"), body)
+}
+
+/// Writes a file so that a power cut leaves all of it or nothing under its name.
+pub(crate) fn write_synced(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let unfinished = folder.join(format!(".{name}.part"));
+    let mut file = File::create(&unfinished)?;
+    if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
+        let _ = std::fs::remove_file(&unfinished);
+        return Err(error);
     }
+    std::fs::rename(unfinished, folder.join(name))?;
     File::open(folder)?.sync_all()
 }
 

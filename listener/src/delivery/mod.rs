@@ -10,8 +10,9 @@ pub mod store;
 pub use forward::pack;
 pub use reports::Reports;
 
+use crate::config::Config;
 use crate::journal::set_aside::Note;
-use crate::pipeline::{ClosedWindows, Outbox, Syncer};
+use crate::pipeline::{ClosedWindows, Outbox, Queues, Syncer};
 use metlog_model::table::{Table, TableMap};
 use metlog_runtime::backoff::Backoff;
 use metlog_runtime::budget::Use;
@@ -27,6 +28,9 @@ const BACKOFF: Backoff = Backoff::new(WAIT_MIN, Duration::from_secs(30));
 /// Delay before the next attempt while `set_aside` has no room.
 const NO_ROOM_WAIT: Duration = Duration::from_secs(5);
 const NO_ROOM: &str = "set_aside has used up its half of journal.budget, so delivery waits until there is room";
+
+/// A sink's queue may take this fraction of `journal.budget`, in addition to it: it must never crowd out messages.
+const QUEUE_FRACTION: u64 = 4;
 
 /// Held while a segment's note is read and replaced.
 static NOTING: Mutex<()> = Mutex::new(());
@@ -51,8 +55,29 @@ pub struct SinkState {
 /// The state of all sinks, by name.
 pub type SinkStates = Arc<Mutex<BTreeMap<&'static str, SinkState>>>;
 
+/// Opens the queues of the sinks that have one. The data directory must be locked.
+pub fn open_queues(config: &Config, sinks: &mut [Box<dyn Sink>]) -> std::io::Result<Queues> {
+    let mut queues = Queues::new();
+    for sink in sinks {
+        if let Some(queue) = sink.open_queue(&config.data, config.journal.budget_bytes / QUEUE_FRACTION)? {
+            queues.insert(sink.name(), queue);
+        }
+    }
+    Ok(queues)
+}
+
 /// Serves a sink until its task is aborted.
-pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn Sink>, states: SinkStates) {
+pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: Box<dyn Sink>, states: SinkStates) {
+    let name = sink.name();
+    let from_queue = async {
+        if let Some(queue) = outbox.queue(name) {
+            queue.deliver(|result| note(&states, name, &result)).await;
+        }
+    };
+    tokio::join!(from_journal(outbox.clone(), syncer, sink, states.clone()), from_queue);
+}
+
+async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn Sink>, states: SinkStates) {
     let mut progress = outbox.watch();
     let mut cursor = (0, 0);
     let mut form = Default::default();
@@ -162,7 +187,10 @@ async fn windows(
         let listener = outbox.config().name.as_str().into();
         let mut batch = Batch { listener, segment, rows: TableMap::default(), windows };
         batch.rows[Table::Metrics] = metrics;
-        if let Err(error) = write(sink, &batch, states).await {
+        if outbox.queue(name).is_some() {
+            // This says nothing about the destination, whose state the queue reports.
+            sink.write(&batch).await.map_err(std::io::Error::other)?;
+        } else if let Err(error) = write(sink, &batch, states).await {
             tracing::error!("{name} permanently refused metric windows: {error}");
         }
     }

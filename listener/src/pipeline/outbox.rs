@@ -15,8 +15,11 @@ use metlog_formats::statsd::timestamped;
 use metlog_model::table::Table;
 use metlog_model::window::Window;
 use metlog_sink::Batch;
+use metlog_sink::graphite::Queue;
+use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::UNIX_EPOCH;
 use tokio::sync::watch;
 
 /// The next delivery for a window sink.
@@ -43,6 +46,9 @@ pub struct SinkBacklog {
     pub oldest_sealed_at: Option<i64>,
 }
 
+/// The queues of the sinks that have one, by name. Such a sink's receipt only says that a segment is in its queue.
+pub type Queues = BTreeMap<&'static str, Arc<Queue>>;
+
 /// Segments until every sink has them.
 #[derive(Debug)]
 pub struct Outbox {
@@ -53,6 +59,7 @@ pub struct Outbox {
     pub checkpoints: Checkpoints,
     pub(super) segments: Ranked<Segments>,
     pub quota: SetAsideQuota,
+    queues: OnceLock<Queues>,
     acknowledging: Ranked<()>,
     progress: watch::Sender<()>,
     /// Shared by the disk work of deliveries, which outlives an aborted task; a stop takes it to wait for that work.
@@ -68,6 +75,7 @@ impl Outbox {
             config,
             writer,
             segments: Ranked::new(Rank::Segments, segments),
+            queues: OnceLock::new(),
             acknowledging: Ranked::new(Rank::Acknowledging, ()),
             progress: watch::Sender::new(()),
             delivering: Arc::default(),
@@ -290,34 +298,53 @@ impl Outbox {
         self.segments.lock().get(number).map_or(0, |segment| segment.content.facts)
     }
 
+    /// Takes effect once, before deliveries begin.
+    pub fn set_queues(&self, queues: Queues) {
+        self.queues.get_or_init(|| queues);
+    }
+
+    pub fn queue(&self, sink: &str) -> Option<&Arc<Queue>> {
+        self.queues.get()?.get(sink)
+    }
+
+    /// Tells the queues that a stop is waiting for them.
+    pub fn hurry(&self) {
+        self.queues.get().into_iter().flatten().for_each(|(_, queue)| queue.hurry());
+    }
+
+    /// The windows that are in doubt or were given up.
+    pub fn queue_problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (sink, queue) in self.queues.get().into_iter().flatten() {
+            problems.extend(queue.problems().into_iter().map(|problem| format!("{sink}: {problem}")));
+        }
+        problems
+    }
+
     /// The sinks that lack a sealed segment.
     pub fn waiting(&self) -> Vec<String> {
-        let segments = self.segments.lock();
-        let newest =
-            segments.list.iter().filter(|segment| segment.sealed.is_some()).map(|segment| segment.number).max();
-        let lacks = |last: u64| newest.is_some_and(|newest| newest > last);
-        segments.receipts.sinks.iter().filter(|(_, last)| lacks(**last)).map(|(sink, _)| sink.clone()).collect()
+        self.backlog().into_iter().filter(|backlog| backlog.segments > 0).map(|backlog| backlog.sink).collect()
     }
 
     /// True if every sink has every segment before the active one.
     pub fn is_drained(&self) -> bool {
-        let segments = self.segments.lock();
-        let sealed = segments.list.iter().rev().skip(1).map(|segment| segment.number).next();
-        sealed.is_none_or(|newest| segments.receipts.sinks.values().all(|last| *last >= newest))
+        self.waiting().is_empty()
     }
 
     /// What each sink has yet to receive.
     pub fn backlog(&self) -> Vec<SinkBacklog> {
         let segments = self.segments.lock();
-        let waiting = |sink: &str, last: u64| {
-            let sealed = segments.list.iter().filter(move |segment| segment.number > last);
-            let sealed: Vec<i64> = sealed.filter_map(|segment| segment.sealed.map(|sealed| sealed.until)).collect();
+        let backlog = |(sink, &receipt): (&String, &u64)| {
+            let in_journal = segments.list.iter().filter(|segment| segment.number > receipt);
+            let sealed: Vec<i64> = in_journal.filter_map(|segment| Some(segment.sealed?.until)).collect();
+            let queued = self.queue(sink).and_then(|queue| queue.oldest()).filter(|(oldest, _)| *oldest <= receipt);
+            let queued_at = queued.and_then(|(_, at)| Some(at.duration_since(UNIX_EPOCH).ok()?.as_micros() as i64));
             SinkBacklog {
-                sink: sink.to_owned(),
-                segments: sealed.len() as u64,
-                oldest_sealed_at: sealed.first().copied(),
+                sink: sink.clone(),
+                segments: sealed.len() as u64 + queued.map_or(0, |(oldest, _)| receipt - oldest + 1),
+                oldest_sealed_at: queued_at.or(sealed.first().copied()),
             }
         };
-        segments.receipts.sinks.iter().map(|(sink, last)| waiting(sink, *last)).collect()
+        segments.receipts.sinks.iter().map(backlog).collect()
     }
 }

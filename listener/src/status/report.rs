@@ -21,6 +21,7 @@ impl Listener {
             let why = state.failing.as_ref().or(state.probe_failure.as_ref());
             problems.extend(why.map(|why| format!("{sink}: {why}")));
         }
+        problems.extend(self.inner.pipeline.outbox.queue_problems());
         // They leave `ok` alone: restarting this listener, or sending it nothing, would only stop its other inputs too.
         problems.extend(self.input_failures());
         let mut warnings = self.inner.left_out.clone();

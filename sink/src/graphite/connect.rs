@@ -1,5 +1,5 @@
-//! The connection to carbon: kept open, checked before each use, and recovered by resending what the previous one may
-//! have swallowed.
+//! The connection of a sink without a queue: kept open, checked before each use, and recovered by resending what the
+//! previous one may have swallowed.
 //!
 //! TCP does not tell a writer what was read. Three things compensate: a close by the peer is detected before each
 //! write; the kernel aborts the connection if the peer's kernel does not acknowledge data within the write timeout; and
@@ -95,17 +95,15 @@ impl Connection {
 
     /// Opens a connection and re-sends the kept lines on it.
     async fn connect(&mut self) -> Result<TcpStream, SinkError> {
-        let failed = |said: &dyn std::fmt::Display| SinkError::retry(format!("connect to {}: {said}", self.address));
-        let connecting = timeout(self.connect_timeout, TcpStream::connect(&self.address)).await;
-        let late = || io::Error::new(io::ErrorKind::TimedOut, format!("timed out after {:?}", self.connect_timeout));
-        let mut stream = connecting.unwrap_or_else(|_| Err(late())).map_err(|error| failed(&error))?;
-        stream.set_nodelay(true).map_err(|error| failed(&error))?;
+        let mut stream = connect(&self.address, self.connect_timeout).await?;
         #[cfg(target_os = "linux")]
-        SockRef::from(&stream).set_tcp_user_timeout(Some(self.write_timeout)).map_err(|error| failed(&error))?;
+        SockRef::from(&stream).set_tcp_user_timeout(Some(self.write_timeout)).map_err(SinkError::retry)?;
         let repeated: Vec<u8> = self.kept.iter().flat_map(|write| write.bytes.iter().copied()).collect();
         if !repeated.is_empty() {
             tracing::info!(bytes = repeated.len(), "graphite: re-sending lines that the last connection may have lost");
             self.write_to(&mut stream, &repeated).await?;
+            // This connection may swallow them too.
+            self.kept.iter_mut().for_each(|write| write.written_at = Instant::now());
         }
         Ok(stream)
     }
@@ -123,9 +121,18 @@ impl Connection {
     }
 }
 
+/// Looks an address up, and connects to it.
+pub async fn connect(address: &str, time_max: Duration) -> Result<TcpStream, SinkError> {
+    let failed = |error: io::Error| SinkError::retry(format!("connect to {address}: {error}"));
+    let late = |_| Err(io::Error::new(io::ErrorKind::TimedOut, format!("timed out after {time_max:?}")));
+    let stream = timeout(time_max, TcpStream::connect(address)).await.unwrap_or_else(late).map_err(failed)?;
+    stream.set_nodelay(true).map_err(failed)?;
+    Ok(stream)
+}
+
 /// True if the connection is still open. It asks the kernel directly, since the runtime may not know yet. Carbon never
 /// sends anything, so readable means closed; data from any other server is left unread.
-fn is_open(stream: &TcpStream) -> bool {
+pub fn is_open(stream: &TcpStream) -> bool {
     let mut byte = [MaybeUninit::uninit()];
     match SockRef::from(stream).peek(&mut byte) {
         Ok(count) => count > 0,

@@ -1,30 +1,39 @@
 //! The Graphite sink: sends windows, and statsd values that have their own timestamp, to carbon as points, using the
 //! plaintext or pickle protocol. It ignores messages.
 //!
-//! `Ok` means that every point was passed to the kernel on a connection that carbon had not closed. Carbon
-//! acknowledges nothing, so the lines written in the last minute are kept and written again if that connection
-//! turns out to be broken. Points can still be lost if carbon's machine received them, carbon never read them, and
-//! this process ends before it notices.
+//! In a listener, `Ok` means that the points are in the sink's [`Queue`], which keeps them until carbon has read them.
+//!
+//! Used by itself, the sink has no queue, and `Ok` means only that every point was passed to the kernel on a connection
+//! that carbon had not closed. The lines of the last minute are written again if that connection turns out to be
+//! broken.
 //!
 //! The same window always yields the same points, and a point that arrives twice overwrites itself.
 pub mod config;
 mod connect;
+mod merge;
 mod points;
+mod queue;
 #[cfg(test)]
 mod tests;
 
 pub use config::{Config, Protocol};
+pub use queue::Queue;
 
 use crate::{Batch, Receipt, Role, Sink, SinkError};
-use bytes::Bytes;
 use connect::Connection;
 use futures::future::BoxFuture;
+use merge::Point;
 use metlog_formats::statsd::timestamped;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
-use metlog_model::window::Window;
-use points::{Flush, Point, pickles, plaintext, points, timestamped_points};
+use points::{Flush, pickles, plaintext, points, timestamped_points};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// The default of [`Graphite::with_confirm_after`]. HAProxy gives up on a dead server after three seconds by default.
+pub const CONFIRM_AFTER: Duration = Duration::from_secs(4);
 
 /// The sink that sends metrics to carbon.
 #[derive(Debug)]
@@ -33,13 +42,22 @@ pub struct Graphite {
     connection: Connection,
     last: Flush,
     flush_interval: Duration,
+    confirm_after: Duration,
+    queue: Option<Arc<Queue>>,
 }
 
 impl Graphite {
     /// Connects on the first write.
     pub fn new(config: Config) -> Graphite {
         let flush_interval = Duration::from_secs(10);
-        Graphite { connection: Connection::new(&config), config, last: Flush::default(), flush_interval }
+        Graphite {
+            connection: Connection::new(&config),
+            config,
+            last: Flush::default(),
+            flush_interval,
+            confirm_after: CONFIRM_AFTER,
+            queue: None,
+        }
     }
 
     /// Sets the interval that a count with its own timestamp covers, for its rate. The default is ten seconds.
@@ -48,39 +66,48 @@ impl Graphite {
         Graphite { flush_interval, ..self }
     }
 
-    fn bytes_of(&mut self, window: &Window) -> Bytes {
-        let started = Instant::now();
-        let points = points(window, &self.last, &self.config);
-        self.last.calculation_ms = whole_ms(started);
-        self.encode(&points)
+    /// Sets how long the queue uses a connection before it ends it, to learn whether carbon has read everything.
+    #[must_use]
+    pub fn with_confirm_after(self, confirm_after: Duration) -> Graphite {
+        Graphite { confirm_after, ..self }
     }
 
-    fn encode(&self, points: &[Point]) -> Bytes {
-        match self.config.protocol {
-            Protocol::Plaintext => plaintext(points).into(),
-            Protocol::Pickle => pickles(points).into(),
+    /// Queues or writes points that stand for this many values, and returns their size in bytes.
+    async fn send(&mut self, segment: u64, points: Vec<Point>, values: u64) -> Result<usize, SinkError> {
+        if let Some(queue) = &self.queue {
+            self.last.failed_at = queue.failed_at();
+            return queue.add(segment, points, values).await;
         }
+        let bytes = match self.config.protocol {
+            Protocol::Plaintext => plaintext(&points),
+            Protocol::Pickle => pickles(&points),
+        };
+        let length = bytes.len();
+        self.connection.write(bytes.into()).await.inspect_err(|_| self.last.failed_at = seconds_now())?;
+        Ok(length)
     }
 
     async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
         // One at a time: after an outage there are many, and their combined points would be large.
         for window in &batch.windows {
-            let bytes = self.bytes_of(window);
             let started = Instant::now();
-            let length = bytes.len();
-            if let Err(error) = self.connection.write(bytes).await {
-                self.last.failed_at = seconds_now();
-                return Err(error);
-            }
-            self.last = Flush { write_ms: whole_ms(started), bytes: length, ended_at: seconds_now(), ..self.last };
+            let points = points(window, &self.last, &self.config);
+            self.last.calculation_ms = whole_ms(started);
+            let started = Instant::now();
+            let bytes = self.send(batch.segment, points, window.values).await?;
+            self.last = Flush { write_ms: whole_ms(started), bytes, ended_at: seconds_now(), ..self.last };
         }
         let values: Vec<_> = batch.rows[Table::Metrics].iter().filter_map(timestamped::values).flatten().collect();
-        let written = batch.value_count() + values.len() as u64;
-        if !values.is_empty() {
+        let count = values.len() as u64;
+        if count > 0 {
             let interval = (self.flush_interval.as_micros() as i64).max(SECOND);
-            self.connection.write(self.encode(&timestamped_points(values, interval, &self.config))).await?;
+            let points = timestamped_points(values, interval, &self.config);
+            self.send(batch.segment, points, count).await?;
         }
-        Ok(Receipt { written, set_aside: 0 })
+        if let Some(queue) = &self.queue {
+            queue.save().await;
+        }
+        Ok(Receipt { written: batch.value_count() + count, set_aside: 0 })
     }
 }
 
@@ -106,6 +133,16 @@ impl Sink for Graphite {
     }
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
-        Box::pin(self.connection.open())
+        if self.queue.is_none() {
+            return Box::pin(self.connection.open());
+        }
+        // The queue opens its own connections.
+        Box::pin(async { connect::connect(&self.config.address, self.config.connect_timeout).await.map(drop) })
+    }
+
+    fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Option<Arc<Queue>>> {
+        let queue = Queue::open(self.config.clone(), self.confirm_after, data.join(self.name()), bytes_max)?;
+        self.queue = Some(Arc::new(queue));
+        Ok(self.queue.clone())
     }
 }

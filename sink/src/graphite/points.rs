@@ -3,25 +3,18 @@
 //!
 //! Deliberately absent: `statsd.timestamp_lag` and `processing_time`, which describe a flush timer and a thread that
 //! clock-aligned windows do not have.
-use super::config::Config;
+use super::config::{Config, Protocol};
+use super::merge::{Point, Rule, merge};
 use metlog_formats::statsd::timestamped::Timestamped;
 use metlog_model::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
 use metlog_model::time::SECOND;
 use metlog_model::window::MetricKind;
 use metlog_model::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
-use std::collections::BTreeMap;
+use std::collections::HashSet;
 use std::fmt::Write;
 
-/// One value at one time.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Point {
-    /// `a.b.c`, with `;tag=value` for each tag.
-    pub path: String,
-    /// The value.
-    pub value: f64,
-    /// Seconds since 1970 UTC.
-    pub at: i64,
-}
+/// Carbon closes the connection at a line of more than 16 KiB, which would keep all later lines from it.
+const PATH_BYTES_MAX: usize = 16 * 1024 - 64;
 
 /// Statistics on the sink's last flush, reported as `graphiteStats`.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -51,7 +44,7 @@ pub fn points(window: &Window, last: &Flush, config: &Config) -> Vec<Point> {
     }
     let own_counters = 3;
     let series = (rows().count() + own_counters) as f64;
-    points.add(if config.legacy_namespace { "" } else { "stats." }, "statsd", ".numStats", "", series);
+    points.add(if config.legacy_namespace { "" } else { "stats." }, "statsd", ".numStats", "", series, Rule::Sum);
     for (name, value) in [
         (".graphiteStats.calculationtime", last.calculation_ms),
         (".graphiteStats.last_exception", last.failed_at as f64),
@@ -59,32 +52,35 @@ pub fn points(window: &Window, last: &Flush, config: &Config) -> Vec<Point> {
         (".graphiteStats.flush_time", last.write_ms),
         (".graphiteStats.flush_length", last.bytes as f64),
     ] {
-        points.add("stats.", "statsd", name, "", value);
+        points.add("stats.", "statsd", name, "", value, Rule::Sum);
     }
-    points.made
+    merge(points.made)
 }
 
 /// The points of values that have their own timestamp. Carbon keeps one point for each interval (µs), so the counts of
 /// an interval are added up, and its latest gauge wins.
 pub fn timestamped_points(mut values: Vec<Timestamped>, interval: i64, config: &Config) -> Vec<Point> {
     values.sort_by_key(|value| value.time);
-    let mut merged: BTreeMap<(i64, String), Point> = BTreeMap::new();
-    for Timestamped { time, hostname, metric } in values {
-        let mut points = Points::new(&hostname, time, interval, config);
-        points.metric(&metric);
-        for mut point in points.made {
-            let key = (time.div_euclid(interval), point.path.clone());
-            if let (MetricData::Counter { .. }, Some(earlier)) = (&metric.data, merged.get(&key)) {
-                point.value += earlier.value;
+    let mut made = Vec::new();
+    for of_interval in values.chunk_by(|a, b| a.time.div_euclid(interval) == b.time.div_euclid(interval)) {
+        let mut gauges = HashSet::new();
+        let mut all = Vec::new();
+        for Timestamped { time, hostname, metric } in of_interval.iter().rev() {
+            if matches!(metric.data, MetricData::Gauge { .. }) && !gauges.insert((&metric.name, &metric.tags)) {
+                continue;
             }
-            merged.insert(key, point);
+            let mut points = Points::new(hostname, *time, interval, config);
+            points.metric(metric);
+            all.extend(points.made);
         }
+        made.extend(merge(all));
     }
-    merged.into_values().collect()
+    made
 }
 
 struct Points {
-    made: Vec<Point>,
+    made: Vec<(Point, Rule)>,
+    protocol: Protocol,
     naming: Naming,
     prefix: String,
     at: i64,
@@ -96,12 +92,16 @@ impl Points {
         let naming = Naming { prefix: config.prefix.clone(), legacy_namespace: config.legacy_namespace };
         let prefix = naming.prefix_of(hostname);
         let seconds = length as f64 / SECOND as f64;
-        Points { made: Vec::new(), naming, prefix, at: time.div_euclid(SECOND), seconds }
+        Points { made: Vec::new(), protocol: config.protocol, naming, prefix, at: time.div_euclid(SECOND), seconds }
     }
 
-    fn add(&mut self, namespace: &str, name: &str, suffix: &str, tags: &str, value: f64) {
+    fn add(&mut self, namespace: &str, name: &str, suffix: &str, tags: &str, value: f64, rule: Rule) {
         let path = [&self.prefix, namespace, name, suffix, tags].concat();
-        self.made.push(Point { path, value, at: self.at });
+        if path.len() > PATH_BYTES_MAX && self.protocol == Protocol::Plaintext {
+            tracing::warn!("graphite: a path of {} bytes is too long for carbon: {path:.80}…", path.len());
+            return;
+        }
+        self.made.push((Point { path, value, at: self.at }, rule));
     }
 
     fn metric(&mut self, row: &Metric) {
@@ -120,7 +120,7 @@ impl Points {
     fn statistics(&mut self, kind: MetricKind, name: &str, tags: &str, value: impl Fn(Number) -> Option<f64>) {
         for statistic in self.naming.statistics(kind) {
             if let Some(value) = value(statistic.number) {
-                self.add(statistic.namespace, name, statistic.suffix, tags, value);
+                self.add(statistic.namespace, name, statistic.suffix, tags, value, Rule::Sum);
             }
         }
     }
@@ -132,28 +132,41 @@ impl Points {
     }
 
     fn timer(&mut self, name: &str, tags: &str, timer: &Timer) {
-        for part in &timer.percentiles {
-            self.percentile(name, tags, part);
+        for (nth, part) in timer.percentiles.iter().enumerate() {
+            // A percentile that is configured twice must not be added to itself.
+            if timer.percentiles[..nth].iter().all(|earlier| earlier.percent != part.percent) {
+                self.percentile(name, tags, part);
+            }
         }
-        let per_second = timer.count / self.seconds;
-        self.statistics(MetricKind::Timer, name, tags, |number| match number {
-            Number::Std => Some(timer.std),
-            Number::Upper => Some(timer.upper),
-            Number::Lower => Some(timer.lower),
-            Number::Count => Some(timer.count),
-            Number::PerSecond => Some(per_second),
-            Number::Sum => Some(timer.sum),
-            Number::SumSquares => Some(timer.sum_squares),
-            Number::Mean => Some(timer.mean),
-            Number::Median => Some(timer.median),
-            Number::Last => None,
-        });
+        let samples = timer.samples as f64;
+        for statistic in self.naming.statistics(MetricKind::Timer) {
+            let (value, rule) = match statistic.number {
+                Number::Std => (timer.std, Rule::Deviation { samples, mean: timer.mean }),
+                Number::Upper => (timer.upper, Rule::Largest),
+                Number::Lower => (timer.lower, Rule::Smallest),
+                Number::Count => (timer.count, Rule::Sum),
+                Number::PerSecond => (timer.count / self.seconds, Rule::Sum),
+                Number::Sum => (timer.sum, Rule::Sum),
+                Number::SumSquares => (timer.sum_squares, Rule::Sum),
+                Number::Mean => (timer.mean, Rule::Mean { samples }),
+                Number::Median => (timer.median, Rule::Mean { samples }),
+                Number::Last => continue,
+            };
+            self.add(statistic.namespace, name, statistic.suffix, tags, value, rule);
+        }
     }
 
     fn percentile(&mut self, name: &str, tags: &str, part: &Percentile) {
-        let values = [part.count as f64, part.mean, part.bound, part.sum, part.sum_squares];
-        for (statistic, value) in percentile_names(part.percent).iter().zip(values) {
-            self.add(TIMERS, name, &format!(".{statistic}"), tags, value);
+        let samples = part.count as f64;
+        let values = [
+            (samples, Rule::Sum),
+            (part.mean, Rule::Mean { samples }),
+            (part.bound, if part.percent > 0.0 { Rule::Largest } else { Rule::Smallest }),
+            (part.sum, Rule::Sum),
+            (part.sum_squares, Rule::Sum),
+        ];
+        for (statistic, (value, rule)) in percentile_names(part.percent).iter().zip(values) {
+            self.add(TIMERS, name, &format!(".{statistic}"), tags, value, rule);
         }
     }
 }
@@ -166,6 +179,16 @@ pub fn plaintext(points: &[Point]) -> Vec<u8> {
         let _ = writeln!(text, "{} {} {}", point.path, number(point.value), point.at);
     }
     text.into_bytes()
+}
+
+/// The points of lines that [`plaintext`] wrote.
+pub fn from_plaintext(lines: &[u8]) -> Vec<Point> {
+    let point = |line: &str| {
+        let (rest, at) = line.rsplit_once(' ')?;
+        let (path, value) = rest.rsplit_once(' ')?;
+        Some(Point { path: path.to_owned(), value: value.parse().ok()?, at: at.parse().ok()? })
+    };
+    String::from_utf8_lossy(lines).lines().filter_map(point).collect()
 }
 
 /// The size in bytes above which a new pickle starts; carbon closes the connection above 1 MiB.

@@ -189,7 +189,7 @@ fn numbers_are_printed_as_javascript_does() {
 /// Guarantees: no frame exceeds carbon's limit, and together they hold every point once, in order.
 #[test]
 fn pickles_are_cut_below_carbons_limit() {
-    let point = |nth: i64| points::Point { path: format!("a.{nth}"), value: nth as f64, at: (1 << 30) * nth };
+    let point = |nth: i64| Point { path: format!("a.{nth}"), value: nth as f64, at: (1 << 30) * nth };
     let all: Vec<_> = (0..30_000).map(point).collect();
     let bytes = pickles(&all);
     let mut rest = &bytes[..];
@@ -207,7 +207,7 @@ fn pickles_are_cut_below_carbons_limit() {
 }
 
 /// Reads the opcodes that we write, and no others.
-fn unpickled(frame: &[u8]) -> Vec<points::Point> {
+fn unpickled(frame: &[u8]) -> Vec<Point> {
     let mut rest = frame.strip_prefix(b"\x80\x02](").unwrap().strip_suffix(b"e.").unwrap();
     let mut take = |count: usize| rest.split_off(..count).unwrap_or_default();
     let mut points = Vec::new();
@@ -224,7 +224,7 @@ fn unpickled(frame: &[u8]) -> Vec<points::Point> {
         assert_eq!(take(1), b"G");
         let value = f64::from_be_bytes(take(8).try_into().unwrap());
         assert_eq!(take(2), b"\x86\x86");
-        points.push(points::Point { path, value, at });
+        points.push(Point { path, value, at });
     }
     points
 }

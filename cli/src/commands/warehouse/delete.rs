@@ -14,7 +14,7 @@ use std::cell::RefCell;
 
 const OUT_OF_REACH: &str = "Not erased:
   - rows that listeners have not stored yet: run this again after `sink.parquet.roll_after`
-  - journals and `set_aside` in the listeners' data directories
+  - journals, `graphite` and `set_aside` in the listeners' data directories
   - what Graphite, HTTP and Kafka sinks have delivered
   - backups, and the queries' cache on disk
   - what a bucket keeps by versioning or soft delete, which Google Cloud Storage has on for seven days by default

@@ -1,0 +1,88 @@
+//! Combines points that carbon would store in one place, where the last would overwrite the others.
+//!
+//! Different series can share a path: cleaning turns the tags `lang:c` and `lang:c++` into one, carbon discards the tag
+//! `name`, and in the legacy namespace the counter `gauges.a` is named like the gauge `a`. Renaming them would also
+//! rename those that collide with nothing, so they are combined instead.
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap};
+
+/// One value at one time.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Point {
+    /// `a.b.c`, with `;tag=value` for each tag.
+    pub path: String,
+    /// The value.
+    pub value: f64,
+    /// Seconds since 1970 UTC.
+    pub at: i64,
+}
+
+/// How a statistic of two series becomes one.
+#[derive(Debug, Clone, Copy)]
+pub enum Rule {
+    Sum,
+    Largest,
+    Smallest,
+    Mean { samples: f64 },
+    Deviation { samples: f64, mean: f64 },
+}
+
+/// One point for each series that carbon tells apart. The given points must be of one interval.
+pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
+    // For each point, its place in the result.
+    let mut places = Vec::with_capacity(points.len());
+    let mut by_path = HashMap::with_capacity(points.len());
+    for (point, _) in &points {
+        let next = by_path.len();
+        places.push(*by_path.entry(stored_path(&point.path)).or_insert(next));
+    }
+    let mut merged: Vec<(Point, Rule)> = Vec::with_capacity(by_path.len());
+    drop(by_path);
+    for ((point, rule), place) in points.into_iter().zip(places) {
+        let Some((first, first_rule)) = merged.get_mut(place) else {
+            merged.push((point, rule));
+            continue;
+        };
+        (first.value, *first_rule) = combine((first.value, *first_rule), (point.value, rule));
+        first.path = stored_path(&point.path).into_owned();
+        first.at = first.at.max(point.at);
+    }
+    merged.into_iter().map(|(point, _)| point).collect()
+}
+
+fn combine((a, rule_a): (f64, Rule), (b, rule_b): (f64, Rule)) -> (f64, Rule) {
+    match (rule_a, rule_b) {
+        (Rule::Largest, Rule::Largest) => (a.max(b), Rule::Largest),
+        (Rule::Smallest, Rule::Smallest) => (a.min(b), Rule::Smallest),
+        (Rule::Mean { samples: in_a }, Rule::Mean { samples: in_b }) => {
+            let samples = in_a + in_b;
+            ((a * in_a + b * in_b) / samples, Rule::Mean { samples })
+        }
+        (Rule::Deviation { samples: in_a, mean: mean_a }, Rule::Deviation { samples: in_b, mean: mean_b }) => {
+            let samples = in_a + in_b;
+            let mean = (mean_a * in_a + mean_b * in_b) / samples;
+            let squares = in_a * (a * a + (mean_a - mean).powi(2)) + in_b * (b * b + (mean_b - mean).powi(2));
+            ((squares / samples).sqrt(), Rule::Deviation { samples, mean })
+        }
+        _ => (a + b, Rule::Sum),
+    }
+}
+
+/// The path as carbon understands it. It sorts the tags, keeps the last value of each, and uses `name` for itself.
+/// A path without tags becomes a file name, in which empty directories vanish.
+fn stored_path(path: &str) -> Cow<'_, str> {
+    if !path.contains(';') && !path.contains("..") {
+        return Cow::Borrowed(path);
+    }
+    let (name, tags) = path.split_once(';').unwrap_or((path, ""));
+    let tags = tags.split(';').filter_map(|tag| tag.split_once('='));
+    let tags: BTreeMap<&str, &str> = tags.filter(|(key, _)| *key != "name").collect();
+    let mut stored = name.to_owned();
+    while tags.is_empty() && stored.contains("..") {
+        stored = stored.replace("..", ".");
+    }
+    for (key, value) in tags {
+        stored.extend([";", key, "=", value]);
+    }
+    if stored == path { Cow::Borrowed(path) } else { Cow::Owned(stored) }
+}
