@@ -125,10 +125,8 @@ fn summary(config: &Config) -> String {
     let targets: usize = config.intake.scrape.iter().map(|job| job.targets.len()).sum();
     lines.extend((targets > 0).then(|| ("scrape", counted(targets as u64, "target"))));
     lines.extend(sinks.forward.as_ref().map(|forward| ("gateways", forward.gateways.join(", "))));
-    lines.extend(sinks.graphite.as_ref().map(|graphite| ("graphite", graphite.address.clone())));
-    lines.extend(sinks.http.as_ref().map(|http| ("http", format!("{} concurrent documents", http.in_flight))));
-    for topic in &sinks.kafka.topics {
-        lines.push(("kafka", format!("{} to {} at {}", topic.table.name(), topic.name, sinks.kafka.brokers.join(","))));
+    for (name, sink) in sinks.optional() {
+        lines.extend(sink.summary().into_iter().map(|line| (name, line)));
     }
     lines.iter().map(|(name, value)| format!("  {name:<16} {value}\n")).collect()
 }

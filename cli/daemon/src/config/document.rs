@@ -91,7 +91,7 @@ impl<'t> Document<'t> {
                 };
                 root.get_mut().iter_mut().for_each(|(_, value)| expand::all(value, &mut problem));
                 for (key, value) in root.get_ref().iter() {
-                    secrets::register_all(&mut vec![&**key.get_ref()], value.get_ref());
+                    secrets::for_each_text(&mut vec![&**key.get_ref()], value.get_ref(), secrets::register_one);
                 }
                 Ok(Document { file, text, root, notes: RefCell::new(notes) })
             }
@@ -199,6 +199,13 @@ impl<'d> Section<'d> {
                 self.document.problem(self.path_of(key), value.span().start, cause.to_string());
                 None
             }
+        }
+    }
+
+    /// Calls `visit` with each text in it, valid or not, and the path of keys from here.
+    pub fn for_each_text(&self, visit: fn(&[&str], &str)) {
+        for (key, value) in self.table.into_iter().flatten() {
+            secrets::for_each_text(&mut vec![&**key.get_ref()], value.get_ref(), visit);
         }
     }
 

@@ -1,12 +1,17 @@
-//! The `[sink.graphite]`, `[sink.parquet]`, `[sink.forward]` and `[sink.http]` sections. The Parquet sink is enabled
-//! unless the host forwards; the others only if their address is set.
+//! The list of all sinks, and the sections of the two stores: `[sink.parquet]`, which is enabled unless the host
+//! forwards, and `[sink.forward]`. Each other sink has a module that implements [`OptionalSink`].
+mod graphite;
+mod http;
+pub mod kafka;
+mod optional;
+
 use super::document::{Section, ValueError, nearest};
 use super::values;
 use metlog_model::carbon::Naming;
-use metlog_sink::http::{UrlTemplate, header};
-use metlog_sink::{forward, graphite, http, kafka, parquet};
+use metlog_sink::{forward, parquet};
 use metlog_store::secret::without_credentials;
 use metlog_store::{check_option, faults, usual_options};
+use optional::OptionalSink;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use reqwest::Url;
 use std::ops::RangeInclusive;
@@ -22,26 +27,34 @@ const ROLL_AFTER_BOUNDS: RangeInclusive<Duration> = Duration::from_millis(100)..
 const ROLL_BYTES_BOUNDS: RangeInclusive<u64> = 64 * KIB..=GIB;
 /// Smaller than the Parquet sink's, since a segment must cross the network in one request and fit into a gateway.
 const FORWARD_ROLL_BYTES: u64 = 16 << 20;
-/// The folder under `data` for documents that a server refused permanently.
-const HTTP_SET_ASIDE: &str = "set_aside/http";
 /// All characters that must be escaped in a URL path, and some that need not be.
 const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'_').remove(b'-').remove(b'~');
 
 /// All sinks.
 #[derive(Debug, Clone)]
 pub struct SinksConfig {
-    /// The Graphite sink, if it has an address.
-    pub graphite: Option<graphite::Config>,
+    /// The Graphite sink.
+    pub graphite: graphite::Settings,
     /// How series are named in Graphite, whether or not that sink is enabled.
     pub naming: Naming,
     /// The warehouse.
     pub parquet: ParquetConfig,
     /// The gateways, if they are the store instead.
     pub forward: Option<forward::Config>,
-    /// The HTTP document sink, if it has a URL.
-    pub http: Option<http::Config>,
+    /// The HTTP document sink.
+    pub http: http::Settings,
     /// Kafka; the sink is enabled if it has brokers.
-    pub kafka: kafka::Config,
+    pub kafka: metlog_sink::kafka::Config,
+}
+
+impl SinksConfig {
+    /// The enabled sinks other than the store, with their names.
+    pub fn optional(&self) -> impl Iterator<Item = (&'static str, &dyn OptionalSink)> {
+        // Every field is named, so that a new one does not compile until it is listed here.
+        let SinksConfig { graphite, http, kafka, naming: _, parquet: _, forward: _ } = self;
+        let all: [(_, &dyn OptionalSink); _] = [("graphite", graphite), ("http", http), ("kafka", kafka)];
+        all.into_iter().filter(|(_, sink)| sink.is_enabled())
+    }
 }
 
 /// The `parquet` sink and its store.
@@ -93,41 +106,16 @@ impl std::fmt::Debug for ParquetConfig {
 /// Reads all sinks. The warehouse is in `data` unless a URL is set. `environment` holds the variables for opening a
 /// remote store; without it the store is not checked.
 pub fn read(sink: &mut Section<'_>, data: &Path, environment: Option<&[(String, String)]>) -> SinksConfig {
-    let (graphite, naming) = graphite(sink.section("graphite"));
+    let graphite: graphite::Settings = optional::read(sink, "graphite", data);
     let mut parquet = parquet(sink.section("parquet"), data, environment);
     SinksConfig {
-        naming,
+        naming: graphite.naming(),
         graphite,
         forward: forward(sink.section("forward"), &mut parquet.roll_after, &mut parquet.roll_bytes),
         parquet,
-        http: http(sink.section("http"), data),
-        kafka: super::kafka::read(sink.section("kafka"), data),
+        http: optional::read(sink, "http", data),
+        kafka: optional::read(sink, "kafka", data),
     }
-}
-
-/// The sink, if it has an address, and the naming scheme, which readers share with it.
-fn graphite(mut section: Section<'_>) -> (Option<graphite::Config>, Naming) {
-    const PROTOCOLS: &[(&str, graphite::Protocol)] =
-        &[("plaintext", graphite::Protocol::Plaintext), ("pickle", graphite::Protocol::Pickle)];
-    let address = section.read("address", values::destination);
-    let mut config = graphite::Config::new(address.clone().unwrap_or_default());
-    config.protocol = section.read("protocol", values::choice(PROTOCOLS)).unwrap_or_default();
-    config.prefix = section.read("prefix", graphite_prefix).unwrap_or_default();
-    config.legacy_namespace = section.read("legacy_namespace", values::boolean).unwrap_or(false);
-    section.finish();
-    let naming = Naming { prefix: config.prefix.clone(), legacy_namespace: config.legacy_namespace };
-    (address.map(|_| config), naming)
-}
-
-fn graphite_prefix(value: &DeValue<'_>) -> Result<String, ValueError> {
-    let prefix = values::any_text(value)?;
-    if prefix.contains(|c: char| c.is_whitespace() || c.is_control() || c == ';') {
-        return Err(ValueError::Contains { what: "spaces or semicolons: it becomes part of a Graphite path" });
-    }
-    if prefix.replace("{hostname}", "").contains(['{', '}']) {
-        return Err(ValueError::Constraint { rule: "may contain {hostname} and no other braces" });
-    }
-    Ok(prefix)
 }
 
 fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String, String)]>) -> ParquetConfig {
@@ -198,7 +186,7 @@ fn store_url(value: &DeValue<'_>) -> Result<String, ValueError> {
 /// Reads `[sink.forward]`. If it has gateways, its roll settings replace those given.
 fn forward(mut section: Section<'_>, roll_after: &mut Duration, roll_bytes: &mut u64) -> Option<forward::Config> {
     let gateways = section.read("gateways", gateways);
-    let token = section.read("token", bearer_token);
+    let token = section.read("token", values::bearer_token);
     let after = section.read("roll_after", values::duration(ROLL_AFTER_BOUNDS));
     let bytes = section.read("roll_bytes", values::size(ROLL_BYTES_BOUNDS));
     let timeout = section.read("timeout", values::duration(SECOND / 10..=3_600 * SECOND));
@@ -227,29 +215,4 @@ fn gateways(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
             rule: "must list URLs such as \"https://gateway.example.org:5582\", without a user or a query",
         }),
     }
-}
-
-fn bearer_token(value: &DeValue<'_>) -> Result<String, ValueError> {
-    let token = values::text(value)?;
-    header("authorization", &token)
-        .map_err(|_| ValueError::Constraint { rule: "contains a character that is not allowed in a header" })?;
-    Ok(token)
-}
-
-fn http(mut section: Section<'_>, data: &Path) -> Option<http::Config> {
-    let url = section.read("url", |value| UrlTemplate::parse(&values::text(value)?).map_err(ValueError::refused));
-    let nowhere = UrlTemplate::parse("http://localhost/{uuid}").ok()?;
-    let mut config = http::Config::new(url.clone().unwrap_or(nowhere), data.join(HTTP_SET_ASIDE));
-    let timeout_bounds = Duration::from_millis(100)..=Duration::from_secs(600);
-    config.headers = section.texts("headers", values::header);
-    config.bearer_token = section.read("bearer_token", bearer_token);
-    config.gzip = section.read("gzip", values::boolean).unwrap_or(config.gzip);
-    let typed = |read: Option<u64>, default: usize| read.map_or(default, |number| number as usize);
-    config.batch_messages =
-        typed(section.read("batch_messages", values::integer(1..=1_000_000)), config.batch_messages);
-    config.batch_bytes = typed(section.read("batch_bytes", values::size(KIB..=GIB)), config.batch_bytes);
-    config.in_flight = typed(section.read("in_flight", values::integer(1..=256)), config.in_flight);
-    config.timeout = section.read("timeout", values::duration(timeout_bounds)).unwrap_or(config.timeout);
-    section.finish();
-    url.map(|_| config)
 }

@@ -107,7 +107,7 @@ fn defaults_that_are_promises() {
     assert_eq!(config.sinks.parquet.place(), "file:///srv/data/warehouse");
     assert_eq!(listener.journal.sync_interval, Duration::from_millis(100));
     assert_eq!(listener.statsd_windows.flush_interval, Duration::from_secs(10));
-    assert!(config.sinks.graphite.is_none() && config.sinks.http.is_none());
+    assert_eq!(config.sinks.optional().count(), 0);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn what_is_typed_is_taken() {
     assert_eq!(config.listener.journal.roll_after, Duration::from_secs(2));
     assert_eq!(config.listener.journal.roll_bytes, 1_000_000);
     assert_eq!(config.sinks.parquet.place(), "file:///d%20ir/warehouse");
-    assert_eq!(config.sinks.graphite.unwrap().protocol, metlog_sink::graphite::Protocol::Pickle);
+    assert_eq!(config.sinks.graphite.config.protocol, metlog_sink::graphite::Protocol::Pickle);
     assert_eq!(config.sinks.http.unwrap().headers, [("x".to_owned(), "y".to_owned())]);
 }
 

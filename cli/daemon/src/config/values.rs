@@ -242,3 +242,11 @@ pub fn format_size(bytes: u64) -> String {
         None => format!("{bytes}B"),
     }
 }
+
+/// A token that fits into an `Authorization` header.
+pub fn bearer_token(value: &DeValue<'_>) -> Result<String, ValueError> {
+    let token = text(value)?;
+    metlog_sink::http::header("authorization", &token)
+        .map_err(|_| ValueError::Constraint { rule: "contains a character that is not allowed in a header" })?;
+    Ok(token)
+}

@@ -1,12 +1,10 @@
-//! Builds the concrete sinks from the configuration: the only place that names them.
+//! Opens the store, and the other sinks that `config/sinks.rs` lists.
 use crate::config::{Config, ParquetConfig, variables};
 use crate::failure::Failure;
 use metlog_listener::config::scale::is_small;
 use metlog_listener::{StartError, last_segment, lock_data};
 use metlog_sink::Sink;
 use metlog_sink::forward::{self, Forward};
-use metlog_sink::graphite::Graphite;
-use metlog_sink::http::Http;
 use metlog_sink::parquet::{Owner, Parquet};
 use metlog_store::{Store, open_store, warnings};
 
@@ -51,18 +49,15 @@ pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
 /// # Errors
 /// If the data directory cannot be used, or a sink refuses its configuration.
 pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
+    let others = open_optional(config)?;
     let listener = &mut config.listener;
-    // A receiver's routes know the configured name.
-    if let Some(http) = &mut config.sinks.http {
-        http.url = http.url.with_listener(&listener.name);
-    }
     let unusable = |source| Failure::failed(StartError::Data { folder: listener.data.clone(), source });
     let _lock = lock_data(&listener.data).map_err(unusable)?;
     let last_segment = last_segment(&listener.data).map_err(unusable)?;
     if let Some(forward) = &config.sinks.forward {
         let mut store = open_forward(forward, &listener.name)?;
         listener.name = store.settle(&listener.data, last_segment).await.map_err(unusable)?.to_owned();
-        return with_others(store, config);
+        return Ok(with_others(store, others));
     }
     let owner = Owner::settle(&listener.name, &listener.data, last_segment, &warehouse).await.map_err(unusable)?;
     listener.name = owner.name().to_owned();
@@ -70,7 +65,7 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     if is_small(&listener.budget) {
         store = store.merging_index_up_to(listener.budget.bytes_max() / INDEX_FRACTION);
     }
-    with_others(if config.warehouse.follows_default { store.marking_new_warehouse() } else { store }, config)
+    Ok(with_others(if config.warehouse.follows_default { store.marking_new_warehouse() } else { store }, others))
 }
 
 /// All configured sinks, only to be checked.
@@ -78,30 +73,26 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
 /// # Errors
 /// If a sink refuses its configuration.
 pub fn open(config: &Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
-    match &config.sinks.forward {
-        Some(forward) => with_others(open_forward(forward, &config.listener.name)?, config),
-        None => with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse), config),
-    }
+    let others = open_optional(config)?;
+    Ok(match &config.sinks.forward {
+        Some(forward) => with_others(open_forward(forward, &config.listener.name)?, others),
+        None => with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse), others),
+    })
 }
 
 fn open_forward(config: &forward::Config, name: &str) -> Result<Forward, Failure> {
     Forward::new(config, name).map_err(|error| Failure::usage(format!("sink.forward: {error}")))
 }
 
-fn with_others(store: impl Sink + 'static, config: &Config) -> Result<Vec<Box<dyn Sink>>, Failure> {
-    let flush_interval = config.listener.statsd_windows.flush_interval;
-    let config = &config.sinks;
-    let mut sinks: Vec<Box<dyn Sink>> = vec![Box::new(store)];
-    if let Some(graphite) = &config.graphite {
-        sinks.push(Box::new(Graphite::new(graphite.clone()).with_flush_interval(flush_interval)));
-    }
-    if let Some(http) = &config.http {
-        let refused = |error| Failure::usage(format!("sink.http: {error}"));
-        sinks.push(Box::new(Http::new(http.clone()).map_err(refused)?));
-    }
-    if !config.kafka.brokers.is_empty() {
-        let refused = |error| Failure::usage(format!("sink.kafka: {error}"));
-        sinks.push(metlog_sink::kafka::open(config.kafka.clone()).map_err(refused)?);
+fn open_optional(config: &Config) -> Result<Vec<Box<dyn Sink>>, Failure> {
+    let mut sinks = Vec::new();
+    for (name, sink) in config.sinks.optional() {
+        sinks.push(sink.open(&config.listener).map_err(|error| Failure::usage(format!("sink.{name}: {error}")))?);
     }
     Ok(sinks)
+}
+
+fn with_others(store: impl Sink + 'static, mut others: Vec<Box<dyn Sink>>) -> Vec<Box<dyn Sink>> {
+    others.insert(0, Box::new(store));
+    others
 }

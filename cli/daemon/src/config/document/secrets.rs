@@ -1,39 +1,37 @@
 //! Which keys of the configuration hold credentials. They are registered before any key is checked, so that not even the
-//! message about an invalid value shows one.
+//! message about an invalid value shows one. A sink other than the store names its own, in `OptionalSink`.
 use metlog_store::secret::{register, register_header, register_option, register_url};
 use toml::de::DeValue;
 
-/// Registers the credentials in the value at a path of keys, and below it.
-pub fn register_all<'k>(path: &mut Vec<&'k str>, value: &'k DeValue<'_>) {
+/// Calls `visit` with each text in the value at a path of keys, and below it.
+pub fn for_each_text<'k>(path: &mut Vec<&'k str>, value: &'k DeValue<'_>, visit: fn(&[&str], &str)) {
     match value {
         DeValue::Table(table) => {
             for (key, value) in table.iter() {
                 path.push(key.get_ref());
-                register_all(path, value.get_ref());
+                for_each_text(path, value.get_ref(), visit);
                 path.pop();
             }
         }
-        DeValue::Array(items) => items.iter().for_each(|item| register_all(path, item.get_ref())),
-        DeValue::String(text) => register_one(path, text),
+        DeValue::Array(items) => items.iter().for_each(|item| for_each_text(path, item.get_ref(), visit)),
+        DeValue::String(text) => visit(path, text),
         // A secret of digits that lacks its quotes.
-        DeValue::Integer(number) => register_one(path, number.as_str()),
+        DeValue::Integer(number) => visit(path, number.as_str()),
         _ => (),
     }
 }
 
-fn register_one(path: &[&str], text: &str) {
+/// Registers the text at a path of keys if it holds a credential.
+pub fn register_one(path: &[&str], text: &str) {
     match path {
         [.., "headers", name] => {
             register_header(name, text);
             // A whole header line may have been given as the name.
             name.split_once(':').into_iter().for_each(|(name, value)| register_header(name, value));
         }
-        ["sink", "parquet", "options", name] | ["sink", "kafka", "properties", .., name] => register_option(name, text),
+        ["sink", "parquet", "options", name] => register_option(name, text),
         ["sink", "parquet", "url"] => register_option("url", text),
-        ["sink", "http", "url"]
-        | ["sink", "forward", "gateways"]
-        | ["alert", "webhook"]
-        | ["alert", "receivers", "url"] => register_url(text),
+        ["sink", "forward", "gateways"] | ["alert", "webhook"] | ["alert", "receivers", "url"] => register_url(text),
         [.., "token" | "bearer_token" | "password"] | ["listener", "keys", _] | ["privacy", "rules", "key"] => {
             register(text);
         }

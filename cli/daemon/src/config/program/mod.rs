@@ -3,7 +3,8 @@
 //! A file that `metlog listen` accepts is meant to work for `metlog-agent`, so the settings of queries and alerts,
 //! which neither acts on, are no error. What `metlog listen` would do and the agent cannot is one.
 use super::document::Document;
-use super::{CompactorHost, Context, MeshConfig, SinksConfig, WarehouseConfig, kafka};
+use super::sinks::kafka;
+use super::{CompactorHost, Context, MeshConfig, SinksConfig, WarehouseConfig};
 
 /// Settings that promise something which only a program with SQL does.
 const OF_SERVERS: [&str; 4] = ["alert.webhook", "alert.receivers", "web.reports", "query.flight"];

@@ -28,7 +28,7 @@ const BUCKET_RATIO: f64 = 1.1;
 /// and no sink copies rows to another system.
 pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
     let is_empty = |directory: &Path| directory.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-    let has_copies = config.sinks.http.is_some() || !config.sinks.kafka.brokers.is_empty();
+    let has_copies = config.sinks.optional().any(|(_, sink)| sink.copies_rows());
     let is_new =
         last_segment(&config.listener.data).map_or_else(|error| error.kind() == NotFound, |last| last.is_none());
     is_new && warehouse.is_some_and(is_empty) && !has_copies

@@ -1,8 +1,10 @@
 //! The section `[sink.kafka]`, and the `KAFKA_…` variables of a mesh agent.
-use super::document::{Section, ValueError, VariableError};
-use super::values;
+use super::optional::{Opened, OptionalSink};
+use crate::config::document::{Section, ValueError, VariableError};
+use crate::config::values;
 use metlog_model::table::Table;
 use metlog_sink::kafka::{Config, Format, Topic, check_name, check_property};
+use metlog_store::secret::register_option;
 use std::path::Path;
 use std::time::Duration;
 use toml::de::DeValue;
@@ -10,33 +12,57 @@ use toml::de::DeValue;
 const FORMATS: &[(&str, Format)] =
     &[("json", Format::Json), ("arrow", Format::Arrow), ("trace_report", Format::TraceReport)];
 
-/// Reads the section. The sink is enabled if the result has brokers.
-pub fn read(mut section: Section<'_>, data: &Path) -> Config {
-    let mut config = Config::new(data.join("set_aside/kafka"));
-    config.brokers = section.read("brokers", brokers).unwrap_or_default();
-    config.group = section.read("group", name).unwrap_or(config.group);
-    config.transactions = section.read("transactions", values::boolean).unwrap_or(config.transactions);
-    // A transaction may last twice as long, and brokers allow 15 minutes by default.
-    let timeout = values::duration(Duration::from_secs(1)..=Duration::from_secs(300));
-    config.timeout = section.read("timeout", timeout).unwrap_or(config.timeout);
-    let record_bytes = section.read("record_bytes", values::size(32 << 10..=64 << 20));
-    config.record_bytes = record_bytes.map_or(config.record_bytes, |bytes| bytes as usize);
-    config.properties = section.texts("properties", |key, value| {
-        check_property(key, value).map_err(ValueError::refused)?;
-        Ok((key.into(), value.into()))
-    });
-    let topics = section.sections("topics");
-    if topics.is_empty() && section.has("brokers") {
-        section.problem("topics", "is required: add [[sink.kafka.topics]] with a `table`");
-    } else if !topics.is_empty() && !section.has("brokers") {
-        section.problem("brokers", "is required if there are topics");
+impl OptionalSink for Config {
+    fn register_secret(path: &[&str], text: &str) {
+        if let ["properties", .., name] = path {
+            register_option(name, text);
+        }
     }
-    for mut section in topics {
-        config.topics.extend(topic(&mut section, &config.topics));
+
+    fn read(mut section: Section<'_>, data: &Path) -> Config {
+        let mut config = Config::new(data.join("set_aside/kafka"));
+        config.brokers = section.read("brokers", brokers).unwrap_or_default();
+        config.group = section.read("group", name).unwrap_or(config.group);
+        config.transactions = section.read("transactions", values::boolean).unwrap_or(config.transactions);
+        // A transaction may last twice as long, and brokers allow 15 minutes by default.
+        let timeout = values::duration(Duration::from_secs(1)..=Duration::from_secs(300));
+        config.timeout = section.read("timeout", timeout).unwrap_or(config.timeout);
+        let record_bytes = section.read("record_bytes", values::size(32 << 10..=64 << 20));
+        config.record_bytes = record_bytes.map_or(config.record_bytes, |bytes| bytes as usize);
+        config.properties = section.texts("properties", |key, value| {
+            check_property(key, value).map_err(ValueError::refused)?;
+            Ok((key.into(), value.into()))
+        });
+        let topics = section.sections("topics");
+        if topics.is_empty() && section.has("brokers") {
+            section.problem("topics", "is required: add [[sink.kafka.topics]] with a `table`");
+        } else if !topics.is_empty() && !section.has("brokers") {
+            section.problem("brokers", "is required if there are topics");
+        }
+        for mut section in topics {
+            config.topics.extend(topic(&mut section, &config.topics));
+            section.finish();
+        }
         section.finish();
+        config
     }
-    section.finish();
-    config
+
+    fn is_enabled(&self) -> bool {
+        !self.brokers.is_empty()
+    }
+
+    fn copies_rows(&self) -> bool {
+        true
+    }
+
+    fn summary(&self) -> Vec<String> {
+        let brokers = self.brokers.join(",");
+        self.topics.iter().map(|topic| format!("{} to {} at {brokers}", topic.table.name(), topic.name)).collect()
+    }
+
+    fn open(&self, _listener: &metlog_listener::config::Config) -> Opened {
+        Ok(metlog_sink::kafka::open(self.clone())?)
+    }
 }
 
 fn topic(section: &mut Section<'_>, earlier: &[Topic]) -> Option<Topic> {
@@ -120,8 +146,8 @@ pub fn of_agent(sink: &Config, variable: impl Fn(&str) -> Option<String>) -> Res
 
 #[cfg(all(test, feature = "kafka"))]
 mod tests {
-    use super::super::tests::{config, problems};
     use super::*;
+    use crate::config::tests::{config, problems};
 
     const START: &str = "[sink.kafka]\nbrokers = 'a, b:1'\n";
 

@@ -1,0 +1,69 @@
+//! The section `[sink.graphite]`.
+use super::optional::{Opened, OptionalSink};
+use crate::config::document::{Section, ValueError};
+use crate::config::values;
+use metlog_model::carbon::Naming;
+use metlog_sink::graphite::{CONFIRM_AFTER, Config, Graphite, Protocol};
+use std::path::Path;
+use std::time::Duration;
+use toml::de::DeValue;
+
+const PROTOCOLS: &[(&str, Protocol)] = &[("plaintext", Protocol::Plaintext), ("pickle", Protocol::Pickle)];
+
+/// The sink is enabled if it has an address.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    pub config: Config,
+    confirm_after: Duration,
+}
+
+impl Settings {
+    /// The naming scheme, which readers share with the sink.
+    pub fn naming(&self) -> Naming {
+        Naming { prefix: self.config.prefix.clone(), legacy_namespace: self.config.legacy_namespace }
+    }
+}
+
+impl OptionalSink for Settings {
+    /// Carbon's protocols have no credentials.
+    fn register_secret(_path: &[&str], _text: &str) {}
+
+    fn read(mut section: Section<'_>, _data: &Path) -> Settings {
+        let mut config = Config::new(section.read("address", values::destination).unwrap_or_default());
+        config.protocol = section.read("protocol", values::choice(PROTOCOLS)).unwrap_or_default();
+        config.prefix = section.read("prefix", prefix).unwrap_or_default();
+        config.legacy_namespace = section.read("legacy_namespace", values::boolean).unwrap_or(false);
+        let bounds = Duration::from_millis(100)..=Duration::from_secs(600);
+        let confirm_after = section.read("confirm_after", values::duration(bounds)).unwrap_or(CONFIRM_AFTER);
+        section.finish();
+        Settings { config, confirm_after }
+    }
+
+    fn is_enabled(&self) -> bool {
+        !self.config.address.is_empty()
+    }
+
+    fn copies_rows(&self) -> bool {
+        false
+    }
+
+    fn summary(&self) -> Vec<String> {
+        vec![self.config.address.clone()]
+    }
+
+    fn open(&self, listener: &metlog_listener::config::Config) -> Opened {
+        let sink = Graphite::new(self.config.clone()).with_confirm_after(self.confirm_after);
+        Ok(Box::new(sink.with_flush_interval(listener.statsd_windows.flush_interval)))
+    }
+}
+
+fn prefix(value: &DeValue<'_>) -> Result<String, ValueError> {
+    let prefix = values::any_text(value)?;
+    if prefix.contains(|c: char| c.is_whitespace() || c.is_control() || c == ';') {
+        return Err(ValueError::Contains { what: "spaces or semicolons: it becomes part of a Graphite path" });
+    }
+    if prefix.replace("{hostname}", "").contains(['{', '}']) {
+        return Err(ValueError::Constraint { rule: "may contain {hostname} and no other braces" });
+    }
+    Ok(prefix)
+}
