@@ -43,7 +43,11 @@ pub const LOGS: Area = Area {
 pub const FLEET: Area = Area { stage: "fleet", directories: &["tests/fleet", "tests/reload"], needs: &[PYTEST] };
 pub const WAREHOUSE: Area =
     Area { stage: "warehouse", directories: &["tests/warehouse", "tests/stores"], needs: &[PYTEST, FAKETIME] };
-pub const QUERIES: Area = Area { stage: "queries", directories: &["tests/query", "tests/graphite"], needs: &[PYTEST] };
+pub const QUERIES: Area = Area {
+    stage: "queries",
+    directories: &["tests/query", "tests/graphite"],
+    needs: &[PYTEST, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")],
+};
 pub const METRICS: Area =
     Area { stage: "metrics", directories: &["tests/metrics", "tests/prometheus"], needs: &[PYTEST, Node("otlp")] };
 const AREAS: [Area; 6] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS];

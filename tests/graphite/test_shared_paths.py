@@ -1,0 +1,60 @@
+"""Series that share a path are combined, in the Graphite sink and in `/render`, as a plain model says."""
+
+import json
+import random
+import statistics
+import time
+import urllib.parse
+
+import pytest
+from metlog_process import Carbon, until
+
+# A path's name and tags, and the series that have it.
+SPELLINGS = {
+    ("a", ";lang=c"): [("a", "|#lang:c"), ("a", "|#lang:c++"), ("a", "|#la$ng:c#")],
+    ("a", ";lang=f"): [("a", "|#lang:f#")],
+    ("b", ";x=1;y=a-b"): [("b", "|#x:1,y:a/b"), ("b", "|#x:1,$y:a-b")],
+    ("c.d", ""): [("c.d", ""), ("c..d", "")],
+}
+
+
+def test_series_of_one_path_are_combined(start_metlog):
+    chance = random.Random(0)
+    # In the legacy namespace, the rate of this counter is named like the gauge.
+    lines = ["gauges.e:2|c", "e:5|g"]
+    expected = {"stats.gauges.e": 7}
+    for (name, tags), series in SPELLINGS.items():
+        values = {one: [chance.randint(1, 1000) for _ in range(chance.randint(1, 5))] for one in series}
+        for (its_name, its_tags), numbers in values.items():
+            lines += [f"{its_name}:{number}|{kind}{its_tags}" for number in numbers for kind in ["c", "g", "ms"]]
+        pooled = [number for numbers in values.values() for number in numbers]
+        expected[f"stats_counts.{name}{tags}"] = sum(pooled)
+        expected[f"stats.gauges.{name}{tags}"] = sum(numbers[-1] for numbers in values.values())
+        models = {"count": len, "sum": sum, "lower": min, "upper": max}
+        models |= {"mean": statistics.mean, "std": statistics.pstdev}
+        expected |= {f"stats.timers.{name}.{statistic}{tags}": model(pooled) for statistic, model in models.items()}
+    carbon = Carbon()
+    metlog = start_metlog(extra=f'[sink.graphite]\naddress = "127.0.0.1:{carbon.port}"\nlegacy_namespace = true\n')
+    metlog.send(metlog.statsd, ["\n".join(lines)])
+    until("carbon has every path", lambda: expected.keys() <= {path for path, _ in carbon.last()})
+    points = carbon.last()
+    carbon.close()
+    end = min(at for path, at in points if path == "stats.gauges.e")
+    assert {path: points[path, end] for path in expected} == pytest.approx(expected)
+
+    for targets in [list(expected), ["seriesByTag('name=~stats')"]]:
+        query = {"target": targets, "from": end - 1, "until": end, "format": "json"}
+        found = json.loads(metlog.get(f"/render?{urllib.parse.urlencode(query, doseq=True)}"))
+        rendered = {series["target"]: series["datapoints"][0][0] for series in found}
+        assert len(rendered) == len(found)
+        assert {path: rendered[path] for path in expected} == pytest.approx(expected)
+
+
+def test_timestamped_gauges_of_one_path_add_their_latest_values(start_metlog):
+    carbon = Carbon()
+    metlog = start_metlog(carbon=carbon)
+    then = int(time.time()) - 120
+    values = [(1, "c"), (10, "c++"), (100, "c")]
+    metlog.send(metlog.statsd, ["\n".join(f"g:{value}|g|#lang:{lang}|T{then}" for value, lang in values)])
+    assert until("carbon has it", lambda: carbon.last().get(("stats.gauges.g;lang=c", then))) == 110
+    carbon.close()

@@ -1,0 +1,76 @@
+"""What tests of the Graphite sink share: the real carbon, and the windows that metlog has or doubts."""
+
+import datetime
+import json
+import os
+import re
+import socket
+import subprocess
+from pathlib import Path
+
+from metlog_process import Metlog, free_port, until
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+class CarbonCache:
+    """carbon-cache with a directory of its own. It runs within a `with` statement."""
+
+    def __init__(self, directory: Path, step: str) -> None:
+        self.programs = Path(os.environ["METLOG_CACHE"]) / "python/graphite/bin"
+        self.directory = directory
+        self.ports = {"plaintext": free_port(), "pickle": free_port()}
+        settings: dict[str, object] = {"ENABLE_TAGS": False, "MAX_CREATES_PER_MINUTE": "inf"}
+        settings |= {f"{name}_DIR": directory for name in ["STORAGE", "LOCAL_DATA", "CONF", "LOG", "PID"]}
+        receivers = {"LINE_RECEIVER": self.ports["plaintext"], "PICKLE_RECEIVER": self.ports["pickle"]}
+        for name, port in (receivers | {"CACHE_QUERY": free_port()}).items():
+            settings |= {f"{name}_INTERFACE": "127.0.0.1", f"{name}_PORT": port}
+        directory.mkdir()
+        lines = "".join(f"{key} = {value}\n" for key, value in settings.items())
+        (directory / "carbon.conf").write_text(f"[cache]\n{lines}")
+        (directory / "storage-schemas.conf").write_text(f"[all]\npattern = .*\nretentions = {step}:1h\n")
+
+    def start(self) -> None:
+        (self.directory / "carbon-cache-a.pid").unlink(missing_ok=True)
+        command = [f"{self.programs}/carbon-cache.py", f"--config={self.directory}/carbon.conf", "--nodaemon", "start"]
+        with open(self.directory / "output.log", "ab") as log:
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        until("carbon listens", lambda: all(map(is_listening, self.ports.values())), 120)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def points(self, path: str) -> dict[int, float]:
+        """The values other than zero in a whisper file, by time."""
+        command = [f"{self.programs}/whisper-fetch.py", "--json", f"{self.directory}/{path.replace('.', '/')}.wsp"]
+        output = subprocess.run(command, capture_output=True, check=False).stdout
+        found = json.loads(output) if output else {"values": []}
+        return {found["start"] + nth * found["step"]: value for nth, value in enumerate(found["values"]) if value}
+
+    def __enter__(self) -> "CarbonCache":
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+
+def windows(metlog: Metlog, counter: str, total: int) -> dict[int, float]:
+    """A counter's values in SQL by time, once they add up to a total."""
+    time = "cast(extract(epoch from timestamp) as bigint)"
+    query = f"select {time} as t, sum(count) as n from metrics where name = '{counter}' group by 1"
+    until(f"SQL has {total} of {counter}", lambda: sum(row["n"] for row in metlog.sql(query)) == total, 120)
+    return {row["t"]: row["n"] for row in metlog.sql(query)}
+
+
+def in_doubt(status: str) -> set[int]:
+    """The seconds of the windows that a status names as being in doubt."""
+    found = re.search(r"the windows from (\S+) to (\S+) are in doubt", status)
+    if not found:
+        return set()
+    first, last = (int(datetime.datetime.fromisoformat(time).timestamp()) for time in found.groups())
+    return set(range(first, last + 1))
