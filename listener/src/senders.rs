@@ -141,6 +141,8 @@ impl Senders {
         observe: impl FnOnce(&str, LossChange),
     ) {
         let Heartbeat { sender: id, next, dropped } = *heartbeat;
+        // In the notice of a move, the first sequence number that went to another address.
+        let left_at = header.dropped.checked_sub(1).filter(|left_at| *left_at <= next);
         if !self.senders.contains_key(&id) {
             // A sender never seen before: its losses count from the first sequence number, if that is close.
             let stale = replay_window.is_some_and(|window| header.opened_at < received_at.saturating_sub(window));
@@ -156,6 +158,9 @@ impl Senders {
             let before = sender.losses();
             sender.last_seen = received_at;
             sender.dropped = sender.dropped.max(dropped.min(SEQUENCE_END));
+            if let Some(left_at) = left_at {
+                sender.come_back(left_at, next);
+            }
             if next > sender.next {
                 sender.skip_to(next);
             }
@@ -260,6 +265,18 @@ impl Sender {
         self.next = sequence;
     }
 
+    /// Passes over the numbers from `left_at` up to `next`, which went to other addresses. If this listener knows of
+    /// any of them, such an address was its own, and so the missing ones are lost.
+    fn come_back(&mut self, left_at: u64, next: u64) {
+        if self.next <= left_at {
+            self.skip_to(left_at);
+            let lost = self.lost;
+            self.skip_to(next);
+            self.lost = lost;
+            self.first = next;
+        }
+    }
+
     fn enter(&mut self, sequence: u64) -> Verdict {
         let bit = 1 << (sequence % 64);
         let word = (sequence % SEEN / 64) as usize;
@@ -341,6 +358,37 @@ mod tests {
             prop_assert_eq!(senders.rows()[0].duplicates as usize, sequences.len() - came.len());
             prop_assert_eq!(senders.dropped(), highest);
         }
+    }
+
+    proptest! {
+        /// A name moves between three listeners, and at last visits each. Each counts what was lost on its way there.
+        #[test]
+        fn what_went_elsewhere_is_not_lost(stays in prop::collection::vec((0usize..3, 0u64..900, 0u64..4), 1..12)) {
+            let mut listeners: [Senders; 3] = Default::default();
+            let mut left_at = [0; 3];
+            let mut expected = [0; 3];
+            let mut next = 0;
+            for (at, arriving, lost) in stays.into_iter().chain((0..3).map(|at| (at, 0, 0))) {
+                for _ in 0..3 {
+                    listeners[at].heartbeat(&Header { dropped: left_at[at] + 1, ..header(0) }, &beat(1, next), 0, None);
+                }
+                for sequence in next..=next + arriving {
+                    prop_assert_eq!(listeners[at].enter(&header(sequence), 0, None, true), Verdict::New);
+                }
+                next += arriving + 1 + lost;
+                left_at[at] = next;
+                expected[at] += lost;
+            }
+            prop_assert_eq!(listeners.map(|senders| senders.lost()), expected);
+        }
+    }
+
+    #[test]
+    fn a_listener_with_a_new_address_counts_what_went_to_its_old_one() {
+        let mut senders = Senders::default();
+        senders.enter(&header(0), 0, None, true);
+        senders.heartbeat(&Header { dropped: 1, ..header(0) }, &beat(1, 50), 0, None);
+        assert_eq!(senders.lost(), 49);
     }
 
     #[test]

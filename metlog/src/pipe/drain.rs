@@ -2,6 +2,7 @@
 use super::clock::{Clock, Measure};
 use super::heartbeat::{CLOSING_PAUSES, Schedule};
 use super::lane::{Datagram, Lane, Lines, restore_pool};
+use super::moves::Moves;
 use super::send::Outlet;
 use super::{Control, Life, Pipe, State, TICK};
 use crate::config::Settings;
@@ -73,7 +74,8 @@ pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
     let with_messages = (!settings.destinations.is_empty()).then(|| {
         let (mut lane, spare) = Lane::new(settings.message_datagrams, || encoder(settings.datagram_bytes));
         lane.long = settings.long_datagram_bytes.map(encoder);
-        (lane, Drain::new(spare, settings.destinations.iter().cloned().map(Outlet::new).collect()))
+        let outlet = |destination| Outlet::with_moves(destination, Moves::new(encoder(settings.datagram_bytes)));
+        (lane, Drain::new(spare, settings.destinations.iter().cloned().map(outlet).collect()))
     });
     let with_statsd = settings.statsd.as_ref().map(|statsd| {
         let (lane, spare) = Lane::new(statsd.datagrams, || Lines::new(statsd.datagram_bytes));

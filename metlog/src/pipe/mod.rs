@@ -10,6 +10,7 @@ mod drain;
 mod fork;
 mod heartbeat;
 mod lane;
+mod moves;
 mod send;
 
 pub(crate) use current::Pipes;

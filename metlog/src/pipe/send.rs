@@ -1,5 +1,6 @@
 //! Sends datagrams to one destination, on the sender thread. Failed sends are not retried: the listener sees a gap in
 //! the sequence.
+use super::moves::Moves;
 use crate::destination::{Destination, Target};
 use metlog_wire::limits::DATAGRAM_BYTES_MAX;
 use socket2::SockRef;
@@ -49,11 +50,26 @@ pub(super) struct Outlet {
     looked_up: bool,
     /// It had no room for `CONGESTION_WAIT`; it is not waited for again before it took a datagram.
     congested: bool,
+    /// Set if its datagrams are numbered.
+    moves: Option<Moves>,
 }
 
 impl Outlet {
     pub fn new(destination: Destination) -> Outlet {
-        Outlet { destination, socket: None, opened_at: None, looking_up: None, looked_up: false, congested: false }
+        Outlet {
+            destination,
+            socket: None,
+            opened_at: None,
+            looking_up: None,
+            looked_up: false,
+            congested: false,
+            moves: None,
+        }
+    }
+
+    /// An outlet for numbered datagrams.
+    pub fn with_moves(destination: Destination, moves: Moves) -> Outlet {
+        Outlet { moves: Some(moves), ..Outlet::new(destination) }
     }
 
     /// Sends a datagram of messages. False: it was refused.
@@ -62,7 +78,11 @@ impl Outlet {
             captured.keep_datagram(bytes);
             return true;
         }
-        self.send(bytes)
+        let is_sent = self.send(bytes);
+        if let Some(moves) = &mut self.moves {
+            moves.sequence += 1;
+        }
+        is_sent
     }
 
     /// Sends a datagram of statsd lines. False: it was refused.
@@ -185,8 +205,11 @@ impl Outlet {
             Some(answer) => {
                 self.looking_up = None;
                 let address = answer.ok().and_then(Result::ok).map_or_else(|| socket.peer_addr(), Ok);
-                if let Ok(socket) = address.and_then(open_udp) {
-                    self.socket = Some(socket);
+                if let Ok(opened) = address.and_then(open_udp) {
+                    if let (Some(moves), Socket::Udp(new)) = (&mut self.moves, &opened) {
+                        moves.announce(socket, new);
+                    }
+                    self.socket = Some(opened);
                 }
             }
         }
@@ -262,7 +285,7 @@ mod tests {
 
     fn received(socket: &UdpSocket) -> Vec<u8> {
         socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-        let mut bytes = [0; 64];
+        let mut bytes = [0; 128];
         let length = socket.recv(&mut bytes).unwrap();
         bytes[..length].to_vec()
     }
@@ -308,6 +331,29 @@ mod tests {
         outlet.looking_up = Some(sync_channel(1).1);
         assert!(outlet.send_lines(b"kept"));
         assert_eq!(received(&new), b"kept");
+    }
+
+    #[test]
+    fn a_new_address_is_told_what_went_elsewhere() {
+        let listeners = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        let address = |at: usize| listeners[at].local_addr().unwrap();
+        let moves = Moves::new(metlog_wire::v1::Encoder::new(1_432, 9, 1, "h", "l", None));
+        let mut outlet = Outlet::with_moves(address(0).into(), moves);
+        assert!(outlet.send_messages(b"first"));
+        assert_eq!(received(&listeners[0]), b"first");
+        outlet.looked_up = true;
+        for (at, next, left_at) in [(1, 1, 0), (0, 2, 1), (1, 3, 2)] {
+            let (answer, answered) = sync_channel(1);
+            answer.send(Ok(address(at))).unwrap();
+            outlet.looking_up = Some(answered);
+            assert!(outlet.send_messages(b"moved"));
+            for _ in 0..3 {
+                let bytes = received(&listeners[at]);
+                let notice = metlog_wire::v1::Datagram::decode(&bytes).unwrap();
+                assert_eq!((notice.heartbeat.unwrap().next, notice.header.dropped), (next, left_at + 1));
+            }
+            assert_eq!(received(&listeners[at]), b"moved");
+        }
     }
 
     #[test]

@@ -256,10 +256,20 @@ impl Encoder {
     /// Builds the sender's [`Heartbeat`] as a separate datagram, leaving the one in progress untouched. `next` is the
     /// next datagram's sequence number; `now` is in µs since 1970 UTC. Allocates.
     pub fn heartbeat(&self, now: i64, next: u64, dropped: u64) -> Vec<u8> {
+        self.marked_heartbeat(now, next, dropped, 0)
+    }
+
+    /// Builds the heartbeat that tells a destination's new address that the datagrams from `left_at` up to `next` went
+    /// to other addresses.
+    pub fn move_notice(&self, now: i64, next: u64, left_at: u64) -> Vec<u8> {
+        self.marked_heartbeat(now, next, 0, left_at.saturating_add(1))
+    }
+
+    fn marked_heartbeat(&self, now: i64, next: u64, dropped: u64, mark: u64) -> Vec<u8> {
         let mut bytes = self.bytes[..self.header_end].to_vec();
         let mut sender = [0; 8];
         sender.copy_from_slice(&bytes[SENDER_AT..SEQUENCE_AT]);
-        for (i, value) in [HEARTBEAT_SENDER, 0, now.cast_unsigned(), 0].into_iter().enumerate() {
+        for (i, value) in [HEARTBEAT_SENDER, 0, now.cast_unsigned(), mark].into_iter().enumerate() {
             bytes[SENDER_AT + 8 * i..SENDER_AT + 8 * (i + 1)].copy_from_slice(&value.to_le_bytes());
         }
         Heartbeat { sender: u64::from_le_bytes(sender), next, dropped }.write(&mut bytes);

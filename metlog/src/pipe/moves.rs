@@ -1,0 +1,44 @@
+//! What a listener is told when a destination's name comes to mean its address. Without that, it would count the
+//! datagrams that went to other listeners as lost.
+use crate::origin;
+use metlog_wire::v1::Encoder;
+use std::collections::HashMap;
+use std::net::{SocketAddr, UdpSocket};
+
+/// Beyond this many former addresses, all are forgotten.
+const ADDRESSES_MAX: usize = 256;
+/// How often a notice is sent, since it may be lost.
+const REPEATS: usize = 3;
+
+/// The addresses that one destination has had.
+#[derive(Debug)]
+pub(super) struct Moves {
+    encoder: Encoder,
+    /// Of the next datagram.
+    pub sequence: u64,
+    /// For each former address, the first sequence number that was not sent there.
+    left_at: HashMap<SocketAddr, u64>,
+}
+
+impl Moves {
+    pub fn new(encoder: Encoder) -> Moves {
+        Moves { encoder, sequence: 0, left_at: HashMap::new() }
+    }
+
+    /// Sends the notice, if the `new` socket leads to another address than the `old` one.
+    pub fn announce(&mut self, old: &UdpSocket, new: &UdpSocket) {
+        let (Ok(from), Ok(to)) = (old.peer_addr(), new.peer_addr()) else { return };
+        if from == to || self.sequence == 0 {
+            return;
+        }
+        let left_at = self.left_at.remove(&to).unwrap_or(0);
+        if self.left_at.len() >= ADDRESSES_MAX {
+            self.left_at.clear();
+        }
+        self.left_at.insert(from, self.sequence);
+        let notice = self.encoder.move_notice(origin::now(), self.sequence, left_at);
+        for _ in 0..REPEATS {
+            let _ = new.send(&notice);
+        }
+    }
+}
