@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::startup::server::{engine_config, pool_config, spill};
 use crate::startup::sinks::open_url;
 use metlog_daemon::startup::allocator;
+use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{
     DEFAULT_EVALUATOR, Evaluator, Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker_with,
 };
@@ -56,6 +57,23 @@ pub fn pool(
         None => options.cache = object_cache(config)?.map(Arc::new),
     }
     Ok(Pool::with_options(pool_config(config), launch(config)?, hot, options))
+}
+
+/// Makes the pool's workers take the store's new credentials at a reload.
+///
+/// # Errors
+/// If there is no warehouse.
+pub fn follow_credentials(pool: &Arc<Pool>, config: &Config, reloader: &Reloader) -> Result<(), Failure> {
+    let pool = Arc::downgrade(pool);
+    let url = config.sinks.parquet.require_url()?.to_owned();
+    let promql = promql_settings(config);
+    reloader.add(move |change| {
+        let Some((pool, options)) = pool.upgrade().zip(change.store_options.clone()) else { return Ok(None) };
+        let store = Store { url: url.clone(), options, promql: promql.clone() };
+        let store = serde_json::to_value(store).map_err(Failure::failed)?;
+        Ok(Some(Box::new(move || pool.replace_store(store))))
+    });
+    Ok(())
 }
 
 fn object_cache(config: &Config) -> Result<Option<ObjectCache>, Failure> {

@@ -4,8 +4,8 @@ use crate::arguments::ServeOptions;
 use crate::config::{self, ParquetConfig};
 use crate::failure::Failure;
 use crate::startup::signals::Signals;
-use crate::startup::{fleet, server, sinks};
-use metlog_daemon::startup::reload::Reloader;
+use crate::startup::{fleet, server};
+use metlog_daemon::startup::reload::{Reloader, store};
 use tokio::runtime::Runtime;
 
 /// Serves until it is stopped.
@@ -23,11 +23,12 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
         config.sinks.parquet = ParquetConfig { url: Some(url.clone()), ..config.sinks.parquet };
     }
     // Report a warehouse that cannot be opened before serving anything.
-    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let warehouse = store::open_warehouse(&config.sinks.parquet, &reloader)?;
     runtime.block_on(async {
         let fleet = fleet::open(&config, &warehouse, None)?;
         let server = server::bind(&config).await?.with_fleet(fleet.clone());
         let pool = query_worker::pool(&config, warehouse.folder.clone(), None, fleet)?;
+        query_worker::follow_credentials(&pool, &config, &reloader)?;
         let addresses = server.addresses();
         let mut signals = Signals::new().map_err(Failure::failed)?;
         let _servers = server::serve(server, &config, None, Some(pool), warehouse, &reloader)?;

@@ -1,5 +1,4 @@
 //! Runs the compactor in a child process.
-use super::sinks::open_warehouse;
 use crate::config::{CompactorHost, Config, WarehouseConfig};
 use crate::failure::Failure;
 use metlog_compactor::{Settings, Step};
@@ -7,6 +6,7 @@ use metlog_daemon::startup::reload::Reloader;
 use metlog_daemon::startup::warehouse;
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_store::Store;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -64,9 +64,10 @@ impl Event {
 /// Starts merging if that is the job of `host`, for as long as this process lives. Needs a runtime.
 ///
 /// # Errors
-/// If the warehouse cannot be opened, or a thread cannot be started.
+/// If a thread cannot be started.
 pub fn start(
     config: &Config,
+    store: Store,
     host: CompactorHost,
     is_server: bool,
     reloader: &Reloader,
@@ -76,7 +77,6 @@ pub fn start(
         return Ok((watch::channel(WarehouseStatus::default()).1, watch::channel(MergeStatus::default()).1));
     };
     let warehouse = &config.warehouse;
-    let store = open_warehouse(parquet)?;
     let interval = warehouse.interval;
     let (passes, finished) = mpsc::channel(1);
     if warehouse.compactor == Some(host) {
@@ -89,6 +89,7 @@ pub fn start(
         };
         let supervised = Arc::new(Mutex::new(Supervised { job, input: None }));
         follow_retention(Arc::clone(&supervised), reloader);
+        follow_credentials(Arc::clone(&supervised), reloader);
         let thread = std::thread::Builder::new().name("compactor".into());
         thread.spawn(move || supervise(&supervised, interval, &passes)).map_err(Failure::failed)?;
     }
@@ -107,6 +108,19 @@ fn follow_retention(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
             *input = None;
         };
         Ok(change.has_retention().then(|| Box::new(apply) as _))
+    });
+}
+
+/// Ends the child when the store's credentials change, so that the next one has the new ones.
+fn follow_credentials(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
+    reloader.add(move |change| {
+        let Some(options) = change.store_options.clone() else { return Ok(None) };
+        let supervised = Arc::clone(&supervised);
+        Ok(Some(Box::new(move || {
+            let Supervised { job, input } = &mut *lock(&supervised);
+            job.options = options;
+            *input = None;
+        })))
     });
 }
 

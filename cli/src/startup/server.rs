@@ -116,7 +116,8 @@ pub fn serve(
 ) -> Result<JoinSet<()>, Failure> {
     ports::follow(server.ports(), config, reloader);
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
-    let (warehouse_status, merge_status) = super::compactor::start(config, host, pool.is_some(), reloader)?;
+    let (warehouse_status, merge_status) =
+        super::compactor::start(config, warehouse.clone(), host, pool.is_some(), reloader)?;
     // Servers without a listener may share a configuration, and so a data directory.
     let state = config.listener.data.join(match (listener, server.addresses().first()) {
         (None, Some(address)) => format!("alerts-serve-{}.json", address.port()),

@@ -40,10 +40,12 @@ pub mod stored;
 
 pub use error::StoreError;
 pub use open::{
-    CONNECT_TIMEOUT, Fault, REQUEST_TIMEOUT, Store, check_option, faults, open_store, usual_options, warnings,
+    CONNECT_TIMEOUT, Fault, REQUEST_TIMEOUT, Store, check_option, faults, open_renewable, open_store, usual_options,
+    warnings,
 };
 pub use quirks::{Quirk, REWRITE_PAUSE, quirks};
-pub use remote::UNHURRIED_BYTES_MIN;
+pub use remote::{Remote, UNHURRIED_BYTES_MIN};
+pub use settings::{credential_files, is_credential, is_location};
 pub use status::redact_stored_status;
 
 /// The first listener of a warehouse writes this before any row. By default, only such a warehouse keeps each row once:

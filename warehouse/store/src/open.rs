@@ -2,7 +2,7 @@
 //!
 //! The binary opens it once and hands it to both, since neither may know the other.
 use crate::error::StoreError;
-use crate::remote::{Connector, Redacted, S3Signer, redacted};
+use crate::remote::{Connector, Remote, S3Signer, redacted};
 use crate::secret::{redact, register_option};
 use crate::settings::{self, Settings};
 use metlog_runtime::error::with_causes;
@@ -106,13 +106,25 @@ pub fn open_store(
     options: &[(String, String)],
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Store, StoreError> {
+    open_renewable(url, options, environment).map(|(store, _)| store)
+}
+
+/// Like [`open_store`], and also returns the client of a remote store, through which its credentials can be replaced.
+///
+/// # Errors
+/// Same as [`open_store`].
+pub fn open_renewable(
+    url: &str,
+    options: &[(String, String)],
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<(Store, Option<Arc<Remote>>), StoreError> {
     let given = url;
     register_option("url", given);
     let wrong = |detail: String| StoreError::Url { url: redact(given), detail };
     let url = Url::parse(given).map_err(|error| wrong(format!(": {error}")))?;
     let prefix = || Path::from_url_path(url.path()).map_err(|error| wrong(format!(": {error}")));
     if url.scheme() == "file" {
-        return open_folder(&url, options, wrong);
+        return Ok((open_folder(&url, options, wrong)?, None));
     }
     let connector = Connector::default();
     let client: Box<dyn ObjectStore> = match provider_of(url.scheme()) {
@@ -133,7 +145,8 @@ pub fn open_store(
         }
         None => return Err(wrong(String::new())),
     };
-    Ok(Store { objects: Arc::new(Redacted::<dyn ObjectStore>(client)), prefix: prefix()?, folder: None })
+    let remote = Arc::new(Remote::new(client.into()));
+    Ok((Store { objects: remote.clone(), prefix: prefix()?, folder: None }, Some(remote)))
 }
 
 fn client_options() -> ClientOptions {

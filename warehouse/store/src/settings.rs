@@ -1,6 +1,10 @@
 //! Combines the environment and the configured options into the settings of a remote store. Options take precedence.
 use crate::error::StoreError;
 use crate::secret::register_option;
+use object_store::aws::AmazonS3ConfigKey;
+use object_store::azure::AzureConfigKey;
+use object_store::gcp::GoogleConfigKey;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 /// How one kind of store is configured. Names are `object_store`'s; any of a setting's spellings matches.
@@ -56,6 +60,44 @@ const PAIRS: [(&str, &str); 3] = [
     ("aws_web_identity_token_file", "aws_role_arn"),
     ("aws_container_credentials_full_uri", "aws_container_authorization_token_file"),
 ];
+
+/// Settings that complete one of the ways to authenticate.
+const IDENTITIES: &[&str] =
+    &["role_arn", "role_session_name", "container_authorization_token_file", "client_id", "tenant_id"];
+/// Settings besides the addresses that decide where requests go.
+const LOCATIONS: &[&str] = &["bucket", "account_name", "container_name", "use_emulator", "use_fabric_endpoint"];
+
+/// True if this option of a store says who makes the requests.
+pub fn is_credential(option: &str) -> bool {
+    is_among(option, |rules| [&rules.credentials.concat(), IDENTITIES].concat())
+}
+
+/// True if this option of a store says where the requests go.
+pub fn is_location(option: &str) -> bool {
+    is_among(option, |rules| [rules.addresses, LOCATIONS].concat())
+}
+
+/// True if some kind of store takes the option for a spelling of one of its `names`.
+fn is_among(option: &str, names: fn(&Rules) -> Vec<&'static str>) -> bool {
+    fn has<K: FromStr + PartialEq>(names: &[&str], option: &str) -> bool {
+        let Ok(wanted) = option.to_ascii_lowercase().parse::<K>() else { return false };
+        names.iter().any(|name| name.parse::<K>().is_ok_and(|key| key == wanted))
+    }
+    has::<AmazonS3ConfigKey>(&names(&S3), option)
+        || has::<GoogleConfigKey>(&names(&GS), option)
+        || has::<AzureConfigKey>(&names(&AZ), option)
+}
+
+/// The named files with credentials that are read only when a store is opened. Those are Google's: the other clients
+/// read theirs again whenever a token expires.
+pub fn credential_files(
+    options: &[(String, String)],
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Vec<PathBuf> {
+    let Ok(settings) = Settings::<GoogleConfigKey>::new(&GS, options, environment) else { return Vec::new() };
+    let names = ["service_account", "application_credentials"];
+    names.into_iter().filter_map(|name| settings.get(name)).map(PathBuf::from).collect()
+}
 
 /// Settings in the order in which to apply them: a later one replaces an earlier one.
 pub struct Settings<K>(pub Vec<(K, String)>);

@@ -78,7 +78,7 @@ pub fn run<Bound>(
     let runtime = allocator::purge_in_background(budget).and_then(|()| runtime(budget));
     let runtime = runtime.map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
     let reloader = &runtime.block_on(async { Reloader::new(&config) })?;
-    let warehouse = sinks::open_warehouse_if_any(&config)?;
+    let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;
     let mut sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
     let token = sinks.iter_mut().find_map(|sink| Some(sink.as_forward()?.token()));

@@ -55,6 +55,9 @@ fn serve_until_stopped(
         let directory = warehouse.folder.clone();
         let hot = metlog_server::hot_rows(listener);
         let pool = has_sql.then(|| query_worker::pool(config, directory, Some(hot), fleet)).transpose()?;
+        if let Some(pool) = &pool {
+            query_worker::follow_credentials(pool, config, reloader)?;
+        }
         let http = server.addresses();
         let flight = server.flight_addresses();
         let library = Library::new(warehouse.objects.clone(), warehouse.prefix.clone(), warehouse.folder.clone());

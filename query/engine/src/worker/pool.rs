@@ -114,6 +114,8 @@ pub(crate) struct Counts {
 pub struct Pool {
     pub(crate) config: PoolConfig,
     launch: Launch,
+    /// What new workers open the store with: [`Launch::store`], until it is replaced.
+    store: Mutex<Arc<Value>>,
     pub(crate) options: StoreOptions,
     pub(crate) hot: Option<Arc<dyn Hot>>,
     idle: Mutex<Vec<Worker>>,
@@ -143,6 +145,7 @@ impl Pool {
         let pool = Arc::new(Pool {
             results: ResultBudget::within(config.budget.clone()),
             config,
+            store: Mutex::new(Arc::new(launch.store.clone())),
             launch,
             options,
             hot,
@@ -155,6 +158,17 @@ impl Pool {
         pool.keep_one_ready();
         tokio::spawn(stop_idle_workers(Arc::downgrade(&pool)));
         pool
+    }
+
+    /// Replaces [`Launch::store`], as for new credentials. Running queries finish, and later ones get new workers.
+    pub fn replace_store(&self, store: Value) {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        *self.store.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(store);
+        idle.clear();
+    }
+
+    fn store(&self) -> Arc<Value> {
+        Arc::clone(&self.store.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Its limits.
@@ -295,6 +309,9 @@ impl Pool {
     pub(crate) fn give_back(&self, mut worker: Worker) {
         worker.idle_since = Instant::now();
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        if !Arc::ptr_eq(&worker.store, &self.store()) {
+            return;
+        }
         if idle.iter().any(|worker| worker.spare.is_none()) {
             worker.spare = Some(self.config.budget.charge(Use::Queries, worker.memory_bytes()));
         }
@@ -317,8 +334,8 @@ impl Pool {
 
     async fn start(&self) -> Result<Worker, Error> {
         let start = async {
-            let mut worker = Worker::start(&self.launch).await.map_err(|error| not_started(&error))?;
-            let setup = Setup::new(&self.config.query, self.launch.store.clone(), self.hot.is_some(), &self.options);
+            let mut worker = Worker::start(&self.launch, self.store()).await.map_err(|error| not_started(&error))?;
+            let setup = Setup::new(&self.config.query, Value::clone(&worker.store), self.hot.is_some(), &self.options);
             let setup = Frame::json(FrameKind::Setup, 0, &setup).map_err(|error| not_started(&error))?;
             worker.send(&setup).await.map_err(|error| not_started(&error))?;
             match worker.receive().await {

@@ -42,6 +42,8 @@ pub(crate) struct Worker {
     /// When it became idle.
     pub(crate) idle_since: Instant,
     pub(crate) recent: Recent,
+    /// What it has opened the store with.
+    pub(crate) store: Arc<serde_json::Value>,
     /// Its memory, while it is idle beside another idle worker.
     pub(crate) spare: Option<Reservation>,
 }
@@ -58,7 +60,7 @@ impl Worker {
     ///
     /// # Errors
     /// If the system lacks the resources for it.
-    pub(crate) async fn start(launch: &Launch) -> io::Result<Worker> {
+    pub(crate) async fn start(launch: &Launch, store: Arc<serde_json::Value>) -> io::Result<Worker> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let mut command = Command::new(&launch.program);
@@ -75,7 +77,16 @@ impl Worker {
         let child = is_started.await.map_err(|_| io::Error::other("a worker's thread exited"))??;
         let channel = BufReader::new(UnixStream::from_std(ours)?);
         let process = child.lock().unwrap_or_else(PoisonError::into_inner).id();
-        Ok(Worker { channel, process, child, end, idle_since: Instant::now(), recent: Recent::default(), spare: None })
+        Ok(Worker {
+            channel,
+            process,
+            child,
+            end,
+            idle_since: Instant::now(),
+            recent: Recent::default(),
+            store,
+            spare: None,
+        })
     }
 
     pub(crate) async fn send(&mut self, frame: &Frame) -> io::Result<()> {

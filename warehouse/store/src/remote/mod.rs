@@ -8,6 +8,6 @@ mod transport;
 mod uploads;
 
 pub use deletes::S3Signer;
-pub use redacted::{Redacted, redacted};
+pub use redacted::{Remote, redacted};
 pub use transport::Connector;
 pub use uploads::UNHURRIED_BYTES_MIN;

@@ -10,6 +10,7 @@ use object_store::{
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
 use std::fmt;
+use std::sync::{Arc, PoisonError, RwLock};
 
 /// The error with its causes as one text, without credentials.
 pub fn redacted(mut error: Error) -> Error {
@@ -27,26 +28,42 @@ pub fn redacted(mut error: Error) -> Error {
     error
 }
 
-/// A store, or one of its uploads.
-pub struct Redacted<T: ?Sized>(pub Box<T>);
+/// The client of a remote store. It can be replaced by one with other credentials while the store is in use.
+pub struct Remote(RwLock<Arc<dyn ObjectStore>>);
 
-/// The client's own output has its keys.
-impl<T: ?Sized> fmt::Debug for Redacted<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Redacted").finish_non_exhaustive()
+impl Remote {
+    pub(crate) fn new(client: Arc<dyn ObjectStore>) -> Remote {
+        Remote(RwLock::new(client))
+    }
+
+    /// Makes all later requests as `other` does. Those in progress, uploads included, keep their credentials.
+    pub fn replace(&self, other: &Remote) {
+        let client = other.client();
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = client;
+    }
+
+    fn client(&self) -> Arc<dyn ObjectStore> {
+        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl fmt::Display for Redacted<dyn ObjectStore> {
+/// The client's own output has its keys.
+impl fmt::Debug for Remote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
+        f.debug_struct("Remote").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for Remote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.client(), f)
     }
 }
 
 #[async_trait]
-impl ObjectStore for Redacted<dyn ObjectStore> {
+impl ObjectStore for Remote {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        self.0.put_opts(location, payload, options).await.map_err(redacted)
+        self.client().put_opts(location, payload, options).await.map_err(redacted)
     }
 
     async fn put_multipart_opts(
@@ -54,12 +71,13 @@ impl ObjectStore for Redacted<dyn ObjectStore> {
         location: &Path,
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
-        let upload: Box<dyn MultipartUpload> = self.0.put_multipart_opts(location, options).await.map_err(redacted)?;
-        Ok(Box::new(Redacted::<dyn MultipartUpload>(upload)))
+        let upload: Box<dyn MultipartUpload> =
+            self.client().put_multipart_opts(location, options).await.map_err(redacted)?;
+        Ok(Box::new(Upload(upload)))
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        let mut result = self.0.get_opts(location, options).await.map_err(redacted)?;
+        let mut result = self.client().get_opts(location, options).await.map_err(redacted)?;
         if let GetResultPayload::Stream(body) = result.payload {
             result.payload = GetResultPayload::Stream(body.map_err(redacted).boxed());
         }
@@ -67,28 +85,36 @@ impl ObjectStore for Redacted<dyn ObjectStore> {
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        self.0.delete_stream(locations).map_err(redacted).boxed()
+        self.client().delete_stream(locations).map_err(redacted).boxed()
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.0.list(prefix).map_err(redacted).boxed()
+        self.client().list(prefix).map_err(redacted).boxed()
     }
 
     fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.0.list_with_offset(prefix, offset).map_err(redacted).boxed()
+        self.client().list_with_offset(prefix, offset).map_err(redacted).boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.0.list_with_delimiter(prefix).await.map_err(redacted)
+        self.client().list_with_delimiter(prefix).await.map_err(redacted)
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.0.copy_opts(from, to, options).await.map_err(redacted)
+        self.client().copy_opts(from, to, options).await.map_err(redacted)
+    }
+}
+
+struct Upload(Box<dyn MultipartUpload>);
+
+impl fmt::Debug for Upload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Upload").finish_non_exhaustive()
     }
 }
 
 #[async_trait]
-impl MultipartUpload for Redacted<dyn MultipartUpload> {
+impl MultipartUpload for Upload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
         self.0.put_part(data).map_err(redacted).boxed()
     }

@@ -1,4 +1,5 @@
 //! Which changed keys a running process applies. Any key that is not named here needs a restart.
+use super::credentials;
 use crate::config::Config;
 use crate::failure::Failure;
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
     let is_in = |paths: &[&str]| paths.iter().any(|path| is_within(key, path));
     let keeps = |paths: &[&str]| !paths.iter().any(|path| has(changed, path));
     let both = |has: fn(&Config) -> bool| has(started) && has(new);
+    let is_same_store = credentials::is_same_store(&started.sinks.parquet, &new.sinks.parquet);
     match key {
         // An address cannot change its protocol under its clients.
         _ if is_in(&["access.tls"]) => both(|config| config.access.tls.is_some()),
@@ -44,11 +46,8 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
         _ if is_in(&["listener.files"]) => keeps(&["listener.kubernetes"]),
         // What is meant for other gateways or another warehouse must not reach the present ones.
         "sink.forward.token" => keeps(&["sink.forward.gateways"]),
-        _ if is_in(&RETENTION) => {
-            started.sinks.parquet.url == new.sinks.parquet.url
-                && started.warehouse.compactor == new.warehouse.compactor
-                && keeps(&["sink.parquet.options.endpoint"])
-        }
+        _ if credentials::is_key(key) => is_same_store,
+        _ if is_in(&RETENTION) => is_same_store && started.warehouse.compactor == new.warehouse.compactor,
         _ => is_in(ALWAYS) || is_in(&RULES),
     }
 }

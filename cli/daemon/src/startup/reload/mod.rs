@@ -2,15 +2,18 @@
 //!
 //! Each part of the process first prepares its change, which may fail, and only then do all apply theirs, which cannot. So
 //! a file is either refused whole, or in force except for the keys that `live` leaves to a restart.
+mod credentials;
 mod live;
 pub mod local;
 mod parts;
+pub mod store;
 
 pub use parts::{certificate, follow_listener};
 
 use crate::config::{Config, Settings, Source};
 use crate::failure::Failure;
 use crate::output::logs;
+use credentials::Credentials;
 use metlog_http::reload::{NotReloaded, Pending, Reload, Reloaded};
 use metlog_store::secret::redact;
 use std::collections::BTreeSet;
@@ -26,6 +29,8 @@ type Part = Box<dyn Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send>;
 pub struct Change<'c> {
     /// All that the file says.
     pub config: &'c Config,
+    /// The options to open the store with from now on, if its credentials have changed.
+    pub store_options: Option<Vec<(String, String)>>,
     applied: BTreeSet<String>,
     needs_restart: BTreeSet<String>,
 }
@@ -63,6 +68,7 @@ struct Running {
     settings: Settings,
     /// How many privacy rules are in force.
     privacy_rules: usize,
+    credentials: Credentials,
     parts: Vec<Part>,
 }
 
@@ -82,10 +88,16 @@ impl Reloader {
         let sockets =
             sockets.inspect_err(|error| tracing::warn!("`metlog reload --config` will not find this process: {error}"));
         let privacy_rules = config.listener.privacy.len();
+        let credentials = Credentials::new(&config.sinks.parquet, &config.sinks.parquet);
         Ok(Arc::new(Reloader {
             sockets: Mutex::new(sockets.ok().flatten()),
             started: config.clone(),
-            running: Mutex::new(Running { settings: config.settings.clone(), privacy_rules, parts: Vec::new() }),
+            running: Mutex::new(Running {
+                settings: config.settings.clone(),
+                privacy_rules,
+                credentials,
+                parts: Vec::new(),
+            }),
             pending: Mutex::default(),
             hang_ups: Mutex::new(hang_ups.map_err(Failure::failed)?),
         }))
@@ -125,7 +137,12 @@ impl Reloader {
         let changed = running.settings.differences(&config.settings);
         let is_live = |key: &String| live::is_live(key, &changed, &self.started, &config);
         let (applied, needs_restart) = changed.iter().cloned().partition(is_live);
-        let change = Change { config: &config, applied, needs_restart };
+        let store = &self.started.sinks.parquet;
+        let rotated = credentials::is_same_store(store, &config.sinks.parquet)
+            .then(|| Credentials::new(store, &config.sinks.parquet))
+            .filter(|new| *new != running.credentials);
+        let store_options = rotated.as_ref().map(|new| new.options.clone());
+        let mut change = Change { config: &config, store_options, applied, needs_restart };
         let mut warnings = live::check_openings(&change.applied, &change.needs_restart, &config)?;
         warnings.extend(live::check_privacy(running.privacy_rules, &change.needs_restart, &config)?);
         if live::RULES.iter().any(|path| change.has(path)) {
@@ -135,6 +152,13 @@ impl Reloader {
         prepared.into_iter().flatten().for_each(|apply| apply());
         change.applied.iter().for_each(|key| running.settings.copy(key, &config.settings));
         running.privacy_rules = config.listener.privacy.len();
+        if let Some(rotated) = rotated {
+            running.credentials = rotated;
+            // Only the content of a file has changed.
+            if !change.has(credentials::TABLE) {
+                change.applied.insert(credentials::TABLE.to_owned());
+            }
+        }
         let names = |keys: BTreeSet<String>| keys.iter().map(|key| redact(key)).collect();
         Ok(Reloaded { applied: names(change.applied), needs_restart: names(change.needs_restart), warnings })
     }

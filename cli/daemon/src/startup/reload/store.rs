@@ -1,0 +1,39 @@
+//! How the store's credentials are replaced while it is in use.
+use super::Reloader;
+use crate::config::{Config, ParquetConfig, variables};
+use crate::failure::Failure;
+use crate::startup::sinks::report_ignored_credentials;
+use metlog_store::{Store, open_renewable};
+use std::sync::Arc;
+
+/// Opens the warehouse's store, which takes new credentials at a reload. For a forwarding host it is an empty one.
+///
+/// # Errors
+/// If the URL or an option is invalid, or a directory cannot be created.
+pub fn open_warehouse_if_any(config: &Config, reloader: &Reloader) -> Result<Store, Failure> {
+    match config.sinks.forward {
+        Some(_) => Ok(metlog_sink::forward::empty_store()),
+        None => open_warehouse(&config.sinks.parquet, reloader),
+    }
+}
+
+/// Opens the warehouse's store, which takes new credentials at a reload.
+///
+/// # Errors
+/// If there is none, the URL or an option is invalid, or a directory cannot be created.
+pub fn open_warehouse(config: &ParquetConfig, reloader: &Reloader) -> Result<Store, Failure> {
+    let url = config.require_url()?.to_owned();
+    let open = move |options: &[(String, String)]| {
+        report_ignored_credentials(&url, options);
+        open_renewable(&url, options, variables()).map_err(|error| Failure::usage(format!("sink.parquet: {error}")))
+    };
+    let (store, remote) = open(&config.options)?;
+    let Some(remote) = remote else { return Ok(store) };
+    reloader.add(move |change| {
+        let Some(options) = &change.store_options else { return Ok(None) };
+        let (_, next) = open(options)?;
+        let remote = Arc::clone(&remote);
+        Ok(next.map(|next| Box::new(move || remote.replace(&next)) as _))
+    });
+    Ok(store)
+}
