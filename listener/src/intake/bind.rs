@@ -176,6 +176,16 @@ fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<
     Ok(Bound { socket, address, receive_buffer, is_patient, counted_drops })
 }
 
+/// Has the kernel note when each datagram arrives, and pass that on while it `is_wanted`, which takes time.
+pub fn report_arrivals(bound: &Bound, is_wanted: bool) {
+    let flags = kernel::TimestampingFlag::SOF_TIMESTAMPING_RX_SOFTWARE;
+    // A Unix socket notes only the times that it is to pass on.
+    let is_noted =
+        !bound.address.starts_with("unix:") && kernel::setsockopt(&bound.socket, sockopt::Timestamping, &flags).is_ok();
+    // Without them, a datagram counts as having arrived when it is read.
+    let _ = kernel::setsockopt(&bound.socket, sockopt::ReceiveTimestamp, &(is_wanted || !is_noted));
+}
+
 /// Leaves with a socket how far its drops have been counted, so that a process which inherits it counts each of the others
 /// once. The kernel's counter cannot be reset. This is kept as the seconds of the send timeout: nothing is sent here, and
 /// unlike a file it lasts exactly as long as the counter.

@@ -6,6 +6,7 @@ use crate::pipeline::{Ingest, Source};
 use nix::cmsg_space;
 use nix::errno::Errno;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg};
+use nix::sys::time::{TimeVal, TimeValLike};
 use std::io::IoSliceMut;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
@@ -31,6 +32,9 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// How long a socket is drained at shutdown.
 const LAST_TAKES: Duration = Duration::from_millis(500);
 
+/// After a pause, the datagrams that arrived within this many µs share a record, and so a window.
+const ARRIVAL_STEP: i64 = 10_000;
+
 /// The state of a receiving socket.
 #[derive(Debug)]
 pub struct SocketState {
@@ -50,6 +54,30 @@ struct Part {
     source: Source,
     /// The kernel truncated it, so this is not what was sent.
     is_cut: bool,
+    /// In µs since 1970, if the kernel has told.
+    arrived_at: Option<i64>,
+}
+
+/// Puts the statsd values that waited in a socket while the process was paused into the windows of their arrival.
+struct CatchUp {
+    reader: usize,
+    is_on: bool,
+}
+
+impl CatchUp {
+    fn new(ingest: &Ingest, bound: &Bound) -> CatchUp {
+        bind::report_arrivals(bound, false);
+        CatchUp { reader: ingest.active.add_timed_reader(), is_on: false }
+    }
+
+    /// The reader's number, if the next batch is to be taken by its arrival times.
+    fn check(&mut self, ingest: &Ingest, bound: &Bound) -> Option<usize> {
+        if self.is_on != ingest.active.is_catching_up() {
+            self.is_on = !self.is_on;
+            bind::report_arrivals(bound, self.is_on);
+        }
+        self.is_on.then_some(self.reader)
+    }
 }
 
 /// Receives until asked to stop.
@@ -68,6 +96,7 @@ pub fn receive(
     let batch = scaled(ingest.budget(), BATCH);
     let mut parts = Vec::with_capacity(BATCH);
     let mut give_up_at = None;
+    let mut catch_up = (metlog_formats::name(code) == Some("statsd")).then(|| CatchUp::new(ingest, bound));
     loop {
         // Drain the socket at shutdown, but do not let a flood keep it open.
         let ends = end.load(Ordering::Relaxed);
@@ -76,13 +105,21 @@ pub fn receive(
         }
         let slots = if parts.len() < BATCH_AT_REST { BATCH_AT_REST } else { batch };
         parts.clear();
-        match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, ends) {
+        let late_reader = catch_up.as_mut().and_then(|catch_up| catch_up.check(ingest, bound));
+        let wait_for_window = |arrived_at: Option<i64>| {
+            if let Some(reader) = late_reader {
+                ingest.active.wait_for_window(reader, arrived_at.unwrap_or_else(crate::clock::wall));
+            }
+        };
+        let at_once = ends || late_reader.is_some();
+        match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, at_once) {
             Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),
             Err(Errno::EAGAIN) => {
                 // Drops after the last datagram are not reported with a datagram.
                 if let Some(total) = bind::kernel_drops(&bound.socket) {
                     ingest.kernel_dropped(&state.address, newly_dropped(bound, state, total));
                 }
+                wait_for_window(None);
                 if ends {
                     return;
                 }
@@ -106,7 +143,9 @@ pub fn receive(
             ingest.reject("datagram_too_long", metlog_formats::count(code, bytes), part.source, bytes);
         }
         parts.retain(|part| !part.is_cut);
-        for record in records(&parts) {
+        let step = |part: &Part| late_reader.and(part.arrived_at).map(|at| at / ARRIVAL_STEP);
+        for record in parts.chunk_by(|a, b| step(a) == step(b)).flat_map(records) {
+            wait_for_window(record[0].arrived_at);
             let datagrams = record.iter().flat_map(datagrams);
             let Some(arrivals) = &mut arrivals else {
                 ingest.take(inlet, code, datagrams);
@@ -117,7 +156,7 @@ pub fn receive(
             datagrams.for_each(|(message, source)| arrivals.push(message, source, now, &ingest.undated));
             ingest.take(inlet, code, arrivals.datagrams());
         }
-        if parts.len() < BATCH_AT_REST && bound.is_patient && !ends {
+        if parts.len() < BATCH_AT_REST && bound.is_patient && !at_once {
             std::thread::sleep(PAUSE);
         }
     }
@@ -134,22 +173,24 @@ fn fill(
     let mut slices: Vec<[IoSliceMut<'_>; 1]> =
         memory.chunks_mut(STRIDE_BYTES).map(|chunk| [IoSliceMut::new(&mut chunk[..DATAGRAM_BYTES])]).collect();
     // Rebuilt for each call: the kernel shortens the control buffers to what it wrote.
-    let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(slices.len(), Some(cmsg_space!(u32, i32)));
+    let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(slices.len(), Some(cmsg_space!(u32, i32, TimeVal)));
     let flags = if at_once { MsgFlags::MSG_DONTWAIT } else { MsgFlags::MSG_WAITFORONE };
     let received = recvmmsg(bound.socket.as_raw_fd(), &mut headers, slices.iter_mut(), flags, None)?;
     let mut dropped = 0;
     for (slot, message) in received.enumerate() {
         let mut segment = 0;
+        let mut arrived_at = None;
         for control in message.cmsgs()? {
             match control {
                 ControlMessageOwned::RxqOvfl(total) => dropped += newly_dropped(bound, state, total),
                 ControlMessageOwned::UdpGroSegments(bytes) => segment = usize::try_from(bytes).unwrap_or_default(),
+                ControlMessageOwned::ScmTimestamp(time) => arrived_at = Some(time.num_microseconds()),
                 _ => (),
             }
         }
         let is_cut = message.flags.contains(MsgFlags::MSG_TRUNC);
         let source = message.address.as_ref().and_then(socket_address);
-        parts.push(Part { slot, bytes: message.bytes.min(DATAGRAM_BYTES), segment, source, is_cut });
+        parts.push(Part { slot, bytes: message.bytes.min(DATAGRAM_BYTES), segment, source, is_cut, arrived_at });
     }
     Ok(dropped)
 }
@@ -214,8 +255,10 @@ mod tests {
     #[test]
     fn a_batch_is_cut_into_records() {
         let cut = |bytes: &[usize]| -> Vec<usize> {
-            let parts: Vec<Part> =
-                bytes.iter().map(|&bytes| Part { slot: 0, bytes, segment: 0, source: None, is_cut: false }).collect();
+            let parts: Vec<Part> = bytes
+                .iter()
+                .map(|&bytes| Part { slot: 0, bytes, segment: 0, source: None, is_cut: false, arrived_at: None })
+                .collect();
             records(&parts).map(<[Part]>::len).collect()
         };
         assert_eq!(cut(&[]), [0; 0]);

@@ -16,6 +16,7 @@ use crate::live::{Broadcast, Live};
 use crate::rules::Buffers;
 use metlog_formats::{Decoded, Scratch};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Rows stay in their slot until there are this many, or until they are requested. Few enough that they are still in
 /// the cache when they become a batch, and that intake hardly waits for it.
@@ -221,7 +222,7 @@ impl Active {
 
     /// Closes the open window if it is due. Its rows are built in the background; this takes microseconds.
     pub(super) fn close_window_if_due(&self) {
-        if self.window.is_due(self.clock.now()) {
+        if self.window.next_begins(self.clock.now()).is_some() {
             let _gate = self.gate.exclusive();
             self.close_window_gated(self.clock.now());
         }
@@ -229,21 +230,43 @@ impl Active {
 
     /// Like [`Active::close_window_if_due`], with the gate held exclusively.
     pub(super) fn close_window_gated(&self, now: Now) {
-        if !self.window.is_due(now) {
-            return;
-        }
+        let Some(begins) = self.window.next_begins(now) else { return };
         let mut segments = self.outbox.segments.lock();
         let mut journal = self.writer.journal.lock();
         let mut ordered = self.ordered.lock();
         let aggregator = &mut ordered.aggregator;
-        let at = label(now.wall, aggregator.window_end(), aggregator.window_length());
+        let at = label(begins.wall, aggregator.window_end(), aggregator.window_length());
         let closing = aggregator.close(at);
-        self.window.began(aggregator, now);
+        self.window.began(aggregator, begins);
         journal.window_began(aggregator.window_end(), aggregator.window_serial(), now.wall);
         if let Some(active) = segments.active() {
             active.closing += 1;
             active.closing_values += closing.values();
             self.background.queue_window(active.number, closing);
+        }
+    }
+
+    /// Adds the reader of a socket that knows when its datagrams arrived, and returns its number.
+    pub fn add_timed_reader(&self) -> usize {
+        self.window.add_reader()
+    }
+
+    /// True while such readers must call [`Active::wait_for_window`], because the process was paused.
+    pub fn is_catching_up(&self) -> bool {
+        self.window.slowest_reader(self.clock.now()).is_some()
+    }
+
+    /// Waits until the windows before an arrival have ended, which takes until the other readers have come as far.
+    pub fn wait_for_window(&self, reader: usize, arrived_at: i64) {
+        let now = self.clock.now();
+        let steady = now.steady - (now.wall - arrived_at).max(0);
+        loop {
+            self.window.reach(reader, steady);
+            self.close_window_if_due();
+            if steady < self.window.due_at() {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(1));
         }
     }
 

@@ -92,7 +92,7 @@ struct BatchContext<'t> {
 pub struct Ingest {
     pub admission: Admission,
     writer: Arc<Writer>,
-    active: Arc<Active>,
+    pub active: Arc<Active>,
     counters: Arc<Counters>,
     memory: Arc<Memory>,
     syncer: Arc<Syncer>,

@@ -1,23 +1,43 @@
 //! Ends windows by the monotonic clock, so that setting the wall clock neither stalls nor multiplies them. The wall
 //! clock only labels them.
+//!
+//! While the process is paused, datagrams wait in the kernel. If they all went into one window, its rates would be many
+//! times too high. So after a pause, windows end by the arrival times that the sockets' readers have reached.
 use crate::aggregate::Aggregator;
 use crate::clock::Now;
+use crate::lock;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A wall clock that lags a window's end by less than this fraction of its length is considered to have drifted rather
 /// than been set.
 const DRIFT_PART: i64 = 2;
 
+/// A window that is this many µs overdue shows that the process was paused.
+const PAUSE_MIN: i64 = 500_000;
+/// After a pause, windows wait for the readers for at most this many µs.
+const CATCH_UP_MAX: i64 = 5_000_000;
+
+/// The latest pause, in monotonic µs.
+#[derive(Debug, Default)]
+struct Pause {
+    ended_at: Option<i64>,
+    /// For each reader, the time before which it has taken all that arrived.
+    reached: Vec<i64>,
+}
+
 /// When the open window ends.
 #[derive(Debug)]
 pub(super) struct WindowClock {
     /// Monotonic µs.
     due: AtomicI64,
+    /// No other lock is taken while this one is held.
+    pause: Mutex<Pause>,
 }
 
 impl WindowClock {
     pub fn new(aggregator: &Aggregator, now: Now) -> WindowClock {
-        let clock = WindowClock { due: AtomicI64::new(0) };
+        let clock = WindowClock { due: AtomicI64::new(0), pause: Mutex::default() };
         clock.began(aggregator, now);
         clock
     }
@@ -34,8 +54,37 @@ impl WindowClock {
         self.due.load(Ordering::Relaxed)
     }
 
-    pub fn is_due(&self, now: Now) -> bool {
-        now.steady >= self.due_at()
+    /// The time at which the next window begins, if the open one is to end. It is `now`, except after a pause.
+    pub fn next_begins(&self, now: Now) -> Option<Now> {
+        let lag = self.slowest_reader(now).map_or(0, |reached| (now.steady - reached).max(0));
+        Some(Now { wall: now.wall - lag, steady: now.steady - lag }).filter(|then| then.steady >= self.due_at())
+    }
+
+    /// How far all readers have come, if the open window should have ended during a pause.
+    pub fn slowest_reader(&self, now: Now) -> Option<i64> {
+        let due = self.due_at();
+        if now.steady < due {
+            return None;
+        }
+        let mut pause = lock(&self.pause);
+        if now.steady - due >= PAUSE_MIN && pause.ended_at.is_none_or(|end| end < due) {
+            pause.ended_at = Some(now.steady);
+            pause.reached.fill(due - 1);
+        }
+        pause.ended_at.filter(|end| due <= *end && now.steady - end < CATCH_UP_MAX)?;
+        pause.reached.iter().copied().min()
+    }
+
+    /// Adds a reader that windows wait for after a pause, and returns its number.
+    pub fn add_reader(&self) -> usize {
+        let mut pause = lock(&self.pause);
+        pause.reached.push(0);
+        pause.reached.len() - 1
+    }
+
+    /// Notes that a reader has taken all that arrived before this monotonic time.
+    pub fn reach(&self, reader: usize, steady: i64) {
+        lock(&self.pause).reached[reader] = steady;
     }
 }
 
