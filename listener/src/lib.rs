@@ -30,6 +30,7 @@ pub mod rules;
 mod scheduling;
 pub mod senders;
 mod status;
+mod stop;
 mod undated;
 
 /// Remote sampling: the strategies that Jaeger and OpenTelemetry clients request, and how they adapt to traffic.
@@ -75,6 +76,7 @@ pub use recovery::{
 };
 pub use scheduling::yield_to_intake;
 pub use status::{Health, JournalRow, SinkRow, metric};
+pub use stop::Stopped;
 pub use undated::Undated;
 
 use clock::SystemClock;
@@ -83,6 +85,7 @@ use delivery::{Reports, SinkStates};
 use gateway::Gateway;
 use inputs::Inputs;
 use intake::SocketState;
+use intake::ending::Barrier;
 use intake::scrape::Scrapers;
 use intake::tls::PortTls;
 use metlog_sink::{Role, Sink};
@@ -93,16 +96,13 @@ use sampling::Sampling;
 use scheduling::Urgency;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// How often windows, segments and batches are checked.
 const TICK: Duration = Duration::from_millis(10);
-
-/// Wait before sealing is retried at shutdown.
-const SEAL_AGAIN: Duration = Duration::from_secs(1);
 
 /// A lock whose holder panicked is still usable: every change under it is complete.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -137,15 +137,6 @@ pub enum StartError {
     Thread(#[source] std::io::Error),
 }
 
-/// What remains after a stop.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Stopped {
-    /// Messages that are still in the journal and will be stored after the next start.
-    pub held: u64,
-    /// The sinks that have not received everything; they get the rest after the next start.
-    pub waiting: Vec<String>,
-}
-
 /// A running listener. Clones share state.
 #[derive(Clone)]
 pub struct Listener {
@@ -159,10 +150,19 @@ struct Inner {
     files: Arc<Mutex<FilesStatus>>,
     problems: Arc<Problems>,
     damage: Damage,
+    /// The ledger as earlier processes left it.
+    ledger_at_start: ledger::Ledger,
+    /// Set when a stop begins: how many messages had been received.
+    received_at_stop: OnceLock<u64>,
+    barrier: Barrier,
+    /// Ends requests and the threads in `intake`: every input but datagrams.
     end_intake: Arc<AtomicBool>,
+    /// Ends the threads in `datagrams`.
+    end_datagrams: Arc<AtomicBool>,
     submit: Submit,
     end_clock: Arc<AtomicBool>,
     intake: Mutex<Vec<JoinHandle<()>>>,
+    datagrams: Mutex<Vec<JoinHandle<()>>>,
     clock: Mutex<Vec<JoinHandle<()>>>,
     deliveries: Mutex<Vec<tokio::task::JoinHandle<()>>>,
     inputs: Inputs,
@@ -246,10 +246,15 @@ impl Listener {
             scrapers: Scrapers::new(submit.clone(), inputs.series.clone(), problems.clone(), runtime),
             problems,
             damage,
+            ledger_at_start: pipeline.ledger(),
+            received_at_stop: OnceLock::new(),
+            barrier: Barrier::default(),
             end_intake,
+            end_datagrams: Arc::default(),
             submit,
             end_clock: Arc::default(),
             intake: Mutex::default(),
+            datagrams: Mutex::default(),
             clock: Mutex::default(),
             deliveries: Mutex::new(vec![following]),
             inputs,
@@ -264,6 +269,7 @@ impl Listener {
         if let Err(error) = started.and_then(|()| inner.start_logs(&options, runtime)) {
             lock(&inner.deliveries).iter().for_each(tokio::task::JoinHandle::abort);
             inner.end_intake.store(true, Ordering::Relaxed);
+            inner.end_datagrams.store(true, Ordering::Relaxed);
             inner.end_clock.store(true, Ordering::Relaxed);
             return Err(StartError::Thread(error));
         }
@@ -302,6 +308,11 @@ impl Listener {
     /// An exact snapshot of the ledger. Waits for batches in progress, a few ms at most.
     pub fn ledger(&self) -> ledger::Ledger {
         self.inner.pipeline.ledger()
+    }
+
+    /// The ledger as it was when this listener started.
+    pub fn ledger_at_start(&self) -> &ledger::Ledger {
+        &self.inner.ledger_at_start
     }
 
     /// Each sender of wire datagrams.
@@ -347,65 +358,6 @@ impl Listener {
     pub fn waiting(&self) -> Vec<String> {
         self.inner.pipeline.outbox.waiting()
     }
-
-    /// Closes the intake, waits for the end of the open window if it holds values or losses, seals the last segment
-    /// and waits until every sink has everything. Once `hurry` is ready it stops waiting: what the sinks have
-    /// not received stays in the journal. Either way, the receiving threads and the deliveries have ended on return.
-    pub async fn stop(&self, hurry: impl Future<Output = ()> + Send) -> Stopped {
-        let inner = self.inner.clone();
-        self.inner.inputs.stop_accepting();
-        self.inner.scrapers.stop();
-        self.inner.end_intake.store(true, Ordering::Relaxed);
-        let closed = tokio::task::spawn_blocking(move || {
-            let intake: Vec<_> = lock(&inner.intake).drain(..).collect();
-            intake.into_iter().for_each(|thread| drop(thread.join()));
-        });
-        // Even in a hurry: what these threads still accept must be synced and counted below.
-        let _ = closed.await;
-        let pipeline = self.inner.pipeline.clone();
-        let submit = self.inner.submit.clone();
-        let drained = async {
-            pipeline.outbox.hurry();
-            submit.finished().await;
-            while pipeline.active.has_open_data() {
-                tokio::time::sleep(TICK).await;
-            }
-            while let Err(error) = pipeline.sealer.seal() {
-                let soon = error.kind() == std::io::ErrorKind::WouldBlock;
-                tokio::time::sleep(if soon { TICK } else { SEAL_AGAIN }).await;
-            }
-            while !pipeline.outbox.is_drained() {
-                tokio::time::sleep(TICK).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = hurry => (),
-            () = drained => (),
-        }
-        let deliveries = std::mem::take(&mut *lock(&self.inner.deliveries));
-        deliveries.iter().for_each(tokio::task::JoinHandle::abort);
-        for delivery in deliveries {
-            let _ = delivery.await;
-        }
-        drop(pipeline.outbox.delivering.write().await);
-        let inner = self.inner.clone();
-        let ended = tokio::task::spawn_blocking(move || {
-            inner.end_clock.store(true, Ordering::Relaxed);
-            inner.pipeline.counters.activity.note();
-            inner.pipeline.background.wake();
-            let clock: Vec<_> = lock(&inner.clock).drain(..).collect();
-            clock.into_iter().for_each(|thread| drop(thread.join()));
-            inner.pipeline.syncer.sync();
-            Stopped { held: inner.pipeline.ledger().held, waiting: inner.pipeline.outbox.waiting() }
-        });
-        let stopped = ended.await.unwrap_or_default();
-        let reports = lock(&self.inner.reports).take();
-        if let Some(reports) = reports {
-            reports.stop().await;
-        }
-        stopped
-    }
 }
 
 impl Inner {
@@ -443,16 +395,22 @@ impl Inner {
         let lost = |end: &AtomicBool, threads: &Mutex<Vec<JoinHandle<()>>>| {
             !end.load(Ordering::Relaxed) && lock(threads).iter().any(JoinHandle::is_finished)
         };
-        lost(&self.end_intake, &self.intake) || lost(&self.end_clock, &self.clock)
+        lost(&self.end_intake, &self.intake)
+            || lost(&self.end_datagrams, &self.datagrams)
+            || lost(&self.end_clock, &self.clock)
     }
 
     fn start_intake(&mut self, sources: Vec<intake::Source>) -> std::io::Result<()> {
         for (worker, source) in sources.into_iter().enumerate() {
             let state = source.state();
             self.sockets.extend(state.clone());
-            let end = self.end_intake.clone();
+            let (end, threads) = match state {
+                Some(_) => (&self.end_datagrams, &self.datagrams),
+                None => (&self.end_intake, &self.intake),
+            };
+            let end = self.barrier.add_reader(end.clone());
             let thread = source.start(self.pipeline.ingest.clone(), worker, state, end, &self.tls)?;
-            lock(&self.intake).push(thread);
+            lock(threads).push(thread);
         }
         Ok(())
     }

@@ -50,7 +50,7 @@ pub enum Command {
     Open(OpenOptions),
     /// Run everything in one process: receive messages, store them, serve SQL.
     #[command(
-        after_help = "Examples:\n  metlog up --demo\n  metlog up --config metlog.toml\n  metlog up --data /var/lib/metlog\n\nOn Ctrl-C or SIGTERM it stores everything and exits; a second signal leaves the rest in the journal."
+        after_help = "Examples:\n  metlog up --demo\n  metlog up --config metlog.toml\n  metlog up --data /var/lib/metlog\n\nOn Ctrl-C or SIGTERM it stores what it has received and exits; a second signal leaves the rest in the journal."
     )]
     Up(UpOptions),
     /// Receive and store messages, without SQL. Status endpoints are still served: /api/ledger, /metrics, /health.

@@ -8,6 +8,7 @@ pub mod bind;
 pub mod body;
 pub mod connections;
 mod cors;
+pub mod ending;
 pub mod failure;
 mod former;
 pub mod grpc;
@@ -37,9 +38,9 @@ use crate::pipeline::{Ingest, Inlet};
 use arrivals::Arrivals;
 use backlog::Backlog;
 use bind::Bound;
+use ending::Ending;
 use metlog_formats::{Socket, Transport};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
 use tls::PortTls;
 
@@ -148,21 +149,20 @@ impl Source {
         ingest: Arc<Ingest>,
         worker: usize,
         state: Option<Arc<SocketState>>,
-        end: Arc<AtomicBool>,
+        end: Ending,
         tls: &PortTls,
     ) -> std::io::Result<JoinHandle<()>> {
         let Source { socket, address, kind, arrivals } = self;
         let thread = std::thread::Builder::new().name(format!("{}-{worker}", socket.name));
         match (kind, state) {
             (SourceKind::Datagrams(bound), Some(state)) => thread.spawn(move || {
-                receive::receive(&ingest, Inlet::of(worker, socket.key), socket.code, &bound, &state, &end, arrivals)
+                receive::receive(&ingest, Inlet::of(worker, socket.key), socket.code, &bound, &state, end, arrivals)
             }),
             (SourceKind::Datagrams(_), None) => Err(std::io::ErrorKind::InvalidInput.into()),
             (SourceKind::Lines(listener), _) => {
                 let tls = tls.of(socket.key).filter(|_| socket.transport == Transport::TcpLines);
                 thread.spawn(move || {
-                    if let Err(error) =
-                        stream::accept(&ingest, worker, &socket, &listener, &end, tls.as_ref(), arrivals)
+                    if let Err(error) = stream::accept(&ingest, worker, &socket, listener, end, tls.as_ref(), arrivals)
                     {
                         tracing::error!("{} on {address}: {error}", socket.name);
                     }

@@ -1,6 +1,7 @@
 //! Receiving: batches of datagrams from one socket, each batch straight into the pipeline.
 use super::arrivals::Arrivals;
 use super::bind::{self, Bound};
+use super::ending::Ending;
 use crate::config::scale::scaled;
 use crate::pipeline::{Ingest, Source};
 use nix::cmsg_space;
@@ -10,8 +11,7 @@ use nix::sys::time::{TimeVal, TimeValLike};
 use std::io::IoSliceMut;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Datagrams per system call under load: a long `write` costs the kernel less per byte than a short one.
@@ -31,6 +31,8 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// How long a socket is drained at shutdown.
 const LAST_TAKES: Duration = Duration::from_millis(500);
+/// The read timeout during a stop. It is short, or an idle socket would keep the process after the others are closed.
+const STOPPING_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// After a pause, the datagrams that arrived within this many µs share a record, and so a window.
 const ARRIVAL_STEP: i64 = 10_000;
@@ -87,7 +89,7 @@ pub fn receive(
     code: u8,
     bound: &Bound,
     state: &SocketState,
-    end: &Arc<AtomicBool>,
+    mut end: Ending,
     mut arrivals: Option<Arrivals>,
 ) {
     crate::scheduling::Urgency::Urgent.apply();
@@ -99,7 +101,8 @@ pub fn receive(
     let mut catch_up = (metlog_formats::name(code) == Some("statsd")).then(|| CatchUp::new(ingest, bound));
     loop {
         // Drain the socket at shutdown, but do not let a flood keep it open.
-        let ends = end.load(Ordering::Relaxed);
+        let ends = end.is_due();
+        let is_awaited = end.is_awaited();
         if ends && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + LAST_TAKES) {
             return;
         }
@@ -111,7 +114,7 @@ pub fn receive(
                 ingest.active.wait_for_window(reader, arrived_at.unwrap_or_else(crate::clock::wall));
             }
         };
-        let at_once = ends || late_reader.is_some();
+        let at_once = ends || is_awaited || late_reader.is_some();
         match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, at_once) {
             Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),
             Err(Errno::EAGAIN) => {
@@ -122,6 +125,10 @@ pub fn receive(
                 wait_for_window(None);
                 if ends {
                     return;
+                }
+                if is_awaited {
+                    end.caught_up();
+                    let _ = bound.socket.set_read_timeout(Some(STOPPING_TIMEOUT));
                 }
                 continue;
             }

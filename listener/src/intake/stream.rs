@@ -2,6 +2,7 @@
 //! full, we stop reading and they wait.
 use super::arrivals::Arrivals;
 use super::connections::{Limits, TurnedAway};
+use super::ending::Ending;
 use super::submit::TOO_LONG;
 use super::tls::Tls;
 use crate::pipeline::{Ingest, IngestOutcome, Inlet, Source, Trust};
@@ -9,7 +10,7 @@ use metlog_formats::syslog::{Flow, Frame, Framer};
 use metlog_runtime::budget::Use;
 use socket2::Socket;
 use std::io::{self, Read};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -42,8 +43,8 @@ pub fn accept(
     ingest: &Arc<Ingest>,
     worker: usize,
     socket: &metlog_formats::Socket,
-    listener: &Socket,
-    end: &Arc<AtomicBool>,
+    listener: Socket,
+    mut end: Ending,
     tls: Option<&Tls>,
     arrivals: Option<Arrivals>,
 ) -> io::Result<()> {
@@ -56,7 +57,8 @@ pub fn accept(
     let most = Limits::default().connections;
     let turned_away = TurnedAway::default();
     let warned_at = Arc::new(Mutex::new(None));
-    while !end.load(Ordering::Relaxed) {
+    while !end.is_due() {
+        let is_awaited = end.is_awaited();
         match listener.accept() {
             Ok((stream, peer)) if open.load(Ordering::Relaxed) < most => {
                 let bytes = if open.load(Ordering::Relaxed) < GUARANTEED { 0 } else { connection_bytes };
@@ -77,8 +79,8 @@ pub fn accept(
                 let spawned = thread.spawn(move || {
                     let many = || open.load(Ordering::Relaxed) > most / 2;
                     let _room = room;
-                    let intake =
-                        Lines { ingest: &ingest, inlet, code, name, source: peer, end: &end, warned_at: &warned_at };
+                    let mut intake =
+                        Lines { ingest: &ingest, inlet, code, name, source: peer, end, warned_at: &warned_at };
                     if let Err(error) = intake.serve(stream, tls.as_ref(), frames, many) {
                         tracing::debug!("{name} from {peer:?}: {error}");
                     }
@@ -89,9 +91,12 @@ pub fn accept(
                 }
             }
             Ok((_, peer)) => turned_away.note(name, peer.as_socket()),
+            Err(_) if is_awaited => end.caught_up(),
             Err(_) => std::thread::sleep(Duration::from_millis(10)),
         }
     }
+    // A sender must not get a connection that nobody will read.
+    drop(listener);
     while open.load(Ordering::Relaxed) > 0 {
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -108,7 +113,7 @@ struct Lines<'p> {
     code: u8,
     name: &'static str,
     source: Source,
-    end: &'p AtomicBool,
+    end: Ending,
     /// When a failed handshake at this socket was last logged.
     warned_at: &'p Mutex<Option<Instant>>,
 }
@@ -116,7 +121,7 @@ struct Lines<'p> {
 impl Lines<'_> {
     /// Reads a connection until it ends, over TLS if configured.
     fn serve(
-        &self,
+        &mut self,
         stream: Socket,
         tls: Option<&Tls>,
         frames: Option<Frames>,
@@ -155,13 +160,14 @@ impl Lines<'_> {
     /// journal does not accept are retried before anything more is read.
     ///
     /// `many`: whether there are so many connections that idle ones should make way.
-    fn read(&self, mut stream: impl Read, mut frames: Option<Frames>, many: impl Fn() -> bool) -> io::Result<()> {
+    fn read(&mut self, mut stream: impl Read, mut frames: Option<Frames>, many: impl Fn() -> bool) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES_MIN];
         let mut held = 0;
         let mut give_up_at = None;
         let mut last_read = Instant::now();
         loop {
-            let ends = self.end.load(Ordering::Relaxed);
+            let ends = self.end.is_due();
+            let is_awaited = self.end.is_awaited();
             let late = ends && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + LAST_READS);
             if held == buffer.len() {
                 buffer.resize(2 * held, 0);
@@ -174,6 +180,9 @@ impl Lines<'_> {
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
+                    if is_awaited {
+                        self.end.caught_up();
+                    }
                     let idle = last_read.elapsed();
                     if ends || (idle >= IDLE && frames.is_none()) || (idle >= IDLE_WHEN_MANY && many()) {
                         return self.finish(&buffer[..held], frames.as_mut(), Flow::Paused);
@@ -259,7 +268,7 @@ impl Lines<'_> {
     /// Retries datagrams until they are accepted; at shutdown they are either accepted or dropped, and counted.
     fn take<'d>(&self, datagrams: impl Iterator<Item = (&'d [u8], Source)> + Clone) {
         while self.ingest.offer(self.inlet, self.code, datagrams.clone(), Trust::Signature) == IngestOutcome::TryAgain {
-            if self.end.load(Ordering::Relaxed) {
+            if self.end.is_due() {
                 self.ingest.take(self.inlet, self.code, datagrams);
                 return;
             }

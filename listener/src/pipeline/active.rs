@@ -220,6 +220,11 @@ impl Active {
         Fill { memory: RowBytes { held: memory as u64, expanded: (memory + shared) as u64 }, has_content }
     }
 
+    /// True if the active segment has anything to store.
+    pub fn has_content(&self) -> bool {
+        self.fill().has_content
+    }
+
     /// Closes the open window if it is due. Its rows are built in the background; this takes microseconds.
     pub(super) fn close_window_if_due(&self) {
         if self.window.next_begins(self.clock.now()).is_some() {

@@ -150,6 +150,7 @@ impl Background {
 
     /// Writes files, or waits briefly if none are pending.
     pub fn write(&self) {
+        self.writer.check_directory();
         self.outbox.quota.measure_if_due();
         match self.write_once() {
             Ok(true) => (),

@@ -388,8 +388,8 @@ impl Ingest {
         BatchContext { checks, retry, .. }: BatchContext<'_>,
         unrecorded: &mut Totals,
     ) -> Option<u64> {
-        if self.writer.reserve.is_given_up() {
-            self.writer.failure.began("dropping messages: the disk is full");
+        if let Some(why) = self.writer.refusal() {
+            self.writer.failure.began(format_args!("dropping messages: {why}"));
             return None;
         }
         if !self.memory.admits_rows() {
@@ -450,7 +450,7 @@ impl Ingest {
         if self.writer.reserve.is_given_up() {
             self.writer.reserve.restore_at_times();
         }
-        if self.writer.reserve.is_given_up() {
+        if self.writer.refusal().is_some() {
             return false;
         }
         let _gate = self.active.gate.shared();
@@ -462,7 +462,7 @@ impl Ingest {
     }
 
     /// Journals counts of input that never reached a record, so that they survive a kill.
-    pub(super) fn journal_counts(&self) {
+    pub fn journal_counts(&self) {
         // Take them under the gate: a segment starting in between would count them twice.
         let _gate = self.active.gate.shared();
         let counts = std::mem::take(&mut *self.counters.unjournaled.lock());

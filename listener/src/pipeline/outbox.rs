@@ -326,6 +326,20 @@ impl Outbox {
         self.backlog().into_iter().filter(|backlog| backlog.segments > 0).map(|backlog| backlog.sink).collect()
     }
 
+    /// The sinks that lack something up to the end of this sealed segment.
+    pub fn lacking(&self, number: u64) -> Vec<String> {
+        let segments = self.segments.lock();
+        let oldest_queued = |sink: &str| self.queue(sink)?.oldest().map(|(segment, _)| segment);
+        let lacks = |sink: &str, last: u64| last < number || oldest_queued(sink).is_some_and(|it| it <= number);
+        segments
+            .receipts
+            .sinks
+            .iter()
+            .filter(|(sink, last)| lacks(sink, **last))
+            .map(|(sink, _)| sink.clone())
+            .collect()
+    }
+
     /// True if every sink has every segment before the active one.
     pub fn is_drained(&self) -> bool {
         self.waiting().is_empty()

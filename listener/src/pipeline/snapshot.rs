@@ -69,7 +69,13 @@ impl Pipeline {
 
     /// Describes the current problems.
     pub fn problems(&self) -> Vec<String> {
-        let failures = [&self.memory.failure, &self.writer.failure, &self.background.failure, &self.syncer.failure];
+        let failures = [
+            &self.writer.gone,
+            &self.memory.failure,
+            &self.writer.failure,
+            &self.background.failure,
+            &self.syncer.failure,
+        ];
         let failures = failures.into_iter().filter_map(Failure::problem);
         let others = [self.counters.kernel_problem(), self.memory.recent_refusals(), self.outbox.quota.problem()];
         failures.chain(others.into_iter().flatten()).collect()
@@ -87,6 +93,9 @@ impl Pipeline {
 
     /// True if messages were lost recently: refused by the disk or dropped by the kernel.
     pub fn is_losing(&self) -> bool {
-        self.writer.failure.is() || self.memory.failure.is() || self.counters.kernel_problem().is_some()
+        self.writer.is_gone()
+            || self.writer.failure.is()
+            || self.memory.failure.is()
+            || self.counters.kernel_problem().is_some()
     }
 }

@@ -67,10 +67,15 @@ impl Syncer {
     pub fn synced(&self, position: u64) -> Synced {
         let synced = Synced { position, reached: self.reached.subscribe() };
         if !synced.is_done() {
-            *self.wanted.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
-            self.wanted.1.notify_one();
+            self.wake();
         }
         synced
+    }
+
+    /// Ends the wait of [`Syncer::wait_for_request`].
+    pub fn wake(&self) {
+        *self.wanted.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.wanted.1.notify_one();
     }
 
     /// True if the append that ends at `position` will never be known to be on disk.

@@ -4,10 +4,17 @@ use super::lock::{Rank, Ranked};
 use crate::config::Config;
 use crate::journal::Journal;
 use crate::journal::reserve::Reserve;
+use std::fs::{File, Metadata};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A stream is not read, and requests are refused, when the budget has less room than this.
 const FULL_MARGIN_BYTES: u64 = 256 * 1024;
+
+const GONE: &str =
+    "the data directory or its journal was deleted or moved, so nothing more can be stored: restart metlog";
 
 /// The journal, shared between threads.
 #[derive(Debug)]
@@ -18,17 +25,55 @@ pub struct Writer {
     pub(super) failure: Failure,
     /// The `journal` directory.
     pub(super) folder: PathBuf,
+    /// That directory as it was opened, to notice if its path comes to lead elsewhere.
+    opened: Option<File>,
+    /// Set while it does.
+    pub(super) gone: Failure,
+    /// The directory has no path at all. Appends to its open files would succeed, and be lost.
+    is_deleted: AtomicBool,
 }
 
 impl Writer {
     pub(super) fn new(config: &Config, journal: Journal, reserve: Reserve) -> Writer {
+        let folder = config.data.join("journal");
         Writer {
             journal: Ranked::new(Rank::Journal, journal),
             reserve,
             failure: Failure::new(
                 "messages are being dropped: the journal cannot be written or its budget is exhausted",
             ),
-            folder: config.data.join("journal"),
+            opened: File::open(&folder).ok(),
+            gone: Failure::new(GONE),
+            is_deleted: AtomicBool::new(false),
+            folder,
+        }
+    }
+
+    /// Looks whether the directory is still in its place.
+    pub(super) fn check_directory(&self) {
+        let opened = self.opened.as_ref().and_then(|directory| directory.metadata().ok());
+        let identity = |directory: &Metadata| (directory.dev(), directory.ino());
+        let is_gone = match self.folder.metadata() {
+            Ok(found) => opened.as_ref().is_some_and(|opened| identity(opened) != identity(&found)),
+            Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+        };
+        self.is_deleted.store(is_gone && opened.is_none_or(|opened| opened.nlink() == 0), Ordering::Relaxed);
+        match is_gone {
+            true => self.gone.began(format_args!("{}: {GONE}", self.folder.display())),
+            false => self.gone.ended(),
+        }
+    }
+
+    /// True if the directory was not in its place at the last look.
+    pub fn is_gone(&self) -> bool {
+        self.gone.is()
+    }
+
+    /// Why nothing may be appended, even if the write would succeed.
+    pub(super) fn refusal(&self) -> Option<&'static str> {
+        match self.is_deleted.load(Ordering::Relaxed) {
+            true => Some("the journal was deleted"),
+            false => self.reserve.is_given_up().then_some("the disk is full"),
         }
     }
 

@@ -30,7 +30,17 @@ impl Listener {
         warnings.extend(self.kernel_drops().into_iter().map(|(address, count)| {
             format!("datagrams dropped by the kernel at {address} since the server started: {count}")
         }));
-        Health { ok: !self.inner.pipeline.is_losing() && !ended, problems, warnings }
+        // A stop leaves `ok` alone for as long as all inputs work: a load balancer may have no other listener.
+        let is_closing = self.is_stopping() && self.inner.end_intake.load(Ordering::Relaxed);
+        if self.is_stopping() {
+            problems.insert(0, "stopping: it exits once the sinks have what came before the signal".to_owned());
+        }
+        Health { ok: !self.inner.pipeline.is_losing() && !ended && !is_closing, problems, warnings }
+    }
+
+    /// True if its journal was deleted or moved, so that the next start will not find what it holds.
+    pub fn has_lost_its_directory(&self) -> bool {
+        self.inner.pipeline.writer.is_gone()
     }
 
     /// Datagrams that the kernel dropped since the start, by socket address. Addresses without drops are omitted.

@@ -6,6 +6,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
+use metlog_listener::ledger::Ledger;
 use metlog_listener::{Health, Listener};
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
@@ -69,6 +70,17 @@ async fn health(
     if hides_details {
         health.problems.clear();
         health.warnings.clear();
+    }
+    let mut health = json!(health);
+    if let Some(listener) = &monitored.listener {
+        if listener.is_stopping() {
+            health["stopping"] = true.into();
+        }
+        let Ledger { dropped, missing, lost, dropped_by_clients, .. } = *listener.ledger_at_start();
+        if !hides_details && [dropped, missing, lost, dropped_by_clients] != [0; 4] {
+            health["losses_before_start"] =
+                json!({"dropped": dropped, "missing": missing, "lost": lost, "dropped_by_clients": dropped_by_clients});
+        }
     }
     (status, Json(health)).into_response()
 }

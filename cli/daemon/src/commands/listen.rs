@@ -14,7 +14,7 @@ use metlog_formats::Transport;
 use metlog_listener::config::scale::is_small;
 use metlog_listener::config::{At, Listen};
 use metlog_listener::ledger::Ledger;
-use metlog_listener::{Listener, StartError};
+use metlog_listener::{Listener, StartError, Stopped};
 use metlog_runtime::budget::Budget;
 use metlog_runtime::error::with_causes;
 use metlog_store::Store;
@@ -98,11 +98,11 @@ pub fn run<Bound>(
             let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
             // Stdout may be closed; that is no reason to exit.
             let _ = print(&start_text(&config, &listener.addresses(), &serving));
-            stop_when_told(listener, signals, serving.senders.take(), mesh).await
+            stop_when_told(&listener, signals, serving.senders.take(), mesh, config.intake.stop_timeout).await
         };
         let stopped = serving.await;
         if let Some(announcer) = announcer {
-            announcer.stop().await;
+            listener.take_leave(announcer.stop()).await;
         }
         stopped
     })
@@ -166,12 +166,13 @@ fn not_started(config: &Config, error: &StartError) -> Failure {
     http.map_or_else(in_full, |address| not_bound("listener.http", "", Protocol::Tcp, *address, bind))
 }
 
-/// Waits for a signal, then for the last batch or a second signal. Requests are still served in the meantime.
+/// Waits for a signal, then until what came before it is delivered, a second signal, or the `limit`.
 async fn stop_when_told(
-    listener: Listener,
+    listener: &Listener,
     mut signals: Signals,
     senders: Option<Box<dyn Any>>,
     mesh: Option<Mesh>,
+    limit: Option<Duration>,
 ) -> Result<(), Failure> {
     signals.next().await;
     drop(senders);
@@ -189,19 +190,46 @@ async fn stop_when_told(
     logs::say(&format!(
         "stopping: {messages} {are} yet to be stored{waiting}; interrupt again to leave them in the journal"
     ));
-    let stopped = listener.stop(signals.next()).await;
+    let mut is_delivered = false;
+    let deliver = async {
+        match tokio::time::timeout(limit.unwrap_or(Duration::MAX), listener.deliver_received()).await {
+            Ok(outcome) => is_delivered = outcome,
+            Err(_) => logs::say("listener.stop_timeout has passed"),
+        }
+        listener.deliver_rest().await;
+    };
+    tokio::select! {
+        () = deliver => (),
+        () = signals.next() => (),
+    }
+    let stopped = listener.stop(std::future::ready(())).await;
     logs::say(&stopped_text(&listener.ledger()));
+    if listener.has_lost_its_directory() && stopped.held > 0 {
+        let messages = counted(stopped.held, "message");
+        return Err(Failure::failed(format!("the journal was deleted or moved, so up to {messages} may be lost")));
+    }
+    match remainder(&stopped) {
+        Some(rest) if !is_delivered => return Err(Failure::failed(rest)),
+        Some(rest) => logs::say(&format!("all that came before the signal is delivered. Of what came later, {rest}")),
+        None => (),
+    }
+    Ok(())
+}
+
+/// What stays in the journal, if anything.
+fn remainder(stopped: &Stopped) -> Option<String> {
     let sinks = stopped.waiting.join(" and ");
     match stopped.held {
-        0 if sinks.is_empty() => Ok(()),
-        0 => Err(Failure::failed(format!(
+        0 if sinks.is_empty() => None,
+        0 => Some(format!(
             "all messages are stored, but delivery to {sinks} is incomplete; the rest is in the journal and will be delivered after the next start"
-        ))),
+        )),
         held => {
             let messages = counted(held, "message");
             let are = verb(held, "is", "are");
             let them = verb(held, "it", "them");
-            Err(Failure::failed(format!("{messages} {are} left in the journal; the next start will store {them}")))
+            let also = if sinks.is_empty() { sinks } else { format!(", and complete the delivery to {sinks}") };
+            Some(format!("{messages} {are} left in the journal; the next start will store {them}{also}"))
         }
     }
 }

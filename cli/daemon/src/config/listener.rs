@@ -70,9 +70,23 @@ pub fn read(
     }
     let mut options = super::intake::read(&mut section);
     options.scrape = super::scrape::read(&mut section, &config.name);
+    options.stop_timeout = stop_timeout(&mut section, context);
     options.repeats_gauges = repeats_gauges;
     section.finish();
     (config, options)
+}
+
+/// A service manager sets the variable, since it knows its grace period but does not own the file.
+fn stop_timeout(section: &mut Section<'_>, context: &Context) -> Option<Duration> {
+    section.read("stop_timeout", values::duration(Duration::ZERO..=DAY)).or_else(|| {
+        let mut variables = context.environment.iter().flatten();
+        let (name, text) = variables.find(|(name, text)| name == "METLOG_STOP_TIMEOUT" && !text.is_empty())?;
+        let found = values::parse_duration(text);
+        if found.is_none() {
+            section.problem("stop_timeout", format!("{name} must be a duration such as 45s, not {text:?}"));
+        }
+        found
+    })
 }
 
 /// The certificate for the TCP addresses.

@@ -93,6 +93,8 @@
 {{- define "metlog.sharedConfig" -}}
 {{- /* Objects in the store are named after the host name, so it must outlive the pod. */ -}}
 {{- $listener := dict "hostname" (printf "%s.%s" .Release.Name .Release.Namespace) -}}
+{{- /* Within the pod's terminationGracePeriodSeconds. */ -}}
+{{- $_ := set $listener "stop_timeout" "45s" -}}
 {{- if eq .Values.listener.kind "DaemonSet" -}}
   {{- $_ := set $listener "hostname" "${env:NODE_NAME}" -}}
   {{- if not (or (dig "sink" "parquet" "url" "" .Values.listener.config) (include "metlog.forwards" .)) -}}
