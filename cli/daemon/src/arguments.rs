@@ -106,6 +106,9 @@ pub struct StatusOptions {
     /// Show every listener of the warehouse, and the sum of their ledgers.
     #[arg(long)]
     pub fleet: bool,
+    /// Do not exit with 1 for losses in the ledger from before the server's last start.
+    #[arg(long, conflicts_with = "fleet")]
+    pub since_start: bool,
 }
 
 /// `metlog check`.

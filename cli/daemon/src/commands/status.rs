@@ -33,6 +33,9 @@ const LOSSES: [(&str, &str); 3] = [
     ("dropped_by_kernel", "datagrams that overflowed a receive buffer since the server started"),
 ];
 
+/// Counts of what arrived and is gone: each is a loss too.
+const OWN_LOSSES: [&str; 2] = ["dropped", "missing"];
+
 const NO_LEDGER: &str =
     "receives no messages, so it has no ledger; `metlog status --fleet` shows those of the listeners";
 const NO_FLEET: &str = "is not part of a fleet: it has `fleet.enabled = false`, or is an older release";
@@ -72,7 +75,8 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         // An older server has no sample.
         let rejected: Value = json(&server, "/api/rejected", false).await.unwrap_or_default();
         let files: Value = json(&server, "/api/files", false).await.unwrap_or_default();
-        let wrong = wrong(&health, &ledger).or(loss);
+        let excused = if options.since_start { &health["losses_before_start"] } else { &Value::Null };
+        let wrong = wrong(&health, &ledger, excused).or(loss);
         let text = match options.json {
             true => {
                 let mut status = in_json(server.address(), &health, &ledger, wrong.as_deref());
@@ -98,7 +102,7 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let mut value = optional(server, "/api/fleet").await?.ok_or_else(absent)?;
     let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
     let wrong = match status.warnings().is_empty() {
-        true => wrong(&json!({"ok": true}), &value["total"]),
+        true => wrong(&json!({"ok": true}), &value["total"], &Value::Null),
         false => Some("some listeners need attention".to_owned()),
     };
     value["ok"] = wrong.is_none().into();
@@ -110,24 +114,34 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))
 }
 
-/// What is wrong, worst first; `None` if all is well.
-fn wrong(health: &Value, ledger: &Value) -> Option<String> {
+/// What is wrong, worst first; `None` if all is well. `excused` has the losses that do not count.
+fn wrong(health: &Value, ledger: &Value, excused: &Value) -> Option<String> {
     let problems = health["problems"].as_array().is_some_and(|problems| !problems.is_empty());
-    let losses = losses(ledger);
     if !balances(ledger) {
         return Some("the ledger does not balance".to_owned());
     }
-    match (health["ok"].as_bool(), losses.is_empty()) {
-        (Some(true), true) => problems.then(|| "messages are being accepted, but something is wrong".to_owned()),
-        (Some(true), false) => Some(format!("data was lost in transit: {}", losses.join(", "))),
-        (_, true) => Some("not healthy".to_owned()),
-        (_, false) => Some(format!("not healthy, and data was lost in transit: {}", losses.join(", "))),
+    match (health["ok"].as_bool(), losses(ledger, excused)) {
+        (Some(true), None) => problems.then(|| "messages are being accepted, but something is wrong".to_owned()),
+        (Some(true), Some(losses)) => Some(format!("data was lost {losses}")),
+        (_, None) => Some("not healthy".to_owned()),
+        (_, Some(losses)) => Some(format!("not healthy, and data was lost {losses}")),
     }
 }
 
-fn losses(ledger: &Value) -> Vec<String> {
-    let count = |key: &str| ledger[key].as_u64().filter(|count| *count > 0);
-    LOSSES.iter().filter_map(|(key, _)| Some(format!("{} {key}", grouped(count(key)?)))).collect()
+/// Where and how much was lost beyond the `excused` counts, if anything.
+fn losses(ledger: &Value, excused: &Value) -> Option<String> {
+    let described = |key: &&str| {
+        let count = ledger[*key].as_u64()?.saturating_sub(excused[*key].as_u64().unwrap_or(0));
+        (count > 0).then(|| format!("{} {key}", grouped(count)))
+    };
+    let mut places = Vec::new();
+    for (place, keys) in [("in transit", &LOSSES.map(|(key, _)| key)[..]), ("in the listener", &OWN_LOSSES[..])] {
+        let counts: Vec<String> = keys.iter().filter_map(described).collect();
+        if !counts.is_empty() {
+            places.push(format!("{place}: {}", counts.join(", ")));
+        }
+    }
+    (!places.is_empty()).then(|| places.join("; and "))
 }
 
 fn in_json(address: &str, health: &Value, ledger: &Value, wrong: Option<&str>) -> Value {
@@ -185,14 +199,15 @@ fn in_words(address: &str, health: &Value, ledger: &Value) -> String {
     for (key, meaning) in LOSSES {
         let _ = writeln!(text, "  {key:<18} {:>15}  {meaning}", number(key));
     }
-    let balance = match (balances(ledger), losses(ledger)) {
+    let balance = match (balances(ledger), losses(ledger, &Value::Null)) {
         (false, _) => "The ledger does NOT balance.".to_owned(),
-        (true, losses) if losses.is_empty() => "The ledger balances, and nothing was lost in transit.".to_owned(),
-        (true, losses) => {
-            format!("The ledger balances for what arrived, but data was LOST in transit: {}.", losses.join(", "))
-        }
+        (true, None) => "The ledger balances, and nothing was lost in transit.".to_owned(),
+        (true, Some(losses)) => format!("The ledger balances for what arrived, but data was LOST {losses}."),
     };
     let _ = writeln!(text, "\n{balance}");
+    if let Some(earlier) = losses(&health["losses_before_start"], &Value::Null) {
+        let _ = writeln!(text, "Lost before the server's last start, and ignored by --since-start, {earlier}.");
+    }
     text
 }
 
@@ -248,6 +263,7 @@ mod tests {
 
     #[test]
     fn all_is_well_only_where_nothing_was_lost() {
+        let wrong = |health: &Value, ledger: &Value| wrong(health, ledger, &Value::Null);
         let healthy = json!({"ok": true, "problems": []});
         let ledger = |key: &str| json!({"received": 1, "stored": 1, key: 2_000});
         assert_eq!(wrong(&healthy, &json!({"received": 1, "stored": 1, "lost": 0})), None);
