@@ -132,6 +132,11 @@ impl Tls {
         Ok(Renewal { resolver: Arc::clone(&self.resolver), next })
     }
 
+    /// The certificates that a new connection is shown, in DER.
+    pub fn chain(&self) -> Vec<Vec<u8>> {
+        self.resolver.key(Instant::now()).cert.iter().map(|certificate| certificate.to_vec()).collect()
+    }
+
     /// Performs the handshake. The caller must apply a timeout.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 
 pub mod access;
 mod bind_error;
+pub mod certificate;
 pub mod error;
 mod fleet;
 mod hot;

@@ -1,4 +1,5 @@
 //! The routes that monitoring systems poll: `/health`, `/api/warehouse` and Prometheus's `/metrics`; and `/api/reload`.
+use crate::certificate;
 use crate::error::reject_restricted;
 use crate::reload::{self, Pending, Reloading};
 use axum::extract::State;
@@ -62,6 +63,11 @@ async fn health(
     let loss = monitored.process.warehouse().1.loss_warning();
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
     let mut health = monitored.listener.as_ref().map_or_else(without_listener, Listener::health);
+    // Like any other dead input, a certificate leaves `ok` alone: a restart would not renew it.
+    for certificate in reloading.iter().flat_map(|process| process.certificates()) {
+        health.problems.extend(certificate.problem());
+        health.warnings.extend(certificate.warning());
+    }
     // A refused file leaves `ok` alone: the process works, and would not start again.
     let Pending { problems, warning } = reloading.map(|process| process.pending()).unwrap_or_default();
     health.problems.extend(problems);
@@ -95,11 +101,16 @@ async fn warehouse_status(permissions: Permissions, State(monitored): State<Moni
     Json(status).into_response()
 }
 
-async fn metrics(permissions: Permissions, State(Monitored { listener, process }): State<Monitored>) -> Response {
+async fn metrics(
+    permissions: Permissions,
+    reloading: Reloading,
+    State(Monitored { listener, process }): State<Monitored>,
+) -> Response {
     if let Some(response) = reject_restricted(&permissions) {
         return response;
     }
-    let texts = [listener.map(|listener| listener.metrics_text()), process.metrics_text()];
+    let certificates = reloading.and_then(|process| certificate::metrics_text(&process.certificates()));
+    let texts = [listener.map(|listener| listener.metrics_text()), process.metrics_text(), certificates];
     let now = chrono::Utc::now().timestamp_micros();
     let (status, merging) = process.warehouse();
     let warehouse = crate::warehouse::metrics_text(&status, &merging, now);

@@ -1,4 +1,5 @@
 //! `POST /api/reload`, and what a reload of the configuration reports.
+use crate::certificate::Validity;
 use crate::error;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -20,6 +21,11 @@ pub trait Reload: Send + Sync + 'static {
 
     /// How the file differed from what is in force, when it was last read.
     fn pending(&self) -> Pending;
+
+    /// The certificates that are in force.
+    fn certificates(&self) -> Vec<Validity> {
+        Vec::new()
+    }
 }
 
 /// What a reload did.

@@ -7,14 +7,16 @@ use crate::failure::Failure;
 use crate::output::plural::counted;
 use crate::startup::sinks;
 use metlog_formats::Socket;
-use metlog_listener::SERVERS;
+use metlog_http::certificate::Validity;
 use metlog_listener::config::At;
+use metlog_listener::{SERVERS, Tls};
 use metlog_sink::probe::probe_all;
 
 /// What can only be checked at run time.
 const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whether the data directory is writable";
 
-/// Prints every error and exits with 2, or prints a short summary; with `--online`, exits with 1 if a sink is unusable.
+/// Prints every error and exits with 2, or prints a short summary; with `--online`, exits with 1 if a sink or a
+/// certificate is unusable.
 ///
 /// # Errors
 /// If a check fails.
@@ -27,10 +29,14 @@ pub fn run(program: Program, options: &CheckOptions) -> Result<(), Failure> {
     config.warn_of_unused();
     // They may exist only on the hosts that the file is for.
     config.scrape_file_problems().iter().for_each(|problem| tracing::warn!("{problem}"));
+    let certificates = certificates(&config);
+    certificates.iter().filter_map(Validity::warning).for_each(|warning| tracing::warn!("{warning}"));
+    let invalid = certificates.iter().filter_map(Validity::problem);
     if options.online {
-        let tried = online(&config);
+        let tried = online(&config, invalid.collect());
         return print(&format!("{NOT_CHECKED}.\n")).and(tried);
     }
+    invalid.for_each(|problem| tracing::warn!("{problem}"));
     if let Some(url) = &config.sinks.parquet.url {
         sinks::report_ignored_credentials(url, &config.sinks.parquet.options);
     }
@@ -39,8 +45,19 @@ pub fn run(program: Program, options: &CheckOptions) -> Result<(), Failure> {
     ))
 }
 
-/// Tries each sink.
-fn online(config: &Config) -> Result<(), Failure> {
+/// The certificates that can be read here.
+fn certificates(config: &Config) -> Vec<Validity> {
+    let of_fleet = config.fleet.as_ref().and_then(|fleet| fleet.certificate.as_ref());
+    let loaded = [
+        ("listener.tls", config.listener.tls.as_ref().map(|tls| Tls::load(&tls.certificate, &tls.key))),
+        ("access.tls", config.access.tls.as_ref().map(|tls| Tls::load(&tls.certificate, &tls.key))),
+        ("fleet.tls", of_fleet.map(|tls| Tls::load(&tls.certificate, &tls.key))),
+    ];
+    loaded.into_iter().filter_map(|(table, tls)| Validity::new(table, &tls?.ok()?)).collect()
+}
+
+/// Tries each sink. `broken` is what is known not to work.
+fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;
     let runtime = runtime()?;
@@ -53,8 +70,8 @@ fn online(config: &Config) -> Result<(), Failure> {
             *usable = Err(metlog_sink::SinkError::retry(quirks.join("; ")));
         }
     }
-    let mut broken = Vec::new();
     if let Some(forward) = sinks.first_mut().and_then(|store| store.as_forward()) {
+        let known = broken.len();
         for (url, checked) in runtime.block_on(forward.check_each()) {
             match checked.is_fault() {
                 true => broken.push(format!("sink.forward: {url}: {checked}")),
@@ -62,7 +79,7 @@ fn online(config: &Config) -> Result<(), Failure> {
             }
         }
         // The sink is content with one gateway.
-        if !broken.is_empty() {
+        if broken.len() > known {
             tried.retain(|(name, _)| *name != metlog_sink::forward::NAME);
         }
     }

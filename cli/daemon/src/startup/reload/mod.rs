@@ -14,11 +14,17 @@ use crate::config::{Config, Settings, Source};
 use crate::failure::Failure;
 use crate::output::logs;
 use credentials::Credentials;
+use metlog_http::certificate::Validity;
 use metlog_http::reload::{NotReloaded, Pending, Reload, Reloaded};
+use metlog_listener::Tls;
 use metlog_store::secret::redact;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// How often the log is told of a certificate that has expired or is about to, if that is new.
+const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A prepared change.
 pub type Apply = Box<dyn FnOnce()>;
@@ -58,6 +64,8 @@ pub struct Reloader {
     /// Locked for a whole reload.
     running: Mutex<Running>,
     pending: Mutex<Pending>,
+    /// Those that the process serves, each with the section that names it.
+    certificates: Mutex<Vec<(&'static str, Tls)>>,
     /// The handler of SIGHUP, which is kept here until reloading starts.
     hang_ups: Mutex<Option<Signal>>,
     /// The local sockets for requests to reload, which are kept here until reloading starts.
@@ -99,6 +107,7 @@ impl Reloader {
                 parts: Vec::new(),
             }),
             pending: Mutex::default(),
+            certificates: Mutex::default(),
             hang_ups: Mutex::new(hang_ups.map_err(Failure::failed)?),
         }))
     }
@@ -114,6 +123,7 @@ impl Reloader {
         if let Some(sockets) = lock(&self.sockets).take() {
             sockets.serve(Arc::clone(self) as Arc<dyn Reload>);
         }
+        tokio::spawn(Arc::clone(self).log_expiries());
         let reloader = Arc::clone(self);
         tokio::spawn(async move {
             while hang_ups.recv().await.is_some() {
@@ -122,6 +132,16 @@ impl Reloader {
                 let _ = tokio::task::spawn_blocking(move || reloader.reload()).await;
             }
         });
+    }
+
+    async fn log_expiries(self: Arc<Reloader>) {
+        let mut logged = Vec::new();
+        while !lock(&self.certificates).is_empty() {
+            let notices: Vec<_> = self.certificates().iter().filter_map(|it| it.problem().or(it.warning())).collect();
+            notices.iter().filter(|notice| !logged.contains(*notice)).for_each(|notice| tracing::warn!("{notice}"));
+            logged = notices;
+            tokio::time::sleep(CERTIFICATE_INTERVAL).await;
+        }
     }
 
     fn apply(&self, running: &mut Running) -> Result<Reloaded, Failure> {
@@ -186,6 +206,10 @@ impl Reload for Reloader {
 
     fn pending(&self) -> Pending {
         lock(&self.pending).clone()
+    }
+
+    fn certificates(&self) -> Vec<Validity> {
+        lock(&self.certificates).iter().filter_map(|(table, tls)| Validity::new(table, tls)).collect()
     }
 }
 

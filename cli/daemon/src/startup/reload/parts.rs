@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 /// section that names them, and `files` finds them in a configuration.
 pub fn certificate(reloader: &Reloader, table: &'static str, tls: Option<Tls>, files: fn(&Config) -> Option<TlsFiles>) {
     let Some(tls) = tls else { return };
+    lock(&reloader.certificates).push((table, tls.clone()));
     reloader.add(move |change| {
         let is_deferred = ["certificate", "key"].iter().any(|key| change.defers(&format!("{table}.{key}")));
         let Some(TlsFiles { certificate, key }) = files(change.config).filter(|_| !is_deferred) else {
