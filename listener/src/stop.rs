@@ -87,8 +87,8 @@ impl Listener {
         self.inner.received_at_stop.get().is_some()
     }
 
-    /// Waits for `farewell`, which tells the fleet of the stop. The sockets are closed by then, so it gets only a moment
-    /// if senders were active during the stop.
+    /// Waits for `farewell`, which tells the fleet of the stop. The sockets are closed by then, so it gets only a
+    /// moment if senders were active during the stop.
     pub async fn take_leave(&self, farewell: impl Future<Output = ()> + Send) {
         let received = self.inner.pipeline.counters.totals().received;
         if self.inner.received_at_stop.get().is_none_or(|before| *before == received) {
