@@ -42,6 +42,19 @@ impl Destination {
     pub fn unix(path: impl Into<PathBuf>) -> Destination {
         Destination(Target::Unix(path.into()))
     }
+
+    /// `None` unless `host` is a name or an IP address. One of IPv6 may be in brackets.
+    pub(crate) fn from_host(host: &str, port: u16) -> Option<Destination> {
+        let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+        let is_name = host.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+        let is_valid = is_name || bare.parse::<std::net::Ipv6Addr>().is_ok();
+        is_valid.then(|| Destination(Target::Udp { host: bare.to_owned(), port }))
+    }
+
+    /// True for UDP to anything but the usual names of this host.
+    pub(crate) fn is_remote(&self) -> bool {
+        matches!(&self.0, Target::Udp { host, .. } if !["127.0.0.1", "::1", "localhost"].contains(&host.as_str()))
+    }
 }
 
 /// Text that is neither `host:port` nor `unix:/path`.

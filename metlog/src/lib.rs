@@ -28,6 +28,7 @@
 //! # The configuration file
 //! ```toml
 //! [metlog]
+//! host = "127.0.0.1"             # the listener; the next two override it, for messages and for statsd
 //! destinations = ["127.0.0.1:5565", "unix:/run/metlog.sock"] # each datagram goes to all of them
 //! statsd_destination = "127.0.0.1:8125"
 //! statsd = true                  # false: no statsd is sent

@@ -17,8 +17,8 @@ impl Config {
         Config::default().with_env()
     }
 
-    /// This configuration, changed by the variables that are set: `METLOG_DESTINATION` (several with commas
-    /// between), `METLOG_STATSD` (`true` or `false`), `METLOG_STATSD_DESTINATION`, `METLOG_STATSD_PREFIX`,
+    /// This configuration, changed by the variables that are set: `METLOG_HOST`, `METLOG_DESTINATION` (several with
+    /// commas between), `METLOG_STATSD` (`true` or `false`), `METLOG_STATSD_DESTINATION`, `METLOG_STATSD_PREFIX`,
     /// `METLOG_STATSD_DATAGRAM_BYTES`, `METLOG_LOGGER`, `METLOG_HOSTNAME`, `METLOG_SEVERITY`, `METLOG_TYPE`,
     /// `METLOG_SERVICE_VERSION`, `METLOG_DATAGRAM_BYTES`, `METLOG_QUEUE_BYTES`, `METLOG_FLUSH_TIMEOUT_MS`, `METLOG_EXIT_TIMEOUT_MS`,
     /// `METLOG_KEY_ID`, `METLOG_KEY` (`hex:` and digits, or the text
@@ -54,9 +54,10 @@ impl Config {
             self.statsd = truth("METLOG_STATSD", &text)?;
         }
         if let Some(text) = get("METLOG_STATSD_DESTINATION") {
-            self.statsd_destination = text.into();
+            self.statsd_destination = Some(text.into());
         }
         for (name, place) in [
+            ("METLOG_HOST", &mut self.host),
             ("METLOG_STATSD_PREFIX", &mut self.statsd_prefix),
             ("METLOG_LOGGER", &mut self.logger),
             ("METLOG_SERVICE_VERSION", &mut self.service_version),

@@ -20,6 +20,7 @@ struct File {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Section {
+    host: Option<String>,
     destinations: Option<OneOrMany>,
     statsd: Option<bool>,
     statsd_destination: Option<String>,
@@ -124,9 +125,10 @@ impl Section {
         let default = Config::default();
         let destinations = self.destinations.map(Vec::from);
         Config {
+            host: self.host.unwrap_or(default.host),
             destinations: destinations.map(|texts| texts.into_iter().map(Destination::from).collect()),
             statsd: self.statsd.unwrap_or(default.statsd),
-            statsd_destination: self.statsd_destination.map_or(default.statsd_destination, Destination::from),
+            statsd_destination: self.statsd_destination.map(Destination::from),
             statsd_prefix: self.statsd_prefix.unwrap_or(default.statsd_prefix),
             statsd_datagram_bytes: self.statsd_datagram_bytes.unwrap_or(default.statsd_datagram_bytes),
             logger: self.logger.unwrap_or(default.logger),

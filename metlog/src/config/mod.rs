@@ -17,6 +17,8 @@ use metlog_wire::limits::{
 };
 use metlog_wire::v1::SigningKey;
 use std::collections::HashSet;
+use std::io::Write;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The default of [`Config::flush_timeout`] and [`Config::exit_timeout`].
@@ -40,9 +42,11 @@ const HEADER_BYTES_FIXED: usize = 7 + 4 * 8 + 4 + 3;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Config {
+    /// Empty if it is not set.
+    host: String,
     destinations: Option<Vec<Destination>>,
     statsd: bool,
-    statsd_destination: Destination,
+    statsd_destination: Option<Destination>,
     statsd_prefix: String,
     statsd_datagram_bytes: usize,
     logger: String,
@@ -65,9 +69,10 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Config {
         Config {
+            host: String::new(),
             destinations: None,
             statsd: true,
-            statsd_destination: Destination(Target::Udp { host: "127.0.0.1".into(), port: PORT_STATSD }),
+            statsd_destination: None,
             statsd_prefix: String::new(),
             statsd_datagram_bytes: DATAGRAM_BYTES_DEFAULT,
             logger: String::new(),
@@ -89,8 +94,15 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Adds a destination for messages; each datagram goes to all of them. The first call replaces the default,
-    /// `127.0.0.1:5565`.
+    /// The listener's name or IP address, without a port. Messages go to its port 5565 and statsd values to 8125,
+    /// unless they have a destination of their own. Default `127.0.0.1`.
+    pub fn host(mut self, host: impl Into<String>) -> Config {
+        self.host = host.into();
+        self
+    }
+
+    /// Adds a destination for messages, but not for statsd values; each datagram goes to all of them. The first call
+    /// replaces the default, port 5565 of [`Config::host`].
     pub fn destination(mut self, destination: impl Into<Destination>) -> Config {
         self.destinations.get_or_insert_default().push(destination.into());
         self
@@ -108,9 +120,9 @@ impl Config {
         self
     }
 
-    /// Where statsd lines go. Default `127.0.0.1:8125`.
+    /// Where statsd lines go. Default: port 8125 of [`Config::host`].
     pub fn statsd_destination(mut self, destination: impl Into<Destination>) -> Config {
-        self.statsd_destination = destination.into();
+        self.statsd_destination = Some(destination.into());
         self
     }
 
@@ -258,15 +270,43 @@ impl Config {
         self.queue_bytes - if self.statsd { self.queue_bytes / 4 } else { 0 }
     }
 
+    /// A port of the option `host`.
+    fn on_host(&self, port: u16) -> Result<Destination, ConfigError> {
+        let host = Some(self.host.trim()).filter(|host| !host.is_empty()).unwrap_or("127.0.0.1");
+        Destination::from_host(host, port).ok_or_else(|| {
+            let advice = "for other ports, set `destinations` and `statsd_destination`";
+            invalid("host", format!("`{host}` is not a name or IP address without a port; {advice}"))
+        })
+    }
+
+    /// True if messages go to another host, while statsd values stay here only because no option moves them.
+    fn leaves_statsd_behind(&self) -> bool {
+        let is_default = self.statsd && self.statsd_destination.is_none() && self.host.trim().is_empty();
+        is_default && self.destinations.iter().flatten().any(Destination::is_remote)
+    }
+
+    /// Says so on stderr, once per process. A logger is no use here, because it may lead back to this client.
+    pub(crate) fn warn_if_statsd_is_left_behind(&self) {
+        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+        if self.leaves_statsd_behind() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
+            // `eprintln!` would panic if stderr is a broken pipe.
+            let _ = writeln!(
+                std::io::stderr(),
+                "metlog: `destinations` moves only messages, so statsd values still go to 127.0.0.1:8125; \
+                 set `host` to move both, or `statsd_destination`, or `statsd = false`"
+            );
+        }
+    }
+
     fn checked_destinations(&self) -> Result<Vec<Destination>, ConfigError> {
-        let default = || vec![Destination(Target::Udp { host: "127.0.0.1".into(), port: PORT_METLOG })];
-        let destinations = self.destinations.clone().unwrap_or_else(default);
+        let Some(destinations) = self.destinations.clone() else { return Ok(vec![self.on_host(PORT_METLOG)?]) };
         destinations.iter().try_for_each(|destination| check_destination("destinations", destination))?;
         Ok(destinations)
     }
 
     fn statsd_settings(&self) -> Result<StatsdSettings, ConfigError> {
-        check_destination("statsd_destination", &self.statsd_destination)?;
+        let destination = self.statsd_destination.clone().map_or_else(|| self.on_host(PORT_STATSD), Ok)?;
+        check_destination("statsd_destination", &destination)?;
         let datagram_bytes = check_datagram("statsd_datagram_bytes", self.statsd_datagram_bytes)?;
         let prefix = self.statsd_prefix.trim_end_matches('.');
         if prefix.contains(|c: char| ":|@#".contains(c) || c.is_whitespace() || c.is_control()) {
@@ -274,7 +314,7 @@ impl Config {
             return Err(invalid("statsd_prefix", reason.into()));
         }
         Ok(StatsdSettings {
-            destination: self.statsd_destination.clone(),
+            destination,
             prefix: if prefix.is_empty() { String::new() } else { format!("{prefix}.") },
             datagram_bytes,
             datagrams: self.queue_bytes / 4 / datagram_bytes,

@@ -194,3 +194,29 @@ fn severities_may_be_words() {
         }
     }
 }
+
+#[test]
+fn host_moves_messages_and_statsd_as_in_the_other_clients() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../schemas/examples/client.hosts.json");
+    let vectors: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    let address = |destination: &Destination| match &destination.0 {
+        Target::Udp { host, port } => format!("{host} {port}"),
+        other => panic!("{other:?}"),
+    };
+    for case in vectors["valid"].as_array().unwrap() {
+        let options = case["options"].as_object().unwrap();
+        let lines: Vec<String> = options.iter().map(|(key, value)| format!("{key} = {value}")).collect();
+        let config = Config::from_toml(&format!("[metlog]\n{}", lines.join("\n"))).unwrap();
+        let settings = config.settings().unwrap();
+        let messages: serde_json::Value = settings.destinations.iter().map(address).collect();
+        let statsd = settings.statsd.map(|statsd| address(&statsd.destination));
+        assert_eq!(messages, case["messages"], "{case}");
+        assert_eq!(statsd.as_deref(), case["statsd"].as_str(), "{case}");
+        assert_eq!(config.leaves_statsd_behind(), case["warns"] == true, "{case}");
+    }
+    for host in vectors["invalid"].as_array().unwrap() {
+        check_refused(&format!("[metlog]\nhost = {host}"), &["metlog.host", "without a port"]);
+    }
+    let settings = from_variables(&[("METLOG_HOST", "a")]).unwrap().settings().unwrap();
+    assert_eq!([&settings.destinations[0], &settings.statsd.unwrap().destination].map(address), ["a 5565", "a 8125"]);
+}

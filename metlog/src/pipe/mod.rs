@@ -193,10 +193,16 @@ impl Pipe {
 
     /// Queues one statsd value, given in parts: a line, or the two lines of a negative gauge.
     pub fn push_statsd(&self, parts: &[&str]) -> Outcome {
+        self.push_statsd_with(|lines| lines.push(parts))
+    }
+
+    /// Like [`Pipe::push_statsd`]. `write` runs under the queue's lock, and again if the datagram is full.
+    #[inline]
+    pub fn push_statsd_with(&self, write: impl Fn(&mut Lines) -> Result<(), DoesNotFit>) -> Outcome {
         let mut guard = self.lock();
         let State { statsd, control, .. } = &mut *guard;
         let (Some(lane), Life::Running) = (statsd, control.life) else { return control.refuse() };
-        let (outcome, urgent) = lane.push(|lines, _| lines.push(parts));
+        let (outcome, urgent) = lane.push(|lines, _| write(lines));
         self.finish(guard, urgent, outcome, |stats| stats.statsd_queued += 1)
     }
 

@@ -5,13 +5,14 @@ mod table;
 use crate::client::Client;
 use crate::trace::To;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, SharedString, Unit};
-use series::{Count, Level, Line, Scale, Times};
+use series::{Count, LabelledLevel, Level, Line, Scale, Times};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use table::Table;
 
 /// How many counters, gauges and histograms (each) a [`Recorder`] caches. Further series are still sent, but each macro
-/// call allocates, and `absolute` on such a counter is dropped and counted.
+/// call allocates, and calls that need the earlier value are dropped and counted: `absolute` on a counter, and
+/// `increment` and `decrement` on a gauge with labels.
 pub const RECORDER_SERIES_MAX: usize = 8_192;
 
 /// Recorder for the `metrics` crate: each use of `counter!`, `gauge!` or `histogram!` becomes a statsd value at once, through
@@ -24,6 +25,7 @@ pub const RECORDER_SERIES_MAX: usize = 8_192;
 /// | `counter!("a").absolute(7)` | `a:5\|c`: what it has grown by |
 /// | `gauge!("g").set(-1.5)` | `g:0\|g` and `g:-1.5\|g`, in one datagram: a sign alone would make it a change |
 /// | `gauge!("g").increment(2)`, `.decrement(2)` | `g:+2\|g`, `g:-2\|g` |
+/// | `gauge!("g", "k" => "v").increment(2)` | `g:7\|g\|#k:v`: its value in this process, as DogStatsD expects |
 /// | `histogram!("t", "kind" => "x").record(0.25)` | `t:250\|ms\|#kind:x`: **seconds** become milliseconds |
 ///
 /// # Units of histograms
@@ -145,7 +147,10 @@ impl metrics::Recorder for Recorder {
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        handle(&self.gauges, key, |_| Gauge::from_arc(Arc::new(Level::new(self.line(key)))))
+        handle(&self.gauges, key, |kept| match key.labels().next() {
+            None => Gauge::from_arc(Arc::new(Level::new(self.line(key)))),
+            Some(_) => Gauge::from_arc(Arc::new(LabelledLevel::new(self.line(key), kept))),
+        })
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {

@@ -53,7 +53,7 @@ impl Line {
         let mut tags = String::new();
         for label in key.labels() {
             tags.push_str(if tags.is_empty() { "|#" } else { "," });
-            tags.push_str(&clean(label.key(), ",:|"));
+            tags.push_str(&clean(label.key(), ",:=|"));
             tags.push(':');
             tags.push_str(&clean(label.value(), ",|"));
         }
@@ -65,6 +65,10 @@ impl Line {
             .to
             .with(|emitter| emitter.statsd.as_ref().map(|statsd| statsd.send(form, &self.head, value, &self.tags)));
         sent.flatten().unwrap_or(Outcome::Off)
+    }
+
+    fn count_dropped(&self) {
+        self.to.with(|emitter| emitter.statsd.is_some().then(|| emitter.pipes.current().count_dropped()));
     }
 
     fn is_timed(&self, name: &str) -> bool {
@@ -97,7 +101,7 @@ impl CounterFn for Count {
     fn absolute(&self, value: u64) {
         if !self.is_kept {
             // Nobody knows what it was before: its whole value would be counted again and again.
-            self.line.to.with(|emitter| emitter.pipes.current().count_dropped());
+            self.line.count_dropped();
             return;
         }
         let before = self.total.fetch_max(value, Ordering::Relaxed);
@@ -109,7 +113,7 @@ impl CounterFn for Count {
     }
 }
 
-/// A gauge.
+/// A gauge without labels. Its changes are sent as such, and the listener adds them up.
 #[derive(Debug)]
 pub(super) struct Level(Line);
 
@@ -130,6 +134,51 @@ impl GaugeFn for Level {
 
     fn set(&self, value: f64) {
         self.0.send(Quantity::Float(value), Form::Gauge);
+    }
+}
+
+/// A gauge with labels. DogStatsD has no changes of gauges, so `g:-1|g|#a:b` would set it to -1. Its value is
+/// therefore kept here, and sent whole.
+#[derive(Debug)]
+pub(super) struct LabelledLevel {
+    line: Line,
+    /// The bits of a finite `f64`.
+    value: AtomicU64,
+    /// It is found again by the next use of its name.
+    is_kept: bool,
+}
+
+impl LabelledLevel {
+    pub fn new(line: Line, is_kept: bool) -> LabelledLevel {
+        LabelledLevel { line, value: AtomicU64::new(0.0_f64.to_bits()), is_kept }
+    }
+
+    fn update(&self, change: impl Fn(f64) -> f64) {
+        let changed = |bits| Some(change(f64::from_bits(bits))).filter(|value| value.is_finite()).map(f64::to_bits);
+        if self.value.fetch_update(Ordering::Relaxed, Ordering::Relaxed, changed).is_err() {
+            return self.line.count_dropped();
+        }
+        let Line { to, head, tags } = &self.line;
+        let read = || f64::from_bits(self.value.load(Ordering::Relaxed));
+        to.with(|emitter| emitter.statsd.as_ref().map(|statsd| statsd.send_latest(head, read, tags)));
+    }
+}
+
+impl GaugeFn for LabelledLevel {
+    fn increment(&self, value: f64) {
+        if !self.is_kept {
+            // Its earlier value is unknown, so the sum would be wrong.
+            return self.line.count_dropped();
+        }
+        self.update(|before| before + value);
+    }
+
+    fn decrement(&self, value: f64) {
+        self.increment(-value);
+    }
+
+    fn set(&self, value: f64) {
+        self.update(|_| value);
     }
 }
 

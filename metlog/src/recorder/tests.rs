@@ -1,7 +1,8 @@
 //! Calls of the `metrics` crate, as the lines that they become.
 use super::*;
 use crate::{Captured, Config, Destination};
-use metrics::{counter, describe_histogram, gauge, histogram, with_local_recorder};
+use metrics::{Label, counter, describe_histogram, gauge, histogram, with_local_recorder};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 fn client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
@@ -40,7 +41,7 @@ fn gauges() {
     let found = lines(
         |recorder| recorder,
         || {
-            let gauge = gauge!("g", "k" => "v");
+            let gauge = gauge!("g");
             gauge.set(2.5);
             gauge.set(-3);
             gauge.increment(4.0);
@@ -51,7 +52,105 @@ fn gauges() {
         },
     );
     let expected = ["2.5|g", "0|g", "-3|g", "+4|g", "-4.5|g", "-1|g", "+1.25|g", "0|g"];
-    assert_eq!(found, expected.map(|value| format!("app.g:{value}|#k:v")));
+    assert_eq!(found, expected.map(|value| format!("app.g:{value}")));
+}
+
+/// What a listener with its defaults makes of lines, by name and tags: a counter's or gauge's value, or a histogram's
+/// sum. A sign changes a gauge only if the line has no tags.
+fn aggregate(lines: &[String]) -> BTreeMap<String, f64> {
+    let mut series = BTreeMap::new();
+    for line in lines {
+        let (line, tags) = line.split_once("|#").unwrap_or((line, ""));
+        let (name, rest) = line.split_once(':').unwrap();
+        let (number, kind) = rest.split_once('|').unwrap();
+        let value = series.entry(format!("{name} {tags}")).or_insert(0.0);
+        let adds = kind != "g" || (tags.is_empty() && number.starts_with(['+', '-']));
+        *value = number.parse::<f64>().unwrap() + if adds { *value } else { 0.0 };
+    }
+    series
+}
+
+/// Makes one random call of any kind, with up to two labels, and applies it to the model.
+fn random_call(random: u64, model: &mut BTreeMap<String, f64>) {
+    let [call, labels, amount, ..] = random.to_be_bytes();
+    let labels = &[("pool", "db"), ("url", "http://[::1]:80")][..usize::from(labels % 3)];
+    let tags: Vec<String> = labels.iter().map(|(key, value)| format!("{key}:{value}")).collect();
+    let labels: Vec<Label> = labels.iter().map(|&(key, value)| Label::new(key, value)).collect();
+    let whole = u32::from(amount) + 1;
+    let signed = f64::from(amount) / 4.0 - 32.0;
+    let name = ["c", "c", "g", "g", "g", "h"][usize::from(call % 6)];
+    let value = model.entry(format!("{name} {}", tags.join(","))).or_insert(0.0);
+    match call % 6 {
+        0 => {
+            counter!(name, labels).increment(whole.into());
+            *value += f64::from(whole);
+        }
+        1 => {
+            counter!(name, labels).absolute((whole * 20).into());
+            *value = value.max(f64::from(whole * 20));
+        }
+        2 => {
+            gauge!(name, labels).set(signed);
+            *value = signed;
+        }
+        3 => {
+            gauge!(name, labels).increment(signed);
+            *value += signed;
+        }
+        4 => {
+            gauge!(name, labels).decrement(signed);
+            *value -= signed;
+        }
+        _ => {
+            histogram!(name, labels).record(signed);
+            *value += signed * 1_000.0;
+        }
+    }
+}
+
+#[test]
+fn every_kind_equals_a_plain_model_with_and_without_labels() {
+    let (client, captured) = client(|config| config);
+    let mut model = BTreeMap::new();
+    with_local_recorder(&Recorder::with_client(client.clone()), || {
+        for step in 0..500 {
+            random_call(table::hash(&step.to_string()), &mut model);
+            assert!(client.flush());
+            assert_eq!(aggregate(&captured.statsd_lines()), model, "step {step}");
+        }
+    });
+    assert_eq!(model.len(), 9);
+}
+
+#[test]
+fn a_labelled_gauge_never_goes_back_while_threads_raise_it() {
+    let run = || {
+        let gauge = gauge!("g", "k" => "v");
+        gauge.increment(f64::NAN);
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| (0..2_000).for_each(|_| gauge.increment(1)));
+            }
+        });
+    };
+    let found = lines(|recorder| recorder, run);
+    let values: Vec<u32> = found.iter().map(|line| line.split([':', '|']).nth(1).unwrap().parse().unwrap()).collect();
+    assert!(values.is_sorted());
+    assert_eq!(values.last(), Some(&8_000));
+}
+
+#[test]
+fn changes_of_a_labelled_gauge_that_is_not_kept_are_counted_as_dropped() {
+    let (client, captured) = client(|config| config);
+    let recorder = Recorder { gauges: Table::new(1), ..Recorder::with_client(client.clone()) };
+    with_local_recorder(&recorder, || {
+        gauge!("g", "k" => "kept").increment(1);
+        gauge!("g", "k" => "other").set(5);
+        gauge!("g", "k" => "other").increment(1);
+    });
+    assert!(client.flush());
+    assert_eq!(captured.statsd_lines(), ["g:1|g|#k:kept", "g:5|g|#k:other"]);
+    assert_eq!(client.stats().dropped, 1);
 }
 
 #[test]

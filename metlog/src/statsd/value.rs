@@ -38,18 +38,29 @@ impl Statsd {
         if !is_finite(&value) {
             return pipe.count_dropped();
         }
+        self.with_parts(form, head, value, tags, |parts| pipe.push_statsd(parts))
+    }
+
+    /// Sets a gauge that several threads change. Its finite value is read under the queue's lock, so that an older
+    /// value never follows a newer one.
+    pub fn send_latest(&self, head: &str, read: impl Fn() -> f64, tags: &str) -> Outcome {
+        self.pipes.current().push_statsd_with(|lines| {
+            self.with_parts(Form::Gauge, head, Quantity::Float(read()), tags, |parts| lines.push(parts))
+        })
+    }
+
+    /// Calls `push` with the parts of a value's text.
+    fn with_parts<R>(&self, form: Form, head: &str, value: Quantity, tags: &str, push: impl FnOnce(&[&str]) -> R) -> R {
         let mut number = InlineText::<NUMBER_BYTES_INLINE>::default();
         let _ = write!(number, "{value}"); // an `InlineText` takes everything
         let prefix = self.prefix.as_str();
         let number = number.as_str();
         let suffix = form.suffix();
         match (form, is_negative(&value)) {
-            (Form::Delta, false) => pipe.push_statsd(&[prefix, head, "+", number, suffix, tags]),
+            (Form::Delta, false) => push(&[prefix, head, "+", number, suffix, tags]),
             // As in `gauge`: set to 0 first, or the sign would make it a change.
-            (Form::Gauge, true) => {
-                pipe.push_statsd(&[prefix, head, "0|g", tags, "\n", prefix, head, number, suffix, tags])
-            }
-            _ => pipe.push_statsd(&[prefix, head, number, suffix, tags]),
+            (Form::Gauge, true) => push(&[prefix, head, "0|g", tags, "\n", prefix, head, number, suffix, tags]),
+            _ => push(&[prefix, head, number, suffix, tags]),
         }
     }
 }
