@@ -54,6 +54,8 @@ impl Engine {
     pub(super) const fn settings(self) -> &'static str {
         match self {
             Engine::Hive4 => "SET hive.vectorized.execution.enabled=false;\n",
+            Engine::Spark => "SET spark.sql.hive.filesourcePartitionFileCacheSize=0;\n",
+            Engine::Datafusion => "SET datafusion.runtime.list_files_cache_limit = '0K';\n",
             _ => "",
         }
     }
@@ -80,7 +82,9 @@ impl Engine {
             }
             Engine::Spark => {
                 "-- Spark: `spark-sql -f FILE`. Times are shown in spark.sql.session.timeZone.\n\
-                 -- Run ALTER TABLE ... RECOVER PARTITIONS again whenever there are new hours.\n"
+                 -- Run ALTER TABLE ... RECOVER PARTITIONS again whenever there are new hours.\n\
+                 -- A cached list of files would hide new rows, and fail after merging. Turn that cache off at the\n\
+                 -- start of every session, or in spark-defaults.conf.\n"
             }
             Engine::Trino => {
                 "-- Trino: `trino --catalog CATALOG --schema SCHEMA -f FILE`.\n\
@@ -99,7 +103,9 @@ impl Engine {
             }
             Engine::Datafusion => {
                 "-- DataFusion: `datafusion-cli -f THIS`. New hours are picked up automatically.\n\
-                 -- Each table needs at least one object: the first stored batch creates them.\n"
+                 -- Each table needs at least one object: the first stored batch creates them.\n\
+                 -- A cached list of files would hide new rows, and fail after merging, so the SET turns it off.\n\
+                 -- Leave the SET out if your version does not know the setting: it has no such cache then.\n"
             }
         }
     }
