@@ -3,10 +3,11 @@
 import json
 import pathlib
 
+import pytest
 from apps import patient
 
 import metlog
-from metlog import _messages, _wire
+from metlog import _config, _messages, _wire
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[3] / "schemas" / "examples"
 #: Datagrams that a reader must accept and that this writer does not make; those of spans are tested with the spans.
@@ -70,3 +71,19 @@ def test_nested_fields_are_those_of_metlog_json():
     made = [list(pair) for pair in flat(document["fields"])]
     # JSON's 2.0 is Python's float 2.0, which is written as the number that it is.
     assert made == [[key, "2" if value == "2.0" else value] for key, value in expected]
+
+
+def test_host_moves_messages_and_statsd_values():
+    def address(destination):
+        return destination and f"{destination.host} {destination.port}"
+
+    vectors = json.loads((EXAMPLES / "client.hosts.json").read_text())
+    for case in vectors["valid"]:
+        settings = _config.settings(case["options"])
+        assert [address(one) for one in settings.destinations] == case["messages"], case
+        assert address(settings.statsd_destination) == case["statsd"], case
+        assert settings.leaves_statsd_behind == case.get("warns", False), case
+    for host in vectors["invalid"]:
+        with pytest.raises(metlog.ConfigError, match=r"`host`.*without a port"):
+            _config.settings({"host": host})
+    assert _config.from_environment({"METLOG_HOST": "a"}) == {"host": "a"}

@@ -1,10 +1,17 @@
-"""The calls of ``multiprocessing`` workers arrive, however the workers start and end."""
+"""The calls of ``multiprocessing`` and RQ workers arrive, however the workers start and end."""
 
+import os
+import pickle
 import subprocess
 import sys
 
 import pytest
+import redis
+import rq
 from inbox import HERE
+from metlog_process import until
+
+import metlog
 
 METHODS = ["fork", "forkserver", "spawn"]
 COUNT = 40
@@ -40,3 +47,41 @@ def test_an_idle_worker_sends_heartbeats(inbox):
 
 def test_a_busy_worker_returns_to_batching(inbox):
     subprocess.run(command("fork", "flooding"), env=inbox.environment, timeout=120, check=True)
+
+
+@pytest.fixture
+def redis_url(tmp_path):
+    path = tmp_path / "redis"
+    with subprocess.Popen(["redis-server", "--port", "0", "--unixsocket", path, "--save", ""], cwd=tmp_path) as server:
+        try:
+            until("Redis listens", path.exists)
+            yield f"unix://{path}"
+        finally:
+            server.kill()
+
+
+@pytest.mark.parametrize(("preload", "host"), [("import workers", "127.0.0.1"), ("", "localhost")])
+def test_rq_jobs_arrive(inbox, redis_url, preload, host):
+    """Without preloading, the client is first imported in each job's fork."""
+    with redis.from_url(redis_url) as connection:
+        for number in range(10):
+            rq.Queue(connection=connection).enqueue("workers.send", number)
+    worker = [sys.executable, "-c", f"{preload}\nimport rq.cli; rq.cli.main()", "worker", "--burst", "--url", redis_url]
+    environment = {**inbox.environment, "METLOG_DESTINATION": f"{host}:{inbox.port}"}
+    with subprocess.Popen(worker, env=environment) as process:
+        try:
+            assert sorted(int(message["payload"]) for message in inbox.wait_for(10)) == list(range(10))
+        finally:
+            # At its end, RQ sometimes waits a minute for its own subscription.
+            process.kill()
+
+
+def test_os_exit_sends_the_queue_and_keeps_its_status(inbox):
+    program = [sys.executable, "-c", "import os, workers; workers.send_all(); os._exit(7)"]
+    assert subprocess.run(program, env=inbox.environment, timeout=120, check=False).returncode == 7
+    assert len(inbox.wait_for(COUNT)) == COUNT
+
+
+def test_os_exit_can_still_be_sent_to_a_worker():
+    metlog.Client(destinations=[], statsd=False).close()
+    assert pickle.loads(pickle.dumps(os._exit)) is os._exit

@@ -50,9 +50,10 @@ def init(
     ``config`` is a mapping, or the path of a ``.toml``, ``.ini`` or ``.cfg`` file. Environment variables such as
     ``METLOG_LOGGER`` override it, and keywords override both. The options::
 
-        destinations = ["127.0.0.1:5565"]     # also "unix:/run/metlog.sock"; each datagram goes to all of them
+        host = "127.0.0.1"                    # the listener, for messages and statsd values
+        destinations = ["<host>:5565"]        # for messages only, each to all of them; also "unix:/run/metlog.sock"
         statsd = True                         # False: no statsd is sent, nor by facades and other clients
-        statsd_destination = "127.0.0.1:8125"
+        statsd_destination = "<host>:8125"
         statsd_prefix = ""                    # "sync": each statsd name becomes `sync.<name>`
         logger = ""                           # the name of the service or component
         service_version = ""                  # sent with each message and span; a new one is a deploy

@@ -63,6 +63,7 @@ class Client:
         self._all_timed = not settings.disabled_timers
         self.sampler = _sampler(settings)
         self._pipe = Pipe(settings)
+        _workers.flush_before_os_exit(lambda: _flush_all(is_exiting=True))
         _workers.watch(_flush_all, _close_all)
 
     # Messages.
@@ -473,11 +474,11 @@ def _close_all() -> None:
             client.close(settings.exit_timeout)
 
 
-def _flush_all() -> None:
+def _flush_all(is_exiting: bool = False) -> None:
     for client in list(_clients):
         pipe = client._pipe
         if pipe is not _OFF and pipe.mine[0] and pipe.has_unsent():
-            client.flush()
+            client.flush(pipe.settings.exit_timeout if is_exiting else None)
 
 
 def _after_fork_in_child() -> None:

@@ -6,6 +6,7 @@ All metlog clients share these options and variables: see ``schemas/clients.md``
 from __future__ import annotations
 
 import importlib
+import ipaddress
 import os
 import re
 import socket
@@ -24,6 +25,7 @@ TIMEOUTS = ("flush_timeout_ms", "exit_timeout_ms", "send_timeout_ms", "sampling_
 FALSE_WORDS = ("false", "f", "off", "no", "0")
 PORT_METLOG = 5565
 PORT_STATSD = 8125
+_LOCAL_HOSTS = ("127.0.0.1", "::1", "localhost")
 #: Bytes of a datagram that header and signature must leave for messages.
 _BODY_BYTES_MIN = 128
 
@@ -58,6 +60,8 @@ class Settings(NamedTuple):
     statsd_destination: Optional[Destination]
     #: The configuration does not say ``statsd``, so the process-wide setting decides.
     follows_switch: bool
+    #: Messages go to another host, while statsd values stay here only because no option moves them.
+    leaves_statsd_behind: bool
     #: Empty, or ends in a dot.
     statsd_prefix: str
     statsd_datagram_bytes: int
@@ -92,7 +96,7 @@ KEYS = frozenset(
     (
         "destinations", "statsd", "statsd_destination", "statsd_prefix", "statsd_datagram_bytes", "logger", "severity",
         "type", "hostname", "datagram_bytes", "queue_messages", "queue_bytes", "key_id", "key", "disabled_timers",
-        "service_version", "filters", "thread", "sampling", *TIMEOUTS,
+        "service_version", "filters", "thread", "sampling", "host", *TIMEOUTS,
     )
 )  # fmt: skip
 
@@ -109,13 +113,17 @@ def settings(given: Mapping[str, Any]) -> Settings:
     get = given.get
     statsd_on = truth("statsd", get("statsd", True))
     datagram_bytes = _datagram("datagram_bytes", get("datagram_bytes"))
+    host = _name("host", get("host") or "").strip()
+    destinations = _destinations(given["destinations"] if "destinations" in given else _on_host(host, PORT_METLOG))
+    is_remote = any(one.host and one.host not in _LOCAL_HOSTS and not one.is_jaeger for one in destinations)
+    statsd_destination = None
+    if statsd_on:
+        where = given["statsd_destination"] if "statsd_destination" in given else _on_host(host, PORT_STATSD)
+        statsd_destination = _destination("statsd_destination", where)
     result = Settings(
-        destinations=_destinations(get("destinations", [f"127.0.0.1:{PORT_METLOG}"])),
-        statsd_destination=(
-            _destination("statsd_destination", get("statsd_destination", f"127.0.0.1:{PORT_STATSD}"))
-            if statsd_on
-            else None
-        ),
+        destinations=destinations,
+        statsd_destination=statsd_destination,
+        leaves_statsd_behind=is_remote and statsd_on and not host and "statsd_destination" not in given,
         follows_switch="statsd" not in given,
         statsd_prefix=_prefix(get("statsd_prefix", "")),
         statsd_datagram_bytes=_datagram("statsd_datagram_bytes", get("statsd_datagram_bytes")),
@@ -335,6 +343,17 @@ def _destination(key: str, value: Any) -> Destination:
         return value if isinstance(value, Destination) else Destination(value)
     except ValueError as error:
         raise ConfigError(f"`{key}`: {error}") from None
+
+
+def _on_host(host: str, port: int) -> Tuple[str, int]:
+    """Returns a port of the option ``host``."""
+    if re.fullmatch(r"[A-Za-z0-9_.-]*", host):
+        return host or "127.0.0.1", port
+    try:
+        return str(ipaddress.IPv6Address(re.sub(r"^\[(.*)\]$", r"\1", host))), port
+    except ValueError:
+        advice = "for other ports, set `destinations` and `statsd_destination`"
+        raise _wrong("host", host, f"a name or IP address without a port; {advice}") from None
 
 
 def _destinations(value: Any) -> List[Destination]:

@@ -21,7 +21,7 @@ from ._frames import FRAME_OVERHEAD, Frames
 from ._jaeger import Agent
 from ._outlet import Outlet, is_numeric_udp
 from ._statsd import Lines
-from ._stderr import complain
+from ._stderr import complain, warn_once
 from ._values import as_text
 
 #: The sender thread's polling interval, in seconds.
@@ -103,6 +103,11 @@ class Pipe:
         self._next_heartbeat: Optional[Tuple[float, int]] = None
         if settings.follows_switch:
             _switch.follow(self)
+        if settings.leaves_statsd_behind and self.values_limit:
+            warn_once(
+                "`destinations` moves only messages, so statsd values still go to 127.0.0.1:8125; "
+                "set `host` to move both, or `statsd_destination`, or `statsd = false`"
+            )
 
     # Called by application threads, off the fast path.
 

@@ -8,6 +8,7 @@ import time
 from ._values import as_text
 
 _complained_at = 0.0
+_warnings: "set[str]" = set()
 
 
 def complain(what: str, error: BaseException) -> None:
@@ -16,7 +17,18 @@ def complain(what: str, error: BaseException) -> None:
     now = time.monotonic()
     if _complained_at == 0.0 or now - _complained_at > 60.0:
         _complained_at = now
-        try:
-            sys.stderr.write(f"metlog: {what}: {type(error).__name__}: {as_text(error)[:200]}\n")
-        except (OSError, ValueError, AttributeError, RuntimeError):
-            pass  # no stderr: nobody to tell
+        _write(f"{what}: {type(error).__name__}: {as_text(error)[:200]}")
+
+
+def warn_once(warning: str) -> None:
+    """Writes to stderr, unless this process, or one that it was forked from, has given this warning."""
+    if warning not in _warnings:
+        _warnings.add(warning)
+        _write(warning)
+
+
+def _write(text: str) -> None:
+    try:
+        sys.stderr.write(f"metlog: {text}\n")
+    except (OSError, ValueError, AttributeError, RuntimeError):
+        pass  # no stderr: nobody to tell

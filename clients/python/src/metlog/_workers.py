@@ -1,4 +1,4 @@
-"""Delivers the calls of ``multiprocessing`` and billiard (Celery) workers, which end without running ``atexit``.
+"""Delivers the calls of workers that end without running ``atexit``: ``multiprocessing``'s, Celery's and RQ's.
 
 Leaving a ``with Pool()`` block even kills its workers, with SIGTERM. A handler for that signal is no remedy: Python
 runs handlers only between bytecodes, so a worker inside a long C call could no longer be terminated. Instead, a worker
@@ -17,6 +17,7 @@ from typing import Any, Callable
 
 #: The modules that have a finalizer, each with the process that registered it.
 _finalized: "set[tuple[str, int]]" = set()
+_wraps_exit = False
 
 
 def watch(flush: Callable[[], None], close: Callable[[], None]) -> None:
@@ -28,6 +29,29 @@ def watch(flush: Callable[[], None], close: Callable[[], None]) -> None:
             _install(util, flush, close)
             # A forked worker discards its finalizers when it starts, possibly after importing the application.
             util.register_after_fork(util, lambda util: _install(util, flush, close))
+
+
+def flush_before_os_exit(flush: Callable[[], None]) -> None:
+    """Wraps ``os._exit``, the usual end of a forked child. Idempotent.
+
+    Every process does this, because one that imports the client only after its fork cannot tell that it is a child.
+    """
+    global _wraps_exit
+    if _wraps_exit:
+        return
+    _wraps_exit = True
+    original = os._exit
+
+    @functools.wraps(original)
+    def flush_and_exit(status: int) -> None:
+        try:
+            flush()
+        finally:
+            original(status)
+
+    # pickle finds a function by its module and name.
+    flush_and_exit.__module__ = "os"
+    vars(os)["_exit"] = flush_and_exit
 
 
 def may_be_terminated() -> bool:

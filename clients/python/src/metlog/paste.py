@@ -77,7 +77,8 @@ def settings(global_conf: Mapping[str, str], local_conf: Mapping[str, str]) -> D
         config["sampling"] = f"http://{host}:{port}/sampling"
     if is_true(get("config.logging", "false")):
         _LOGGER.setLevel(logging.INFO)
-        _LOGGER.info("tracing `%s` to %s", config["logger"], config.get("destinations", "127.0.0.1:5565"))
+        default = f"{config.get('host') or '127.0.0.1'}:5565"
+        _LOGGER.info("tracing `%s` to %s", config["logger"], config.get("destinations", default))
     return config
 
 
