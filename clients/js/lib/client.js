@@ -12,6 +12,8 @@ const { Span, VERSION, current } = require('./spans.js')
 const {
   asText, cleanMember, cleanName, decimal, flat, isError, isRecord, number, propertiesOf, tagSection,
 } = require('./values.js')
+const { shared } = require('./shared.js')
+const { warnOnce } = require('./warn.js')
 
 const { FILTERED, SAMPLED_OUT, OFF } = Outcome
 /** The range of `Date`; in µs it fits the wire's 64 bits. */
@@ -41,6 +43,12 @@ class Client {
     const fields = withVersion(undefined, settings.serviceVersion)
     this.plain = { severity: settings.severity, type: settings.type, tokens: NOTHING, payload: '', fields }
     if (before) before.close()
+    if (settings.leavesStatsdBehind && this.sendsStatsd()) {
+      warnOnce(
+        'metlog: `destinations` moves only messages, so statsd values still go to 127.0.0.1:8125; ' +
+          'set `host` to move both, or `statsdDestination`, or `statsd: false`'
+      )
+    }
   }
 
   /** Sends a message of the default type. `tokens` are strings that classify it; `payload` is its text. */
@@ -317,4 +325,4 @@ function observe(run, done, failed) {
   }
 }
 
-module.exports = { Client, DefaultClient, Outcome }
+module.exports = shared('client', { Client, DefaultClient, Outcome })

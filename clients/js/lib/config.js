@@ -3,9 +3,9 @@
  */
 'use strict'
 
-const os = require('node:os')
-const { isIP } = require('node:net')
+const { net, os } = require('./builtins.js')
 const { severityOfWord } = require('./severity.js')
+const { shared } = require('./shared.js')
 
 const DATAGRAM_BYTES_MIN = 256
 const DATAGRAM_BYTES_MAX = 65507
@@ -17,8 +17,9 @@ const BODY_BYTES_MIN = 128
 const KEYS = [
   'destinations', 'statsd', 'statsdDestination', 'statsdPrefix', 'statsdDatagramBytes', 'logger', 'severity', 'type',
   'hostname', 'datagramBytes', 'queueBytes', 'keyId', 'key', 'disabledTimers', 'filters', 'sampling',
-  'flushTimeoutMs', 'exitTimeoutMs', 'handleSignals', 'serviceVersion',
+  'flushTimeoutMs', 'exitTimeoutMs', 'handleSignals', 'serviceVersion', 'host',
 ] // prettier-ignore
+const LOCAL_HOSTS = ['127.0.0.1', '::1', 'localhost']
 const FALSE_WORDS = ['false', 'f', 'off', 'no', '0']
 const FILTERS = ['severityMax', 'typeBlacklist', 'typeWhitelist', 'typeSeverityMax']
 
@@ -47,7 +48,16 @@ function destination(key, where) {
     throw new ConfigError(`\`${key}\`: ${JSON.stringify(where)} is not host:port`)
   }
   const host = found[1] || found[2]
-  return { host, port, family: isIP(host) }
+  return { host, port, family: net.isIP(host) }
+}
+
+/** A port of the option `host`, as `host:port`. */
+function onHost(host, port) {
+  const bare = host.replace(/^\[(.*)\]$/, '$1')
+  if (net.isIPv6(bare)) return `[${bare}]:${port}`
+  if (/^[\w.-]*$/.test(host)) return `${host || '127.0.0.1'}:${port}`
+  const advice = 'for other ports, set `destinations` and `statsdDestination`'
+  throw wrong('host', host, `a name or IP address without a port; ${advice}`)
 }
 
 /** Returns a complete, validated configuration. */
@@ -55,10 +65,12 @@ function settings(given) {
   const unknown = Object.keys(given).find((key) => !KEYS.includes(key))
   if (unknown) throw new ConfigError(`\`${unknown}\` is not a metlog option; the options are ${KEYS.join(', ')}`)
   const get = (key, otherwise) => (given[key] === undefined || given[key] === null ? otherwise : given[key])
+  const host = name('host', get('host', '')).trim()
+  const destinations = list('destinations', get('destinations') ?? onHost(host, 5565))
   const result = {
-    destinations: list('destinations', get('destinations', ['127.0.0.1:5565'])).map((one) => destination('destinations', one)),
+    destinations: destinations.map((one) => destination('destinations', one)),
     statsdDestination: truth('statsd', get('statsd', true))
-      ? destination('statsdDestination', get('statsdDestination', '127.0.0.1:8125'))
+      ? destination('statsdDestination', get('statsdDestination') ?? onHost(host, 8125))
       : undefined,
     // If the options do not say `statsd`, the default client's option and the environment decide.
     followsSwitch: get('statsd') === undefined,
@@ -79,6 +91,9 @@ function settings(given) {
     exitTimeoutMs: whole('exitTimeoutMs', get('exitTimeoutMs', 250)),
     handleSignals: truth('handleSignals', get('handleSignals', true)),
   }
+  const isRemote = result.destinations.some((one) => !one.captured && !LOCAL_HOSTS.includes(one.host))
+  const isStatsdDefault = result.statsdDestination !== undefined && get('statsdDestination') === undefined
+  result.leavesStatsdBehind = isRemote && isStatsdDefault && host === ''
   // A size that is set is a hard limit.
   result.longDatagramBytes = get('datagramBytes') === undefined ? DATAGRAM_BYTES_MAX : result.datagramBytes
   const names = [result.hostname, result.logger, ...(result.key ? [result.key.id] : [])]
@@ -228,6 +243,6 @@ function passes(rules, type, level) {
   return most === undefined || level <= most
 }
 
-module.exports = {
+module.exports = shared('config', {
   Captured, ConfigError, KEYS, environmentStopsStatsd, fromEnvironment, overEnvironment, passes, settings,
-}
+})

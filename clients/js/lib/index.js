@@ -10,9 +10,10 @@
 const { Client, DefaultClient, Outcome } = require('./client.js')
 const { Captured, ConfigError, overEnvironment } = require('./config.js')
 const { Span, currentContext, traceFields } = require('./spans.js')
+const { shared } = require('./shared.js')
 
 /** The default client, one per process or worker thread. */
-const client = new DefaultClient()
+const client = shared('default client', new DefaultClient())
 
 /** Configures and returns the default client. `config` overrides the environment. Throws a `ConfigError`. */
 function init(config = {}) {

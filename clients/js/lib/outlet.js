@@ -5,12 +5,19 @@
  */
 'use strict'
 
-const dgram = require('node:dgram')
-const dns = require('node:dns')
+const { dgram, dns } = require('./builtins.js')
 const { isExiting } = require('./shutdown.js')
+const { ThreadLookup } = require('./thread_lookup.js')
 
 const LOOK_UP_AGAIN_AFTER_MS = 60_000
 const REOPEN_AFTER_MS = 5_000
+/** Errors that a new socket would not cure. */
+const PASSING_ERRORS = ['ECONNREFUSED', 'EMSGSIZE', 'ENOBUFS', 'EAGAIN']
+/**
+ * Beyond this in one turn of the event loop, datagrams are sent without a callback, since callbacks would fill the
+ * memory. Their failures are then missing from `sendErrors`, though the listener still sees gaps in the messages.
+ */
+const UNREPORTED_BYTES_MAX = 64 * 1_048_576
 /** Headroom beyond the queue limit, for the open datagram and heartbeats. */
 const ACCEPTED_BYTES_MAX = 65_536
 /** macOS and the BSDs reject a datagram larger than the send buffer, which is at most 9,216 bytes by default. */
@@ -21,11 +28,13 @@ class Outlet {
    * @param {{captured?: {datagrams: Buffer[]}, host?: string, port?: number, family?: number}} destination
    * @param {number} bytesMax of datagrams that wait until the socket is open, or in the socket
    * @param {() => void} onError called for each datagram that is not sent
+   * @param {Map<string, ThreadLookup>} threadLookups by hostname, shared with the pipe's other outlets
    */
-  constructor(destination, bytesMax, onError) {
+  constructor(destination, bytesMax, onError, threadLookups) {
     this.destination = destination
     this.bytesMax = bytesMax
     this.onError = onError
+    this.threadLookups = threadLookups
     this.socket = undefined
     this.isConnected = false
     this.waiting = []
@@ -33,6 +42,7 @@ class Outlet {
     this.address = destination.family ? destination.host : undefined
     this.family = destination.family
     this.lookedUpAt = -Infinity
+    this.reopenedAt = -Infinity
     /** Set while waiting to try again after a failed lookup or connect. */
     this.retry = undefined
     this.isLookingUp = false
@@ -42,16 +52,20 @@ class Outlet {
 
   /** False: there is no room for more, or the process exits before the socket can open. */
   get hasRoom() {
-    return this.bytes < this.bytesMax && (this.isConnected || this.destination.captured !== undefined || !isExiting())
+    // `bytes` includes datagrams that the socket has sent, but will report only in a later turn of the event loop.
+    if (this.isConnected) return this.bytes < this.bytesMax || this.unsentBytes < this.bytesMax
+    if (this.destination.captured !== undefined) return true
+    // So much before the first lookup has answered suggests a job that does not return to the event loop.
+    if (this.bytes > this.bytesMax / 64) this.lookUpInThread(0)
+    return this.isConnected || (this.bytes < this.bytesMax && !isExiting())
   }
 
-  /** Like `hasRoom`, but without the datagrams that the socket has sent and will report in a later turn. */
-  get socketHasRoom() {
+  get unsentBytes() {
     try {
-      return this.isConnected && this.socket.getSendQueueSize() < this.bytesMax
+      return this.socket.getSendQueueSize()
     } catch {
       // This runtime does not tell.
-      return false
+      return this.bytes
     }
   }
 
@@ -87,17 +101,33 @@ class Outlet {
   }
 
   pass(datagram) {
-    this.bytes += datagram.length
+    const { socket } = this
+    // The callback must not keep the datagram alive, since it may wait for the end of a long synchronous job.
+    const { length } = datagram
     try {
-      this.socket.send(datagram, (error, sent) => {
-        this.bytes -= datagram.length
+      if (this.bytes > UNREPORTED_BYTES_MAX && this.unsentBytes === 0) {
+        socket.send(datagram)
+        return
+      }
+      socket.send(datagram, (error, sent) => {
+        this.bytes -= length
         // Bun calls back with 0 where the socket had no room.
-        if (error || sent === 0) this.onError()
+        if (error || sent === 0) this.failed(socket, error)
       })
+      this.bytes += length
     } catch {
-      this.bytes -= datagram.length
       this.onError()
     }
+  }
+
+  /** A connected socket keeps its source address, so it fails for good once this host's address has changed. */
+  failed(socket, error) {
+    this.onError()
+    if (!error || PASSING_ERRORS.includes(error.code) || socket !== this.socket) return
+    if (performance.now() - this.reopenedAt < REOPEN_AFTER_MS) return
+    this.reopenedAt = performance.now()
+    this.disconnect()
+    this.open()
   }
 
   open() {
@@ -114,9 +144,9 @@ class Outlet {
     })
     this.socket = socket
     if (typeof socket.unref === 'function') socket.unref()
-    socket.on('error', () => {
+    socket.on('error', (error) => {
       if (socket !== this.socket) return
-      if (this.isConnected) this.onError()
+      if (this.isConnected) this.failed(socket, error)
       else this.retryLater()
     })
     // Deno sends synchronously, as an exiting process needs, only once its event loop has polled the socket.
@@ -182,15 +212,28 @@ class Outlet {
         else this.open() // with the last known address
         return
       }
-      // Prefer IPv4, like the other clients.
-      const { address, family } = found.find((one) => one.family === 4) || found[0]
-      if (address !== this.address) {
-        this.disconnect()
-        this.address = address
-        this.family = family
-      }
-      this.open()
+      this.moveTo(found)
     })
+  }
+
+  /** Completes the first lookup without the event loop, if that takes no more than `waitMs`. */
+  lookUpInThread(waitMs) {
+    if (this.address !== undefined || !this.isLookingUp) return
+    const { host } = this.destination
+    if (!this.threadLookups.has(host)) this.threadLookups.set(host, new ThreadLookup(host))
+    const found = this.threadLookups.get(host).result(waitMs)
+    if (found.length > 0) this.moveTo(found)
+  }
+
+  moveTo(found) {
+    // Prefer IPv4, like the other clients.
+    const { address, family } = found.find((one) => one.family === 4) || found[0]
+    if (address !== this.address) {
+      this.disconnect()
+      this.address = address
+      this.family = family
+    }
+    this.open()
   }
 }
 

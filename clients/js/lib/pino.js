@@ -7,10 +7,10 @@
  */
 'use strict'
 
-const { Writable } = require('node:stream')
-const { StringDecoder } = require('node:string_decoder')
-const { setImmediate: nextTurn } = require('node:timers/promises')
-const { parentPort } = require('node:worker_threads')
+const { Writable } = require('./builtins.js').stream
+const { StringDecoder } = require('./builtins.js').stringDecoder
+const { setImmediate: nextTurn } = require('./builtins.js').timersPromises
+const { parentPort } = require('./builtins.js').workerThreads
 const { Client } = require('./client.js')
 const { KEYS, overEnvironment } = require('./config.js')
 const { MESSAGE_KEYS, flatten, layoutOf, readTime, take, withUniqueKeys, withoutColours } = require('./json_lines.js')
@@ -128,7 +128,7 @@ async function pendingMessages() {
 }
 
 module.exports = function transport(given = {}) {
-  const client = new Client(clientOptions(given))
+  const client = new Client({ ...clientOptions(given), statsd: false })
   const reader = new Reader(given, client.settings)
   const onMessage = (message) => message?.code === 'PINO_CONFIG' && reader.configure(message.config)
   parentPort?.on('message', onMessage)

@@ -4,7 +4,8 @@
  */
 'use strict'
 
-const { randomBytes } = require('node:crypto')
+const { randomBytes } = require('./builtins.js').crypto
+const { isMainThread } = require('./builtins.js').workerThreads
 const { Outcome } = require('./outcome.js')
 const { Datagram } = require('./wire.js')
 const { Outlet } = require('./outlet.js')
@@ -16,6 +17,8 @@ const TICK_MS = 20
 /** Milliseconds between heartbeats (see `schemas/wire.v1.md`). The first three follow a flush. */
 const HEARTBEAT_PAUSES_MS = [0, 5, 15, 100, 1_000, 5_000, 30_000]
 const AFTER_TRAFFIC = 3
+/** A worker thread sends this many calls at once before it begins to batch, so that a short one loses nothing. */
+const DIRECT_CALLS = 100
 const MICROS = 1_000
 
 /** Now, in µs since 1970. The wall clock, with the resolution of the monotonic one. */
@@ -33,6 +36,14 @@ function now() {
   return Math.floor((timeOrigin + elapsed + skew) * MICROS)
 }
 
+/** Blocks until the outlets' first lookups have answered, or for `timeoutMs` in all. */
+function waitForLookups(outlets, timeoutMs) {
+  const until = performance.now() + timeoutMs
+  // All are started first, so that a slow name does not use up the time of the others.
+  for (const outlet of outlets) outlet.lookUpInThread(0)
+  for (const outlet of outlets) outlet.lookUpInThread(until - performance.now())
+}
+
 class Pipe {
   constructor(settings) {
     this.settings = settings
@@ -43,8 +54,9 @@ class Pipe {
     const onError = () => {
       this.stats.sendErrors += 1
     }
-    this.outlets = destinations.map((one) => new Outlet(one, queueBytes, onError))
-    this.statsdOutlet = statsdDestination && new Outlet(statsdDestination, queueBytes, onError)
+    const threadLookups = new Map()
+    this.outlets = destinations.map((one) => new Outlet(one, queueBytes, onError, threadLookups))
+    this.statsdOutlet = statsdDestination && new Outlet(statsdDestination, queueBytes, onError, threadLookups)
     this.datagram = new Datagram(settings.datagramBytes, {
       sender: randomBytes(8).readBigUInt64LE() || 1n,
       pid: process.pid,
@@ -64,6 +76,9 @@ class Pipe {
     /** Functions that make a logger hand over at once the records that it has kept during a burst. */
     this.backlogs = new Set()
     this.isTakingBacklogs = false
+    this.mayBeTerminated = !isMainThread && this.all().some((outlet) => !outlet.destination.captured)
+    this.directCallsLeft = this.mayBeTerminated ? DIRECT_CALLS : 0
+    if (this.mayBeTerminated) waitForLookups(this.all(), settings.flushTimeoutMs)
     watch(this)
   }
 
@@ -82,7 +97,7 @@ class Pipe {
   /** Queues a message (`push`) or a span (`pushSpan`). */
   push(item, method = 'push') {
     // A destination that is stuck must not starve the others: it alone sees a gap in the sequence.
-    if (!this.outlets.some((outlet) => outlet.hasRoom || (this.cannotWait && outlet.socketHasRoom))) return this.drop()
+    if (!this.outlets.some((outlet) => outlet.hasRoom)) return this.drop()
     const { datagram } = this
     while (!datagram[method](now(), item)) {
       if (!datagram.isEmpty) this.sendMessages()
@@ -124,6 +139,11 @@ class Pipe {
     if (isEnding()) {
       this.flushNow()
       this.sendHeartbeat()
+      return
+    }
+    if (this.directCallsLeft > 0) {
+      this.directCallsLeft -= 1
+      this.sendAll()
       return
     }
     this.timer = setTimeout(() => {
@@ -245,6 +265,9 @@ class Pipe {
     clearTimeout(this.timer)
     this.timer = undefined
     this.flushNow()
+    if (isExiting() && !this.hasEnded) {
+      waitForLookups(this.all().filter((outlet) => outlet.bytes > 0), this.settings.exitTimeoutMs)
+    }
     for (let i = 0; i < AFTER_TRAFFIC; i += 1) this.sendHeartbeat()
   }
 }

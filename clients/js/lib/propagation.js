@@ -7,6 +7,7 @@
 'use strict'
 
 const { asText } = require('./values.js')
+const { shared } = require('./shared.js')
 
 const SAMPLED = 1
 const STATE_MEMBERS_MAX = 32
@@ -274,4 +275,4 @@ function writeB3Multi(one, set) {
 const READERS = { w3c: readW3c, jaeger: readJaeger, b3: readB3, b3multi: readB3Multi }
 const WRITERS = { w3c: writeW3c, jaeger: writeJaeger, b3: writeB3, b3multi: writeB3Multi }
 
-module.exports = { FORMATS, SAMPLED, context, extract, inject, isValid }
+module.exports = shared('propagation', { FORMATS, SAMPLED, context, extract, inject, isValid })

@@ -1,7 +1,7 @@
 /** Sends the records of loggers: shortened if they exceed a datagram, and no faster than the sockets take them. */
 'use strict'
 
-const { TextEncoder } = require('node:util')
+const { TextEncoder } = require('./builtins.js').util
 const { VERSION } = require('./spans.js')
 
 const SERVICE = 'service.name'

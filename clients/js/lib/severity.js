@@ -1,8 +1,7 @@
 /** Reads severities that are given as syslog's numbers, as words, or as the levels of loggers. */
 'use strict'
 
-const { writeSync } = require('node:fs')
-const { isMainThread } = require('node:worker_threads')
+const { warnOnce } = require('./warn.js')
 
 /** The words that all clients understand, for each severity from 0 to 7. */
 const WORDS = [
@@ -119,26 +118,15 @@ function rankLevel(levels, number, usualDirection) {
   return { severity: below.severity === NOTICE ? INFO : below.severity, isGuess: isAboveAll && below.severity > ERROR }
 }
 
-/** @type {Set<string>} */
-const reportedLabels = new Set()
-
 /**
  * Warns, once for each label, that a level's severity is only a guess.
  * @param {string} label
  */
 function warnOfLevel(label) {
-  if (reportedLabels.has(label)) return
-  reportedLabels.add(label)
-  const warning =
+  warnOnce(
     `metlog cannot tell the severity of the level \`${label}\`: ` +
-    'name it after one, such as `error`, or put it between two levels that have such names'
-  try {
-    // A worker's own warnings pass through the main thread, which loses them when it exits.
-    if (isMainThread) process.emitWarning(warning)
-    else writeSync(2, `${warning}\n`)
-  } catch {
-    // Standard error is closed or full, which must not cost the record.
-  }
+      'name it after one, such as `error`, or put it between two levels that have such names'
+  )
 }
 
 module.exports = {

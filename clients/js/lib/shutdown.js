@@ -1,5 +1,11 @@
-/** Flushes the open pipes when the process ends: on its own, by `process.exit`, or by SIGTERM or SIGINT. */
+/**
+ * Flushes the open pipes when the process ends: on its own, by `process.exit`, or by SIGTERM or SIGINT. A worker thread
+ * gets no notice of `terminate()`, so it flushes before each answer.
+ */
 'use strict'
+
+const { MessagePort } = require('./builtins.js').workerThreads
+const { shared } = require('./shared.js')
 
 const SIGNALS = ['SIGTERM', 'SIGINT']
 /** Marks the listeners of every copy of this package, so that none waits for another to end the process. */
@@ -12,6 +18,7 @@ const pipes = new Set()
 let hasExited = false
 let signalsInProgress = 0
 let handlesSignals = false
+let flushesBeforeAnswers = false
 
 /**
  * True once `exit` handlers run, after which no asynchronous work does.
@@ -36,6 +43,7 @@ function isEnding() {
  */
 function watch(pipe) {
   pipes.add(pipe)
+  if (pipe.mayBeTerminated) flushBeforeAnswers()
   /** @type {{ destination: { captured?: unknown } }[]} */
   const outlets = pipe.all()
   if (handlesSignals || !pipe.settings.handleSignals || outlets.every((outlet) => outlet.destination.captured)) return
@@ -51,6 +59,20 @@ function watch(pipe) {
 /** @param {Pipe} pipe */
 function unwatch(pipe) {
   pipes.delete(pipe)
+}
+
+/** Wraps `postMessage`, so that no other thread sees the result of a task whose calls are still queued. */
+function flushBeforeAnswers() {
+  if (flushesBeforeAnswers) return
+  flushesBeforeAnswers = true
+  const flushing = new Proxy(MessagePort.prototype.postMessage, {
+    apply(postMessage, port, parameters) {
+      for (const pipe of pipes) if (pipe.mayBeTerminated) pipe.flushNow()
+      return Reflect.apply(postMessage, port, parameters)
+    },
+  })
+  // Unlike an assignment, this does not throw if the prototype is frozen.
+  Reflect.set(MessagePort.prototype, 'postMessage', flushing)
 }
 
 /**
@@ -94,7 +116,10 @@ function raise(signal) {
   }
 }
 
-if (typeof process.on === 'function') {
+const first = shared('shutdown', { isEnding, isExiting, unwatch, watch })
+
+// Later copies of this module have no pipes, and their listeners would pile up in a server that reloads its code.
+if (first.watch === watch && typeof process.on === 'function') {
   // Only queued data keeps the process alive.
   process.on('beforeExit', () => {
     for (const pipe of pipes) pipe.beforeExit()
@@ -105,4 +130,4 @@ if (typeof process.on === 'function') {
   })
 }
 
-module.exports = { isEnding, isExiting, unwatch, watch }
+module.exports = first

@@ -6,10 +6,11 @@
  */
 'use strict'
 
-const { AsyncLocalStorage } = require('node:async_hooks')
-const { randomFillSync } = require('node:crypto')
+const { AsyncLocalStorage } = require('./builtins.js').asyncHooks
+const { randomFillSync } = require('./builtins.js').crypto
 const { SAMPLED, isValid } = require('./propagation.js')
 const { DEPTH_MAX, asText, clip, isError, isRecord, snapshot } = require('./values.js')
+const { shared } = require('./shared.js')
 
 /** Beyond these, attributes, events and links are left out, and counted in the span. */
 const ATTRIBUTES_MAX = 128
@@ -325,4 +326,4 @@ function anyValue(value, depth) {
   return value === null || value === undefined ? Buffer.alloc(0) : field(1, Buffer.from(asText(value)))
 }
 
-module.exports = { Span, VERSION, current, currentContext, traceFields }
+module.exports = shared('spans', { Span, VERSION, current, currentContext, traceFields })

@@ -1,8 +1,8 @@
 /** Converts callers' payloads, tokens, fields, metric names and numbers into the values that are sent. */
 'use strict'
 
-const { EventEmitter } = require('node:events')
-const { inspect } = require('node:util')
+const { EventEmitter } = require('./builtins.js').events
+const { inspect } = require('./builtins.js').util
 
 /** Containers nested deeper than this are not opened. */
 const DEPTH_MAX = 16

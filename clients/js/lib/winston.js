@@ -7,8 +7,8 @@
  */
 'use strict'
 
-const { Writable } = require('node:stream')
-const { clearInterval, setInterval } = require('node:timers')
+const { Writable } = require('./builtins.js').stream
+const { clearInterval, setInterval } = require('./builtins.js').timers
 const metlog = require('./index.js')
 const { readTime, take, withUniqueKeys, withoutColours } = require('./json_lines.js')
 const { congestion, sendRecord } = require('./records.js')

@@ -6,7 +6,7 @@
  */
 'use strict'
 
-const { createHmac } = require('node:crypto')
+const { createHmac } = require('./builtins.js').crypto
 
 const MAGIC = [0xf5, 0x4d, 0x4c]
 const VERSION = 1

@@ -75,9 +75,11 @@ async function killed() {
   })
 }
 
-/** More in one turn of the event loop than the queue holds, and some that fit in no datagram. */
+/** More than the queue holds while the socket is backed up, and some that fit in no datagram. */
 async function full() {
   begin({ queueBytes: 8_192 })
+  const [outlet] = metlog.client.pipe.outlets
+  outlet.socket.getSendQueueSize = () => outlet.bytes
   for (let n = 0; n < 7; n += 1) metlog.send([name], 'x'.repeat(70_000))
   calls(2_000, 'x'.repeat(900))
   const { queued, dropped, oversize } = metlog.stats()

@@ -145,4 +145,4 @@ function isBalanced(ledger) {
   return ledger.received === parts.reduce((sum, part) => sum + ledger[part], 0)
 }
 
-module.exports = { Metlog, WITH_BINARY, isBalanced, sleep, until }
+module.exports = { Metlog, WITH_BINARY, freePort, isBalanced, sleep, until }

@@ -103,8 +103,9 @@ test('a second signal flushes too', async (t) => {
   await expect('first', 'second')
 })
 
-test('two copies of the package both flush', NODE_ONLY, async (t) => {
+test('two versions of the package both flush', NODE_ONLY, async (t) => {
   const { ended, server } = await run(t, `for (const name of Object.keys(require.cache)) delete require.cache[name]
+    require(${JSON.stringify(require.resolve('../package.json'))}).version = '0.0.0'
     require(${INDEX}).init(options).send(['a'], 'copy')
     send('original'); signal('SIGTERM')`)
   assert.equal(ended, 'SIGTERM')

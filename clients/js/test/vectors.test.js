@@ -6,6 +6,7 @@ const fs = require('node:fs')
 const path = require('node:path')
 const test = require('node:test')
 const metlog = require('../lib/index.js')
+const { fromEnvironment, settings } = require('../lib/config.js')
 const { flat } = require('../lib/values.js')
 const { Span } = require('../lib/spans.js')
 const { Datagram } = require('../lib/wire.js')
@@ -97,4 +98,18 @@ test('nested fields are those of Metlog JSON', () => {
   const expected = read('message').fields.map(([key, value]) => [key, value === '2.0' ? '2' : value])
   const made = flat(read('pass').fields)
   assert.deepEqual(made, expected.flat())
+})
+
+test('`host` moves messages and statsd values', () => {
+  const { valid, invalid } = JSON.parse(fs.readFileSync(path.join(EXAMPLES, 'client.hosts.json'), 'utf8'))
+  const address = (destination) => (destination ? `${destination.host} ${destination.port}` : null)
+  for (const { options, messages, statsd, warns = false } of valid) {
+    const { statsd_destination: statsdDestination, ...others } = options
+    const found = settings({ ...others, statsdDestination })
+    assert.deepEqual(found.destinations.map(address), messages)
+    assert.equal(address(found.statsdDestination), statsd)
+    assert.equal(found.leavesStatsdBehind, warns, JSON.stringify(options))
+  }
+  for (const host of invalid) assert.throws(() => settings({ host }), /`host`.*without a port/)
+  assert.deepEqual(fromEnvironment({ METLOG_HOST: 'a' }), { host: 'a' })
 })

@@ -7,14 +7,18 @@ use std::path::Path;
 use std::process::Command;
 
 const RUNTIMES: Tool = Tool::Node("runtimes");
+const BUNDLERS: Tool = Tool::Node("bundlers");
 pub const NEEDS: &[Tool] = &[
     Tool::PythonClient,
     // Their own tests run against our facades.
     Tool::PythonSource("datadog", "0.56.0"),
     Tool::PythonSource("metlog-py", "0.10.0"),
     RUNTIMES,
+    BUNDLERS,
     tools::CHROMIUM,
     Tool::System("memcached", "memcached"),
+    Tool::System("redis-server", "redis-server"),
+    tools::IP,
 ];
 
 /// Runs the tests for all clients, or for the named ones: `python`, `js`.
@@ -66,7 +70,9 @@ fn javascript(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> 
     };
     tool("eslint/bin/eslint.js", &["."])?;
     tool("typescript/bin/tsc", &["-p", "test"])?;
-    run(Command::new("node").arg("--test").args(tests(&inside.join("test"))?).env("METLOG_BINARY", binary))?;
+    let mut node = Command::new("node");
+    node.args(["--test", "--test-timeout=600000"]).args(tests(&inside.join("test"))?);
+    run(node.env("METLOG_BINARY", binary).env("METLOG_BUNDLERS", BUNDLERS.path()))?;
     other_runtimes(&inside, binary)?;
     tool("publint/src/cli.js", &["--strict"])?;
     tool(

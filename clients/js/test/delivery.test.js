@@ -1,0 +1,205 @@
+/** Everything arrives from bundles, Next.js, terminated worker threads and synchronous jobs, and from a new address. */
+'use strict'
+
+const assert = require('node:assert/strict')
+const { execFile, spawn, spawnSync } = require('node:child_process')
+const dgram = require('node:dgram')
+const fs = require('node:fs')
+const os = require('node:os')
+const path = require('node:path')
+const test = require('node:test')
+const { promisify } = require('node:util')
+const metlog = require('../lib/index.js')
+const { freePort, until } = require('./metlog_process.js')
+const { sink } = require('./sink.js')
+
+const ROOT = path.join(__dirname, '..')
+/** The `node_modules` with esbuild and Next.js. */
+const BUNDLERS = process.env.METLOG_BUNDLERS
+const WITH_BUNDLERS = { skip: BUNDLERS ? false : 'METLOG_BUNDLERS names no directory' }
+const WITH_NAMESPACE = { skip: spawnSync('unshare', ['-rn', 'true']).status === 0 ? false : 'needs user namespaces' }
+
+/** A directory with these files, and the package installed twice. Its programs send to two sockets of the test. */
+async function application(t, files, { host = '127.0.0.1', parent = os.tmpdir() } = {}) {
+  const cwd = fs.mkdtempSync(path.join(parent, 'metlog-app-'))
+  t.after(() => fs.rmSync(cwd, { recursive: true, force: true }))
+  for (const copy of ['metlog', 'metlog-copy']) {
+    for (const name of ['lib', 'package.json']) {
+      fs.cpSync(path.join(ROOT, name), path.join(cwd, 'node_modules', copy, name), { recursive: true })
+    }
+  }
+  for (const [name, text] of Object.entries(files)) {
+    fs.mkdirSync(path.dirname(path.join(cwd, name)), { recursive: true })
+    fs.writeFileSync(path.join(cwd, name), text)
+  }
+  const server = await sink(t)
+  const statsd = await sink(t)
+  const env = {
+    ...process.env,
+    METLOG_DESTINATION: `${host}:${server.port}`,
+    METLOG_STATSD_DESTINATION: `${host}:${statsd.port}`,
+    METLOG_FLUSH_TIMEOUT_MS: '30000',
+    METLOG_EXIT_TIMEOUT_MS: '30000',
+    NEXT_TELEMETRY_DISABLED: '1',
+  }
+  const lines = () => statsd.received.flatMap((datagram) => String(datagram).split('\n'))
+  return {
+    options: { cwd, env },
+    run: (program, ...parameters) => promisify(execFile)(program, parameters, { cwd, env, timeout: 600_000 }),
+    /** Expects the messages `0` to `count - 1`, and a count for each. */
+    async expect(count) {
+      await until('all calls', () => server.messages().length >= count && lines().length >= count)
+      assert.deepEqual(server.messages().map(({ payload }) => Number(payload)), [...Array(count).keys()])
+      assert.deepEqual(lines(), Array(count).fill('calls:1|c'))
+    },
+  }
+}
+
+const CALL = `const call = (n) => { metlog.send(['a'], String(n)); metlog.incr('calls') }`
+const HEAD = `const metlog = require('metlog')\n${CALL}`
+
+test('copies of the package share the client, the current span, the switch and their classes', async (t) => {
+  const app = await application(t, {
+    'app.js': `${HEAD}
+      const assert = require('node:assert/strict')
+      const listeners = process.listenerCount('exit')
+      const copy = require('metlog-copy')
+      copy.init({ sampling: 0 })
+      call(0)
+      copy.trace('outer', (span) => assert.equal(metlog.currentContext(), span.context))
+      assert.throws(() => metlog.init({ nonsense: 1 }), copy.ConfigError)
+      metlog.init({ statsd: false })
+      assert.equal(new copy.Client({ destinations: [], statsdDestination: new metlog.Captured() }).incr('a'), 'off')
+      assert.equal(process.listenerCount('exit'), listeners)`,
+  })
+  await app.run('node', 'app.js')
+  await app.expect(1)
+})
+
+for (const [format, bundle] of [['esm', 'bundle.mjs'], ['cjs', 'bundle.cjs']]) {
+  test(`an esbuild bundle in the format ${format}`, WITH_BUNDLERS, async (t) => {
+    const subpaths = ['http', 'pino', 'propagation', 'winston']
+    const app = await application(t, {
+      'app.mjs': `import * as metlog from 'metlog'
+        ${subpaths.map((name) => `export * as ${name} from 'metlog/${name}'`).join('\n')}
+        ${CALL}
+        metlog.init()
+        call(0)`,
+    })
+    const flags = ['--bundle', '--minify', '--platform=node', `--format=${format}`, `--outfile=${bundle}`]
+    await app.run(path.join(BUNDLERS, '.bin/esbuild'), 'app.mjs', ...flags)
+    fs.rmSync(path.join(app.options.cwd, 'node_modules'), { recursive: true })
+    await app.run('node', bundle)
+    await app.expect(1)
+  })
+}
+
+test('Next.js, set up as in the README', WITH_BUNDLERS, async (t) => {
+  const parent = path.dirname(BUNDLERS)
+  const files = {
+    'package.json': '{}',
+    'next.config.js': `module.exports = { turbopack: { root: ${JSON.stringify(parent)} } }`,
+    'instrumentation.js': /\/\/ instrumentation\.js\n[^`]+/.exec(fs.readFileSync(path.join(ROOT, 'README.md')))[0],
+    'app/call/route.js': `import metlog from 'metlog'
+      ${CALL}
+      export async function POST(request) {
+        call(await request.text())
+        return new Response()
+      }`,
+  }
+  const app = await application(t, files, { parent })
+  const next = path.join(BUNDLERS, '.bin/next')
+  const { stdout, stderr } = await app.run(next, 'build')
+  assert.doesNotMatch(stdout + stderr, /metlog\/lib/, 'a warning about the package')
+  const port = await freePort()
+  const server = spawn(next, ['start', '--hostname=127.0.0.1', `--port=${port}`], { ...app.options, stdio: 'ignore' })
+  t.after(() => server.kill('SIGKILL'))
+  const url = `http://127.0.0.1:${port}/call`
+  await until('Next.js listens', () => fetch(url).catch(() => false))
+  for (let n = 0; n < 20; n += 1) assert.ok((await fetch(url, { method: 'POST', body: String(n) })).ok)
+  await app.expect(20)
+})
+
+for (const host of ['127.0.0.1', 'localhost']) {
+  for (const [how, count, answer] of [
+    ['by a message', 333, 'parentPort.postMessage(1)'],
+    ['in shared memory', 20, 'Atomics.store(workerData, 0, 1); Atomics.notify(workerData, 0)'],
+  ]) {
+    test(`a worker that answers ${how} and is terminated, to ${host}`, async (t) => {
+      const files = {
+        'app.js': `const workerData = new Int32Array(new SharedArrayBuffer(8))
+          const { value: notified } = Atomics.waitAsync(workerData, 0, 0)
+          const worker = new (require('node:worker_threads').Worker)('./worker.js', { workerData })
+          worker.on('message', () => worker.terminate())
+          notified.then(() => worker.terminate())`,
+        'worker.js': `${HEAD}
+          const { parentPort, workerData } = require('node:worker_threads')
+          metlog.init()
+          for (let n = 0; n < ${count}; n += 1) call(n)
+          require('node:assert').ok(metlog.stats().datagrams < 100, 'a busy worker batches')
+          ${answer}
+          Atomics.wait(workerData, 1, 0)`,
+      }
+      const app = await application(t, files, { host })
+      await app.run('node', 'app.js')
+      await app.expect(count)
+    })
+  }
+
+  test(`a synchronous job that sends more than the queue holds, to ${host}`, async (t) => {
+    const job = `${HEAD}
+      const { pipe } = metlog.init({ queueBytes: 8_192 })
+      for (let n = 0; n < 200; n += 1) call(n)
+      // The job works for as long as the lookup takes.
+      const never = new Int32Array(new SharedArrayBuffer(4))
+      const isOpen = (outlet) => outlet.hasRoom && outlet.isConnected
+      for (let ms = 0; ms < 30_000 && !pipe.all().every(isOpen); ms += 1) Atomics.wait(never, 0, 0, 1)
+      for (let n = 200; n < 3_000; n += 1) call(n)`
+    const app = await application(t, { 'app.js': job }, { host })
+    await app.run('node', 'app.js')
+    await app.expect(3_000)
+  })
+}
+
+test('process.exit waits for the first lookup', async (t) => {
+  const files = { 'app.js': `${HEAD}\nmetlog.init(); call(0); process.exit()` }
+  const app = await application(t, files, { host: 'localhost' })
+  await app.run('node', 'app.js')
+  await app.expect(1)
+})
+
+test('the host gets a new address', WITH_NAMESPACE, async (t) => {
+  const app = await application(t, {
+    'app.js': `${HEAD}
+      const { execSync } = require('node:child_process')
+      const sendFrom = (address) => {
+        execSync('ip addr add ' + address + ' dev lo')
+        execSync('ip route replace table local local 127.0.0.9 dev lo src ' + address)
+      }
+      execSync('ip link set lo up')
+      sendFrom('192.0.2.1')
+      const sources = new Set()
+      for (const port of [5565, 8125]) {
+        require('node:dgram').createSocket('udp4').bind(port, '127.0.0.9').on('message', (_, { address }) => {
+          if (address === '192.0.2.2' && sources.add(port).size === 2) process.exit()
+        })
+      }
+      process.env = { PATH: process.env.PATH, METLOG_HOST: '127.0.0.9' }
+      metlog.init()
+      execSync('ip addr del 192.0.2.1/32 dev lo')
+      sendFrom('192.0.2.2')
+      setInterval(call, 20)
+      setTimeout(() => process.exit(1), 30_000)`,
+  })
+  await app.run('unshare', '-rn', 'node', 'app.js')
+})
+
+test('`destinations` alone warns once, unless statsd is off', async (t) => {
+  t.mock.method(dgram.Socket.prototype, 'connect', () => {})
+  const { mock } = t.mock.method(process, 'emitWarning', () => {})
+  for (const [statsd, warnings] of [[false, 0], [true, 1], [true, 1]]) {
+    await new metlog.Client({ destinations: '127.0.0.9:5565', statsd }).close()
+    assert.equal(mock.callCount(), warnings)
+  }
+  assert.match(mock.calls[0].arguments[0], /statsd values still go to 127\.0\.0\.1:8125/)
+})
