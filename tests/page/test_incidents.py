@@ -158,6 +158,7 @@ def test_each_chart_offers_an_alert_and_a_panel(metlog):
 
     def value(link):
         sql = dict(urllib.parse.parse_qsl(link.partition("?")[2]))["sql"]
+        sql = sql.replace(":time_zone", "'UTC'")
         found = metlog.sql(sql.replace(":from", start).replace(":to", end).replace(":bucket", "interval '1000 days'"))
         [found] = found
         return found.get("p95", list(found.values())[-1])

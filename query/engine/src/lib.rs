@@ -28,6 +28,7 @@ use metlog_read::{error, exception, filter, permissions, service};
 pub use engine::condition::Condition;
 pub use engine::result::ResultRows;
 pub use engine::{Config, Engine};
+pub use functions::time::calendar::calendar_bucket;
 pub use memory::results::{ResultBudget, ResultMemory};
 pub use memory::spill::Spill;
 pub use metlog_model::hot::{ColdSegment, Decoder, HotRows};

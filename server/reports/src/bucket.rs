@@ -23,7 +23,7 @@ const UNITS: [(&str, i64); 8] = [
 static CALL: LazyLock<Regex> = LazyLock::new(|| {
     let length = r"(?:interval\s*)?'\s*([0-9]*)\s*([a-z]+)\s*'";
     Regex::new(&format!(
-        r"(?:time_bucket|date_bin|date_trunc)\s*\(\s*(?:greatest\s*\(\s*)?{length}(?:\s*,\s*{length})?"
+        r"(?:time_bucket|calendar_bucket|date_bin|date_trunc)\s*\(\s*(?:greatest\s*\(\s*)?{length}(?:\s*,\s*{length})?"
     ))
     .expect("a constant pattern is valid")
 });
@@ -42,8 +42,16 @@ pub fn length(sql: &str, times: &[i64]) -> i64 {
 
 /// The longest length that the SQL names and the times agree with.
 pub fn declared(sql: &str, times: &[i64]) -> Option<i64> {
-    let fits = |length: &i64| gaps(times).all(|gap| gap >= *length && (gap % length == 0 || *length >= MONTH));
+    let fits = |length: &i64| gaps(times).all(|gap| is_multiple(gap, *length));
     named(&sql.to_lowercase()).filter(fits).max()
+}
+
+/// True if the starts of two buckets of this length can be so far apart.
+fn is_multiple(gap: i64, length: i64) -> bool {
+    // A day is up to an hour longer or shorter when the clocks change.
+    let slack = if length % (DAY * SECOND) == 0 { 3_600 * SECOND } else { 0 };
+    let longest = gap.saturating_add(slack);
+    longest >= length && (longest % length <= 2 * slack || length >= MONTH)
 }
 
 /// The distance from each time to the next.
@@ -89,6 +97,7 @@ mod tests {
             ("time_bucket(greatest(interval '1 seconds', interval '10 seconds'), timestamp)", &sparse, 10),
             ("date_trunc('hour', a), time_bucket(interval '1 minute', b)", &sparse, 60),
             ("date_trunc('month', timestamp)", &[0, 31 * DAY, 59 * DAY], 28 * DAY),
+            ("calendar_bucket(interval '1 day', timestamp, 'CET')", &[0, DAY - 3_600, 3 * DAY - 3_600], DAY),
             ("", &sparse, 120),
             ("", &[4 * DAY, 18 * DAY, 25 * DAY], 7 * DAY),
             ("", &[3 * DAY], DAY),

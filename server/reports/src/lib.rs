@@ -5,6 +5,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 pub mod alert;
 pub mod bucket;
+pub mod calendar;
 pub mod exceptions;
 pub mod lists;
 pub mod number;

@@ -1,8 +1,12 @@
 //! Parameters: `:name` in SQL, or `$name` in PromQL, becomes a literal. User input is always a single value, never query syntax.
+use crate::calendar::Calendar;
 use crate::range::{Range, timestamp};
 
 /// The number of chart buckets that `:bucket` aims for.
 const BUCKETS: i64 = 100;
+
+/// The parameter for the name of the reader's time zone.
+pub const TIME_ZONE: &str = "time_zone";
 
 /// What PromQL from Grafana calls the window for a rate, the step, and the length of the time range.
 pub const OF_GRAFANA: [&str; 3] = [RATE_INTERVAL, INTERVAL, RANGE];
@@ -40,6 +44,12 @@ impl Value {
         }
     }
 
+    /// As a literal that means the same next to any operator: `10-:n` must not begin a comment.
+    fn operand(&self) -> String {
+        let literal = self.literal();
+        if literal.starts_with('-') { format!("({literal})") } else { literal }
+    }
+
     /// As a literal in PromQL, or as part of a string there.
     fn promql(&self, is_in_string: bool) -> String {
         match self {
@@ -72,6 +82,11 @@ pub fn of_range(range: &Range) -> Vec<(String, Value)> {
     ]
 }
 
+/// The parameter [`TIME_ZONE`].
+pub fn time_zone(calendar: Calendar) -> (String, Value) {
+    (TIME_ZONE.to_owned(), Value::Text(calendar.name()))
+}
+
 /// The value of `:bucket`, which is also PromQL's step.
 pub fn bucket_seconds(range: &Range) -> i64 {
     range.bucket_seconds(BUCKETS)
@@ -84,7 +99,7 @@ pub struct Filled {
     pub sql: String,
     /// The start and end byte offsets of each literal in `sql`, and of its parameter in the original.
     places: Vec<[usize; 4]>,
-    written: String,
+    pub(crate) written: String,
 }
 
 impl Filled {
@@ -141,7 +156,7 @@ pub(crate) fn name_at(text: &str, (begin, end, _): Place) -> &str {
 
 /// Substitutes the parameters that have a value; the rest are left for the engine to report as unknown.
 pub fn fill(sql: &str, values: &[(String, Value)]) -> Filled {
-    fill_with(sql, |name| Some(value_of(values, name)?.literal()))
+    fill_with(sql, |name| Some(value_of(values, name)?.operand()))
 }
 
 /// Substitutes parameters like [`fill`]; `write` gives the SQL for a parameter's name.
@@ -172,7 +187,7 @@ fn of_grafana(name: &str, values: &[(String, Value)]) -> Option<Value> {
 
 /// Several values as what `in (…)` takes in SQL.
 pub(crate) fn sql_list(values: &[Value]) -> String {
-    if values.is_empty() { "null".to_owned() } else { values.iter().map(Value::literal).collect::<Vec<_>>().join(", ") }
+    if values.is_empty() { "null".to_owned() } else { values.iter().map(Value::operand).collect::<Vec<_>>().join(", ") }
 }
 
 /// Several values as the regular expression that `=~` takes in PromQL.
@@ -298,6 +313,8 @@ mod tests {
         );
         let hostile = vec![("a".to_owned(), Value::Text("'' or 1=1 --\n'\\".to_owned()))];
         assert_eq!(fill("x = :a", &hostile).sql, "x = ''''' or 1=1 --\n''\\'");
+        let negative = [("n".to_owned(), Value::Number(-3.0))];
+        assert_eq!(fill("10-:n", &negative).sql, "10-(-3)");
         assert_eq!(Value::Number(1e300).literal(), "1e300");
         assert_eq!(Value::Seconds(60).literal(), "interval '60 seconds'");
     }

@@ -1,5 +1,6 @@
 //! A view's time range, as typed in its URL: relative or absolute.
-use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
+use crate::calendar::{Calendar, DAY_SECONDS};
+use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime};
 use metlog_model::duration::millis;
 
 /// One-click presets: value and label.
@@ -28,7 +29,7 @@ pub enum Zone {
     /// Coordinated universal time.
     #[default]
     Utc,
-    /// The browser's time zone.
+    /// The browser's time zone, or another that the URL names.
     Local,
 }
 
@@ -55,16 +56,38 @@ pub struct Range {
     pub end: Micros,
 }
 
+/// Why a range cannot be read. It holds what was typed.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidRange {
+    /// Its start is no time.
+    #[error("from: {}", unreadable(.0))]
+    From(String),
+    /// Its end is no time.
+    #[error("to: {}", unreadable(.0))]
+    To(String),
+    /// It does not begin before it ends.
+    #[error("from ({0}) is not before to ({1})")]
+    Empty(String, String),
+}
+
 impl Range {
     /// Parses the range from a URL.
     ///
     /// # Errors
     /// A description of what cannot be parsed.
     pub fn read(from: &str, to: &str, now: Micros) -> Result<Range, String> {
-        let start = moment(from, now).map_err(|why| format!("from: {why}"))?;
-        let end = moment(to, now).map_err(|why| format!("to: {why}"))?;
+        Range::read_in(Calendar::default(), from, to, now).map_err(|error| error.to_string())
+    }
+
+    /// Like [`Range::read`], with days and times of day in a zone.
+    ///
+    /// # Errors
+    /// [`InvalidRange`].
+    pub fn read_in(calendar: Calendar, from: &str, to: &str, now: Micros) -> Result<Range, InvalidRange> {
+        let start = moment_in(calendar, from, now).ok_or_else(|| InvalidRange::From(from.to_owned()))?;
+        let end = moment_in(calendar, to, now).ok_or_else(|| InvalidRange::To(to.to_owned()))?;
         if start >= end {
-            return Err(format!("from ({from}) is not before to ({to})"));
+            return Err(InvalidRange::Empty(from.to_owned(), to.to_owned()));
         }
         Ok(Range { from: from.to_owned(), to: to.to_owned(), start, end })
     }
@@ -92,9 +115,7 @@ impl Range {
 
     /// The starts of the buckets that overlap the range.
     pub fn bucket_starts(&self, seconds: i64) -> Vec<Micros> {
-        let length = seconds * SECOND;
-        let first = crate::bucket::start(self.start, length);
-        (0..).map(|at| first + at * length).take_while(|start| *start < self.end).collect()
+        Calendar::default().starts(seconds, self.start..self.end)
     }
 
     /// The SQL condition on a table column. It also filters partitions, to avoid listing the others.
@@ -114,22 +135,22 @@ pub fn timestamp(micros: Micros) -> String {
 /// # Errors
 /// A description of what was expected.
 pub fn moment(typed: &str, now: Micros) -> Result<Micros, String> {
+    moment_in(Calendar::default(), typed, now).ok_or_else(|| unreadable(typed))
+}
+
+/// Like [`moment`], with days and times of day in a zone.
+pub fn moment_in(calendar: Calendar, typed: &str, now: Micros) -> Option<Micros> {
     let text = typed.trim();
     let lower = text.to_ascii_lowercase();
     if let Some(offset) = lower.strip_prefix("now").or_else(|| lower.strip_prefix('-').map(|_| lower.as_str())) {
-        return relative(offset, now).ok_or_else(|| unreadable(typed));
+        return relative(offset, now);
     }
-    let midnight = |day: Option<NaiveDate>| day.map(|day| Utc.from_utc_datetime(&day.and_time(NaiveTime::MIN)));
-    let today = DateTime::<Utc>::from_timestamp_micros(now).map(|time| time.date_naive());
-    let day = match lower.as_str() {
-        "today" => midnight(today),
-        "yesterday" => midnight(today.and_then(|day| day.checked_sub_days(Days::new(1)))),
-        _ => None,
-    };
-    day.or_else(|| absolute(text))
-        .map(|time| time.timestamp_micros())
-        .or_else(|| epoch(text))
-        .ok_or_else(|| unreadable(typed))
+    let today = || calendar.start(DAY_SECONDS, now);
+    match lower.as_str() {
+        "today" => Some(today()),
+        "yesterday" => Some(calendar.shifted(DAY_SECONDS, today(), -1)),
+        _ => absolute(calendar, text).or_else(|| epoch(text)),
+    }
 }
 
 fn unreadable(typed: &str) -> String {
@@ -152,18 +173,18 @@ fn relative(offset: &str, now: Micros) -> Option<Micros> {
     now.checked_add(millis(rest)?.checked_mul(sign * 1_000)?)
 }
 
-fn absolute(text: &str) -> Option<DateTime<Utc>> {
+fn absolute(calendar: Calendar, text: &str) -> Option<Micros> {
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
-        return Some(time.to_utc()).filter(|time| is_sane(*time));
+        return is_sane(time.naive_utc()).then(|| time.timestamp_micros());
     }
     let naive = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M"];
     let naive = naive.iter().find_map(|format| NaiveDateTime::parse_from_str(text, format).ok());
     let naive =
         naive.or_else(|| NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().map(|day| day.and_time(NaiveTime::MIN)));
-    naive.map(|naive| Utc.from_utc_datetime(&naive)).filter(|time| is_sane(*time))
+    calendar.instant(naive.filter(|time| is_sane(*time))?)
 }
 
-fn is_sane(time: DateTime<Utc>) -> bool {
+fn is_sane(time: NaiveDateTime) -> bool {
     (1..=9_999).contains(&time.year())
 }
 
@@ -220,6 +241,26 @@ mod tests {
         ] {
             let why = moment(typed, NOW);
             assert!(why.as_ref().is_err_and(|why| why.contains("-15m")), "{typed}: {why:?}");
+        }
+    }
+
+    #[test]
+    fn days_are_as_long_as_the_clocks_make_them() {
+        for (zone, from, to, minutes) in [
+            ("America/Los_Angeles", "2025-11-01", "2025-11-04", [1_440, 1_500]),
+            // The second day has no midnight.
+            ("America/Santiago", "2025-09-06", "2025-09-09", [1_440, 1_380]),
+            // The second day has two.
+            ("America/Havana", "2025-11-01", "2025-11-04", [1_440, 1_500]),
+            ("Australia/Lord_Howe", "2025-10-04", "2025-10-07", [1_440, 1_410]),
+        ] {
+            let calendar = Calendar::from_name(zone).unwrap();
+            let range = Range::read_in(calendar, from, to, 0).unwrap();
+            let starts = calendar.starts(DAY_SECONDS, range.start..range.end);
+            assert_eq!((starts[0], calendar.date(starts[0]).as_str()), (range.start, from));
+            assert_eq!(Vec::from_iter(crate::bucket::gaps(&starts).map(|gap| gap / SECOND / 60)), minutes, "{zone}");
+            let yesterday = Range::read_in(calendar, "yesterday", "today", range.end - 1).unwrap();
+            assert_eq!([yesterday.start, yesterday.end], starts[1..], "{zone}");
         }
     }
 

@@ -1,4 +1,5 @@
 //! A query as a user wrote it, in SQL or PromQL, and what a worker is sent for it.
+use crate::calendar::Calendar;
 use crate::exceptions::{self, Run};
 use crate::parameter::{self, Filled, Value, of_range};
 use crate::range::Range;
@@ -116,6 +117,14 @@ pub struct Prepared {
 }
 
 impl Prepared {
+    /// The query with `:time_zone` filled in too.
+    pub fn in_zone(&self, calendar: Calendar) -> Prepared {
+        let language = if self.timing.is_some() { Language::Promql } else { Language::Sql };
+        let mut values = of_range(&self.range);
+        values.push(parameter::time_zone(calendar));
+        Prepared { filled: Statement { language, text: self.filled.written.clone() }.fill(&values), ..self.clone() }
+    }
+
     /// The query with its table of new exceptions, if it names that. `run` has the permissions that it will run with.
     ///
     /// # Errors

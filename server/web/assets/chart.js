@@ -1,5 +1,5 @@
 // Charts over time: uPlot in the place of what the server has drawn, from the numbers that the server sent with it.
-import { readable, zone } from "./time.js";
+import { offset, readable, zone } from "./time.js";
 
 /** A drag shorter than this is a click. */
 const DRAG_MIN_PX = 6;
@@ -117,12 +117,15 @@ function extent({ range: [from, to], times, stack, bucket }) {
   return [Math.min(from, times[0]), Math.max(to, times.at(-1) + (stack ? bucket : 0))];
 }
 
-/** The end of a bucket, in seconds. Months differ in length, and `bucket` is that of the shortest.
+/** The end of a bucket, in seconds. Months differ in length, and so do days when the clocks change.
  * @param {{times: number[], bucket: number}} data
  * @param {number} index */
 function endOf({ times, bucket }, index) {
   const gap = times[index + 1] - times[index];
-  return times[index] + (gap > bucket && gap < 1.15 * bucket ? gap : bucket);
+  if (gap > 0.95 * bucket && gap < 1.15 * bucket) return times[index + 1];
+  const start = times[index];
+  const isLocalDays = bucket % 86_400 === 0 && (start + offset(start)) % 86_400 === 0;
+  return start + bucket + (isLocalDays ? offset(start) - offset(start + bucket) : 0);
 }
 
 /** The URL of some rows, narrowed to one bucket.
@@ -236,7 +239,13 @@ function tooltip(data, shownValues) {
   return { tip, draw };
 }
 
-function legend(figure, plot) {
+/** Stacks only the series that are shown, so that no bar stands on a hidden one. */
+function restack(data, plot) {
+  const shown = data.values.map((values, at) => (plot.series[plot.metlogOrder[at]].show ? values : values.map(() => 0)));
+  plot.setData([data.times, ...stacked(shown).reverse()]);
+}
+
+function legend(figure, data, plot) {
   for (const [at, item] of [...figure.querySelectorAll(".legend li")].entries()) {
     const button = document.createElement("button");
     button.type = "button";
@@ -246,6 +255,7 @@ function legend(figure, plot) {
       const series = plot.metlogOrder[at];
       const show = !plot.series[series].show;
       plot.setSeries(series, { show });
+      if (data.stack) restack(data, plot);
       item.classList.toggle("off", !show);
       button.setAttribute("aria-pressed", String(show));
     });
@@ -294,7 +304,7 @@ export function chart(figure, choose) {
   const options = {
     width: place.clientWidth,
     height: place.clientHeight,
-    tzDate: (seconds) => (zone() === "utc" ? uPlot.tzDate(new Date(seconds * 1000), "Etc/UTC") : new Date(seconds * 1000)),
+    tzDate: (seconds) => uPlot.tzDate(new Date(seconds * 1000), zone() === "utc" ? "Etc/UTC" : zone()),
     scales: {
       x: data.range ? { range: () => extent(data) } : {},
       y: {
@@ -329,7 +339,7 @@ export function chart(figure, choose) {
   plot.metlogOrder = data.names.map((_, at) => order.indexOf(at) + 1);
   figure.metlogPlot = plot;
   place.append(tip);
-  legend(figure, plot);
+  legend(figure, data, plot);
   lead(figure, data, plot);
   const removed = new AbortController();
   new ResizeObserver((_, observer) => {

@@ -2,7 +2,7 @@
 import { chart, markDeploys } from "./chart.js";
 import { refreshEvery } from "./refresh.js";
 import "./search.js";
-import { localise, offerAges, rememberZone, typed } from "./time.js";
+import { localise, offerAges, rememberZone } from "./time.js";
 
 /** Goes to the same view with another time range, given in seconds. */
 function choose(from, to) {
@@ -10,6 +10,7 @@ function choose(from, to) {
   const iso = (seconds) => new Date(Math.round(seconds * 1000)).toISOString();
   address.searchParams.set("from", iso(from));
   address.searchParams.set("to", iso(to));
+  address.searchParams.delete(document.querySelector(".picker").getAttribute("data-paging") ?? "");
   location.assign(address);
 }
 
@@ -90,9 +91,6 @@ rememberZone();
 offerAges();
 picker();
 theme();
-document.addEventListener("submit", ({ target }) => {
-  for (const input of target.querySelectorAll("input[data-time]")) input.value = typed(input.value);
-});
 document.addEventListener("keydown", (event) => {
   const box = document.querySelector("main input[type=search]");
   if (event.key !== "/" || !box || event.composedPath().some((it) => it.matches?.("input, textarea, select, [contenteditable]"))) return;

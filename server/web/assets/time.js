@@ -1,22 +1,36 @@
 // Times as ages or in the reader's zone, where the page or their last choice says so. The server writes all of them in UTC.
 
-/** @returns {"utc" | "local"} The zone that this page shows times in. */
-export const zone = () => (document.querySelector('meta[name="zone"]')?.content === "local" ? "local" : "utc");
+const OWN_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+const YEAR_SECONDS = 365 * 86_400;
+const named = document.querySelector('meta[name="zone"]')?.getAttribute("content") ?? "utc";
 
-/** Applies the zone that the reader last chose, unless the address names one. */
-export function rememberZone() {
-  const link = /** @type {HTMLAnchorElement} */ (document.querySelector("a.zone"));
-  const address = new URL(location.href);
-  if (!address.searchParams.has("zone") && localStorage.getItem("zone") === "local") {
-    document.querySelector('meta[name="zone"]').setAttribute("content", "local");
-    address.searchParams.set("zone", "utc");
-    Object.assign(link, { href: address.href, textContent: "Local", title: "Times are in Local; switch to utc" });
-  }
-  if (zone() === "local") for (const name of document.querySelectorAll(".zone-name")) name.textContent = "your zone";
-  link.addEventListener("click", () => localStorage.setItem("zone", zone() === "utc" ? "local" : "utc"));
+/** @returns {string} The zone that this page shows times in: `utc`, or a name such as `Asia/Tokyo`. */
+export const zone = () => (named === "local" ? OWN_ZONE : named);
+
+/** Keeps the reader's choice in a cookie, because the server must know where their days begin. */
+function remember(isLocal) {
+  document.cookie = `metlog_zone=${OWN_ZONE}; path=/; samesite=lax; max-age=${isLocal ? YEAR_SECONDS : 0}`;
 }
 
-const two = (number) => String(number).padStart(2, "0");
+/** Makes the link work that switches the zone, and loads the page again if the server did not know which is local. */
+export function rememberZone() {
+  const link = /** @type {HTMLAnchorElement} */ (document.querySelector("a.zone"));
+  if (named === "local") {
+    const address = new URL(location.href);
+    address.searchParams.set("zone", OWN_ZONE);
+    location.replace(address);
+  }
+  // The reader may have travelled, and browsers let such cookies expire early.
+  if (document.cookie.includes("metlog_zone=")) remember(true);
+  if (zone() === OWN_ZONE) link.textContent = "Local";
+  link.addEventListener("click", () => remember(zone() === "utc"));
+}
+
+/** Its locale writes times as `2026-01-02 03:04:05`. */
+const clock = new Intl.DateTimeFormat("sv-SE", { timeZone: zone(), dateStyle: "short", timeStyle: "medium" });
+
+/** The seconds by which the page's zone is ahead of UTC at a time, which is in seconds too. */
+export const offset = (seconds) => Date.parse(`${clock.format(seconds * 1000).replace(" ", "T")}Z`) / 1000 - Math.floor(seconds);
 
 /** A time as `2026-01-02 03:04:05`, with the fraction that `iso` has.
  * @param {string} iso A time in UTC, as RFC 3339. */
@@ -25,8 +39,7 @@ export function readable(iso) {
   if (Number.isNaN(at.getTime())) return iso;
   const fraction = iso.match(/\.\d+/)?.[0] ?? "";
   if (zone() === "utc") return `${at.toISOString().slice(0, 19).replace("T", " ")}${fraction}`;
-  const day = `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())}`;
-  return `${day} ${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}${fraction}`;
+  return `${clock.format(at)}${fraction}`;
 }
 
 /** The units of an age, with their seconds. */
@@ -70,13 +83,4 @@ export function offerAges() {
     localise(document);
   });
   setInterval(() => localise(document), AGE_REFRESH_MS);
-}
-
-/** What was typed as one end of a range, for the server: an absolute time in the reader's zone gets its offset.
- * @param {string} typed */
-export function typed(typed) {
-  const text = typed.trim();
-  if (zone() === "utc" || !/^\d{4}-\d\d-\d\d([ T]\d\d:\d\d(:\d\d(\.\d+)?)?)?$/.test(text)) return text;
-  const at = new Date(text.length === 10 ? `${text}T00:00` : text.replace(" ", "T"));
-  return Number.isNaN(at.getTime()) ? text : at.toISOString();
 }

@@ -3,9 +3,11 @@ use crate::query::{ResultSet, ViewError};
 use crate::site::Site;
 use arrow::array::RecordBatch;
 use axum::extract::FromRequestParts;
+use axum::http::header::COOKIE;
 use axum::http::request::Parts;
 use futures::future::{BoxFuture, FutureExt};
 use metlog_engine::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
+use metlog_reports::calendar::Calendar;
 use metlog_reports::range::{Micros, Range, Zone};
 use metlog_reports::statement::Prepared;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -45,23 +47,47 @@ impl FromRequestParts<Site> for RequestContext {
     async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<RequestContext, Self::Rejection> {
         let rights = Permissions::from_request_parts(parts, site).await?;
         let now = chrono::Utc::now().timestamp_micros();
-        let request =
-            RequestContext::new(site.clone(), rights, parts.uri.path(), parts.uri.query().unwrap_or_default(), now);
+        let mut parameters = pairs(parts.uri.query().unwrap_or_default());
+        let is_named = parameters.iter().any(|(key, value)| key == "zone" && !matches!(value.as_str(), "" | "local"));
+        if !is_named && let Some(zone) = remembered_zone(parts) {
+            // Links then name the zone, so they show the same days to whoever gets them.
+            parameters.retain(|(key, _)| key != "zone");
+            parameters.push(("zone".to_owned(), zone.to_owned()));
+        }
+        let request = RequestContext::from_parameters(site.clone(), rights, parts.uri.path(), parameters, now);
         Ok(RequestContext { has_session: parts.extensions.get::<Session>().is_some(), ..request })
     }
+}
+
+/// The browser's time zone, if the reader has chosen local times. `time.js` sets the cookie.
+fn remembered_zone(parts: &Parts) -> Option<&str> {
+    let headers = parts.headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
+    let name = headers.flat_map(|all| all.split(';')).find_map(|cookie| cookie.trim().strip_prefix("metlog_zone="))?;
+    Calendar::from_name(name).map(|_| name)
 }
 
 impl RequestContext {
     /// A request for a URL at a given time.
     pub fn new(site: Site, rights: Permissions, path: &str, query: &str, now: Micros) -> RequestContext {
-        let parameters = pairs(query);
+        RequestContext::from_parameters(site, rights, path, pairs(query), now)
+    }
+
+    fn from_parameters(
+        site: Site,
+        rights: Permissions,
+        path: &str,
+        parameters: Vec<(String, String)>,
+        now: Micros,
+    ) -> RequestContext {
         let find = |name: &str| {
             let found = parameters.iter().find(|(key, value)| key == name && !value.is_empty());
             found.map(|(_, value)| value.as_str())
         };
-        let range = Range::read(find("from").unwrap_or(metlog_reports::range::FROM), find("to").unwrap_or("now"), now);
-        let zone = if find("zone") == Some("local") { Zone::Local } else { Zone::Utc };
-        let range_error = range.as_ref().err().cloned();
+        let calendar = find("zone").and_then(Calendar::from_name);
+        let from = find("from").unwrap_or(metlog_reports::range::FROM);
+        let range = Range::read_in(calendar.unwrap_or_default(), from, find("to").unwrap_or("now"), now);
+        let zone = if calendar.is_some() || find("zone") == Some("local") { Zone::Local } else { Zone::Utc };
+        let range_error = range.as_ref().err().map(ToString::to_string);
         let range = range.unwrap_or_else(|_| Range::usual(now));
         RequestContext {
             site,
@@ -74,6 +100,16 @@ impl RequestContext {
             zone,
             has_session: false,
         }
+    }
+
+    /// Where the reader's days begin.
+    pub(crate) fn calendar(&self) -> Calendar {
+        self.get("zone").and_then(Calendar::from_name).unwrap_or_default()
+    }
+
+    /// The starts of the buckets that overlap the time range.
+    pub(crate) fn bucket_starts(&self, seconds: i64) -> Vec<Micros> {
+        self.calendar().starts(seconds, self.range.start..self.range.end)
     }
 
     /// A URL parameter, if present and non-empty.
@@ -107,7 +143,7 @@ impl RequestContext {
     /// Sets the start of the time range, unless the URL gives one.
     pub fn begin_at(&mut self, from: &str) {
         if self.get("from").is_none()
-            && let Ok(range) = Range::read(from, self.get("to").unwrap_or("now"), self.now)
+            && let Ok(range) = Range::read_in(self.calendar(), from, self.get("to").unwrap_or("now"), self.now)
         {
             self.range = range;
             self.range_error = None;
@@ -142,7 +178,7 @@ impl RequestContext {
         make: fn(String, &Permissions) -> Query,
     ) -> Result<Query, Error> {
         let library = self.site.alerts.as_ref().map(|alerts| alerts.library().clone()).unwrap_or_default();
-        prepared.with_exceptions(&self.runner(), &library).await?.query(make, &self.rights)
+        prepared.in_zone(self.calendar()).with_exceptions(&self.runner(), &library).await?.query(make, &self.rights)
     }
 
     /// [`RequestContext::query`], for code that knows nothing of pages.

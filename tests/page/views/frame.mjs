@@ -41,6 +41,7 @@ export default async function frame(browser, server) {
   check((await page.locator(".banner.bad").textContent()).includes("invalid time `soon`"), "what cannot be read is said");
 
   await page.goto(`${server.base}/explore?zone=local&sql=${encodeURIComponent("select timestamp '2026-01-02T03:04:05Z' as t, 9223372036854775807 as n, null as nothing, '' as empty")}`);
+  await page.waitForURL(/zone=Asia/);
   const cells = page.locator("#result td");
   check((await cells.nth(0).textContent()).startsWith("2026-01-02 08:34:05"), "times are those of the reader");
   check(await cells.nth(1).textContent() === "9223372036854775807", "64 bits are right");

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 33] = [
+const OWN: [(&str, &str, &str); 34] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -12,6 +12,11 @@ const OWN: [(&str, &str, &str); 33] = [
         "attribute_values",
         "attribute_values(events, key)",
         "The values of an attribute across events or links, or of a repeated key in a map, as a list of strings.",
+    ),
+    (
+        "calendar_bucket",
+        "calendar_bucket(interval, timestamp, zone)",
+        "Like time_bucket, but intervals of whole days begin at midnight in the time zone.",
     ),
     ("duration_bucket", "duration_bucket(nanos)", "The duration, rounded down by less than a tenth."),
     ("event_names", "event_names(events)", "The names of a span's events, as a list of strings."),

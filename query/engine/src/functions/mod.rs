@@ -21,7 +21,7 @@ mod regex_list;
 pub(crate) mod short_circuit;
 pub(crate) mod simple;
 mod sketch;
-mod time;
+pub(crate) mod time;
 pub(crate) mod trace_calls;
 mod trace_tree;
 mod types;
@@ -45,6 +45,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(sketch::quantile()),
         Arc::new(sketch::scale::function()),
         Arc::new(time::bucket()),
+        Arc::new(time::calendar::function()),
         Arc::new(duration::bucket()),
         Arc::new(duration::unit()),
         Arc::new(attributes::values()),

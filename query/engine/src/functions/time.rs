@@ -2,6 +2,8 @@
 //!
 //! It is `date_bin` with intervals counted from a Monday, so that weeks start on Mondays; days, hours and shorter
 //! intervals are unaffected. Months and years count from January 1970.
+pub(crate) mod calendar;
+
 use super::documents;
 use arrow::array::{Array, AsArray, TimestampMicrosecondArray};
 use arrow::compute::{max, min};

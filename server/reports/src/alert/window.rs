@@ -5,6 +5,8 @@
 use super::instances::compared_column;
 use super::rule::{Comparison, Rule};
 use crate::bucket;
+use crate::calendar::Calendar;
+use crate::parameter::time_zone;
 use crate::range::{Micros, Range};
 use crate::statement::{Language, Prepared};
 use arrow::array::{AsArray, RecordBatch};
@@ -54,7 +56,8 @@ impl Rule {
 
     pub(super) fn prepare_between(&self, start: Micros, end: Micros) -> Prepared {
         let range = Range { from: String::new(), to: String::new(), start, end };
-        self.statement().with(&self.parameters).at_end_of(&range)
+        // A rule has no reader, so its days are those of UTC.
+        self.statement().with(&self.parameters).with(&[time_zone(Calendar::default())]).at_end_of(&range)
     }
 
     /// True if it ignores the open bucket of such a value: a count that is still growing would be too low.

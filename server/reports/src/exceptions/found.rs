@@ -139,14 +139,13 @@ fn key(exception: &Exception) -> (String, String) {
     (exception.service.clone(), exception.parts.clone())
 }
 
-/// The exceptions in a range, the most frequent first. They have a trend if its buckets are given, in seconds.
+/// The exceptions in a range, the most frequent first. They have a trend if the SQL for its buckets is given.
 ///
 /// # Errors
 /// Those of `run`.
-pub async fn find(run: Run<'_>, range: &Range, bucket_seconds: Option<i64>) -> Result<Vec<Exception>, Error> {
-    let bucket = bucket_seconds.map(|seconds| format!("time_bucket(interval '{seconds} seconds', timestamp)"));
+pub async fn find(run: Run<'_>, range: &Range, bucket: Option<&str>) -> Result<Vec<Exception>, Error> {
     let text = format!("arg_max(left(exception_message(payload, fields), {TEXT_CHARS_MAX}), timestamp)");
-    let counting = |source, condition: &str| sql(source, condition, bucket.as_deref(), &text);
+    let counting = |source, condition: &str| sql(source, condition, bucket, &text);
     let time = rows::within(&(range.start..range.end));
     let both = [Source::Messages, Source::Spans].map(|source| counting(source, &time));
     let found = read(&run(both.join(" union all ")).await?)?;

@@ -4,7 +4,9 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_engine::Scanned;
+use metlog_reports::calendar::DAY_SECONDS;
 use metlog_reports::number::{bytes, counted, grouped};
+use metlog_reports::range::Micros;
 
 /// Shown until the part arrives. The style sheet hides it briefly at first, and once anything follows it.
 pub fn loading() -> Markup {
@@ -14,6 +16,27 @@ pub fn loading() -> Markup {
 /// Nothing was found, and what to do about it.
 pub fn empty(what: &str, advice: &str) -> Markup {
     html! { div.empty { p { strong { (what) } } @if !advice.is_empty() { p.note { (advice) } } } }
+}
+
+/// Says which ends of a chart count only a part of their bucket, if buckets are an hour or longer. `times` are their
+/// starts, in order, and `from` is where counting began.
+pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> Markup {
+    let (Some(&first), Some(&last), 3_600..) = (times.first(), times.last(), seconds) else { return html! {} };
+    let calendar = request.calendar();
+    let follows_calendar = calendar.start(seconds, last) == last;
+    let end =
+        if follows_calendar { calendar.shifted(seconds, last, 1) } else { last.saturating_add(seconds * 1_000_000) };
+    let noun = match seconds {
+        3_600 => "hour",
+        DAY_SECONDS => "day",
+        _ => "interval",
+    };
+    html! { @match (first < from, end > request.range.end.min(request.now)) {
+        (true, true) => { p.note.incomplete { "The first and the last " (noun) " are incomplete." } }
+        (true, false) => { p.note.incomplete { "The first " (noun) " is incomplete." } }
+        (false, true) => { p.note.incomplete { "The last " (noun) " is incomplete." } }
+        (false, false) => {}
+    } }
 }
 
 /// True if a part has an [`empty`] note.

@@ -1,7 +1,9 @@
 //! Pivots rows of time, name and value into chart series.
 use crate::part::chart::{Chart, Series, Shape};
 use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
 use metlog_reports::bucket;
+use metlog_reports::calendar::DAY_SECONDS;
 use metlog_reports::range::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +43,17 @@ impl Pivot<'_> {
     /// # Errors
     /// If a column is missing, or the first one does not hold times.
     pub fn chart(&self, rows: &ResultSet, range: &Range) -> Result<Chart, ViewError> {
+        self.chart_at(rows, range, None)
+    }
+
+    /// Like [`Pivot::chart`], for buckets that follow the reader's calendar.
+    pub(crate) fn chart_for(&self, rows: &ResultSet, request: &RequestContext) -> Result<Chart, ViewError> {
+        let is_days = self.bucket_seconds >= DAY_SECONDS;
+        self.chart_at(rows, &request.range, is_days.then(|| request.bucket_starts(self.bucket_seconds)))
+    }
+
+    /// `starts` are those of the range's buckets, if they may be unevenly apart.
+    fn chart_at(&self, rows: &ResultSet, range: &Range, starts: Option<Vec<i64>>) -> Result<Chart, ViewError> {
         let missing = |name: &str| ViewError::new(format!("the result has no column `{name}` to plot"));
         let position = |name: &str| rows.column(name).ok_or_else(|| missing(name));
         let time = position(self.time)?;
@@ -60,7 +73,7 @@ impl Pivot<'_> {
                 found.entry(series).or_default().insert(at, number);
             }
         }
-        let times = self.times(&found, range);
+        let times = self.times(&found, range, starts);
         let fill = (self.missing == Missing::Zero).then_some(0.0);
         let mut series: Vec<(f64, Series)> = found
             .into_iter()
@@ -95,7 +108,7 @@ impl Pivot<'_> {
     }
 
     /// The times that have a row, plus the rest of the range's buckets if they are known.
-    fn times(&self, found: &BTreeMap<String, BTreeMap<i64, f64>>, range: &Range) -> Vec<i64> {
+    fn times(&self, found: &BTreeMap<String, BTreeMap<i64, f64>>, range: &Range, starts: Option<Vec<i64>>) -> Vec<i64> {
         let mut times: Vec<i64> = found.values().flat_map(BTreeMap::keys).copied().collect();
         times.sort_unstable();
         times.dedup();
@@ -105,7 +118,8 @@ impl Pivot<'_> {
             return times;
         }
         let start = first - (first - range.start).div_euclid(bucket) * bucket;
-        let mut all: Vec<i64> = (0..).map(|at| start + at * bucket).take_while(|at| *at < range.end).collect();
+        let even = (0..).map(|at| start + at * bucket).take_while(|at| *at < range.end);
+        let mut all = starts.unwrap_or_else(|| even.collect());
         all.extend(times);
         all.sort_unstable();
         all.dedup();

@@ -33,10 +33,10 @@ pub(crate) fn links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup
 pub(crate) fn links_for_count(request: &RequestContext, title: &str, table: &str, condition: &str) -> Markup {
     let sql = format!(
         "select time, sum(n) as {table}, sum(sum(n)) over () as total\n\
-         from (select time_bucket(:bucket, timestamp) as time, count(*) as n\n      from {table}\n      \
+         from (select calendar_bucket(:bucket, timestamp, :time_zone) as time, count(*) as n\n      from {table}\n      \
          where timestamp >= :from and timestamp < :to and ({condition})\n      group by 1\n      \
          -- The total is 0 if nothing matches, so that an alert can fire on silence.\n      \
-         union all select time_bucket(:bucket, :from), 0)\n\
+         union all select calendar_bucket(:bucket, :from, :time_zone), 0)\n\
          group by 1\norder by 1"
     );
     let fields = [

@@ -1,13 +1,14 @@
 //! The rows behind the result of a query that a user wrote: the table that it reads, under its condition.
+use super::block;
 use super::chart::{Chart, Links, SERIES_MAX, Shape};
 use super::colour::severity_label;
 use super::marks::Marks;
 use super::pivot::{Pivot, spread};
 use super::style::{Style, promql_label};
-use super::suggest::Drawn;
+use super::suggest::{Drawn, columns_of, is_time};
 use crate::query::ResultSet;
 use crate::request::RequestContext;
-use maud::html;
+use maud::{Markup, html};
 use metlog_engine::Measure;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
@@ -15,9 +16,11 @@ use metlog_reports::alert::Rule;
 use metlog_reports::bucket;
 use metlog_reports::parameter::{bucket_seconds, fill, names, of_range};
 use metlog_reports::statement::{Language, Statement};
+use regex::Regex;
 use sqlparser::dialect::GenericDialect;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, Tokenizer};
+use std::sync::LazyLock;
 
 /// Rows that a link to Explore lists.
 const ROWS_MAX: usize = 1_000;
@@ -34,6 +37,11 @@ const ENDS: [Keyword; 9] = [
     Keyword::EXCEPT,
     Keyword::INTERSECT,
 ];
+
+/// SQL that reads from the start of the bucket in which the range begins.
+static FROM_WHOLE_BUCKET: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?i)>=?\s*(\w+_bucket|date_bin|date_trunc)\s*\([^,]*,\s*:from\b").expect("a constant pattern is valid")
+});
 
 /// The query that a chart is drawn from.
 pub(crate) struct Origin<'o> {
@@ -63,6 +71,18 @@ impl<'o> Origin<'o> {
     pub(crate) fn declared(&self, times: &[i64]) -> Option<i64> {
         let of_sql = || bucket::declared(&fill(&self.statement.text, &of_range(&self.request.range)).sql, times);
         self.step().map(|seconds| seconds * 1_000_000).or_else(of_sql)
+    }
+
+    /// Says which buckets of the result the time range cuts.
+    pub(crate) fn incomplete(&self, rows: &ResultSet) -> Markup {
+        let sql = &self.statement.text;
+        let column = columns_of(rows, is_time).first().copied().filter(|_| self.step().is_none());
+        let mut times: Vec<i64> = rows.rows().filter_map(|row| row[column?].time()).collect();
+        times.sort_unstable();
+        times.dedup();
+        let Some(length) = self.declared(&times).filter(|_| names(sql).contains(&"from")) else { return html! {} };
+        let from = if FROM_WHOLE_BUCKET.is_match(sql) { i64::MIN } else { self.request.range.start };
+        block::incomplete(self.request, from, &times, length / 1_000_000)
     }
 
     /// The URL of the rows that have these values in columns of the result, if they can be told.

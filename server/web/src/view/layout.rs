@@ -5,8 +5,9 @@ use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view;
 use maud::{Markup, html};
+use metlog_reports::calendar::Calendar;
 use metlog_reports::number::iso;
-use metlog_reports::range::{Micros, QUICK, Range, Zone, moment};
+use metlog_reports::range::{Micros, QUICK, Range, Zone, moment_in};
 
 const DEPLOYS_RANGE_MAX: Micros = 7 * 24 * metlog_model::time::HOUR;
 
@@ -22,7 +23,7 @@ pub(crate) fn head(
             meta charset="utf-8";
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
-            meta name="zone" content=(request.zone.name());
+            meta name="zone" content=(zone_name(request));
             @if let Some(seconds) = refresh_seconds { meta name="refresh-seconds" content=(seconds); }
             title { (visible_plain(title)) " · metlog" }
             link rel="icon" type="image/svg+xml" href=(asset("icon.svg"));
@@ -33,6 +34,11 @@ pub(crate) fn head(
             @for script in scripts { script type="module" src=(asset(script)) {} }
         }
     }
+}
+
+/// `utc`, the name of a zone, or `local` while only the browser knows which that is.
+fn zone_name(request: &RequestContext) -> &str {
+    request.get("zone").filter(|_| request.zone == Zone::Local).unwrap_or(Zone::Utc.name())
 }
 
 /// Everything before the first part.
@@ -51,6 +57,9 @@ pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
         (deploys_address(request))
         (view::navigation::tabs(request))
         h1 { (visible_plain(title)) }
+        @if let Some(unknown) = request.get("zone").filter(|name| *name != zone_name(request)) {
+            p.banner.bad role="alert" { "The time zone " code { (visible(unknown)) } " is unknown. Showing UTC." }
+        }
         @if let Some(why) = &request.range_error {
             p.banner.bad role="alert" { "Time range: " (visible_plain(why)) ". Showing the last hour." }
         }
@@ -107,8 +116,8 @@ fn seen(request: &RequestContext) -> String {
 }
 
 /// A range in words, with each end that does not move as a time in the reader's zone.
-fn title(range: &Range) -> Markup {
-    let is_fixed = |typed: &str, at: Micros| moment(typed, 0) == Ok(at);
+fn title(range: &Range, calendar: Calendar) -> Markup {
+    let is_fixed = |typed: &str, at: Micros| moment_in(calendar, typed, 0) == Some(at);
     let end = |typed: &str, at: Micros| if is_fixed(typed, at) { time(at) } else { visible(typed) };
     match is_fixed(&range.from, range.start) || is_fixed(&range.to, range.end) {
         true => html! { (end(&range.from, range.start)) " to " (end(&range.to, range.end)) },
@@ -121,27 +130,42 @@ fn editable(typed: &str, at: Micros) -> String {
     if typed.trim().parse::<u64>().is_ok() { iso(at) } else { visible_plain(typed) }
 }
 
+/// The parameter with which this view turns its pages. In a report, the same name could be one of its own.
+fn paging(request: &RequestContext) -> Option<&'static str> {
+    match request.path.as_str() {
+        "/messages" => Some("skip"),
+        "/traces" => Some("offset"),
+        _ => None,
+    }
+}
+
 /// Range and zone. A form, so that it works without a script.
 fn picker(request: &RequestContext) -> Markup {
-    let kept =
-        request.parameters.iter().filter(|(key, value)| !matches!(key.as_str(), "from" | "to") && !value.is_empty());
+    // Another range begins with its first page of rows.
+    let is_replaced = |key: &str| matches!(key, "from" | "to") || Some(key) == paging(request);
+    let quick = |from: &str| {
+        let mut changes = vec![("from", from), ("to", "")];
+        changes.extend(paging(request).map(|key| (key, "")));
+        request.here_with(&changes)
+    };
+    let kept = request.parameters.iter().filter(|(key, value)| !is_replaced(key) && !value.is_empty());
     let (zone, other) = match request.zone {
         Zone::Utc => ("UTC", Zone::Local),
-        Zone::Local => ("Local", Zone::Utc),
+        Zone::Local => (zone_name(request), Zone::Utc),
     };
     html! {
         div.when {
-            details.picker {
-                summary title="Time range" { (title(&request.range)) }
+            details.picker data-paging=[paging(request)] {
+                summary title="Time range" { (title(&request.range, request.calendar())) }
                 form.popup method="get" action=(request.path) {
                     ul.quick {
                         @for (from, words) in QUICK {
-                            li { a href=(request.here_with(&[("from", from), ("to", "")])) aria-current=[(request.range.from == from && request.range.to == "now").then_some("true")] { "Last " (words) } }
+                            li { a href=(quick(from)) aria-current=[(request.range.from == from && request.range.to == "now").then_some("true")] { "Last " (words) } }
                         }
                     }
                     div.typed {
-                        label { "From" input data-time name="from" value=(editable(&request.range.from, request.range.start)) autocomplete="off" spellcheck="false"; }
-                        label { "To" input data-time name="to" value=(editable(&request.range.to, request.range.end)) autocomplete="off" spellcheck="false"; }
+                        label { "From" input name="from" value=(editable(&request.range.from, request.range.start)) autocomplete="off" spellcheck="false"; }
+                        label { "To" input name="to" value=(editable(&request.range.to, request.range.end)) autocomplete="off" spellcheck="false"; }
                         p.note { "For example -15m, -7d, today, now, or 2026-01-02 03:04. Or drag on a chart." }
                         @for (key, value) in kept { input type="hidden" name=(key) value=(value); }
                         button type="submit" { "Apply" }

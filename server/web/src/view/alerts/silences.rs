@@ -9,7 +9,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use metlog_reports::alert::{AUTHOR_MAX, Labels, REASON_MAX, SavedSilence, Silence, SilenceError};
-use metlog_reports::range::{Micros, moment};
+use metlog_reports::calendar::Calendar;
+use metlog_reports::range::{Micros, moment, moment_in};
 use metlog_reports::saved::Error;
 
 pub(super) const NEW: &str = "/alerts/silence";
@@ -67,14 +68,15 @@ fn labels_of(request: &RequestContext) -> Labels {
 }
 
 /// A duration from now, or a time.
-fn end_of(typed: &str, now: Micros) -> Result<Micros, SilenceError> {
-    let invalid = |_| {
+fn end_of(calendar: Calendar, typed: &str, now: Micros) -> Result<Micros, SilenceError> {
+    let invalid = || {
         SilenceError::Invalid("The end must be a duration such as 2h, or a time such as 2030-01-31 18:00.".to_owned())
     };
     moment(&format!("-{}", typed.trim()), 0)
         .map(|ago| now.saturating_sub(ago))
-        .or_else(|_| moment(typed, now))
-        .map_err(invalid)
+        .ok()
+        .or_else(|| moment_in(calendar, typed, now))
+        .ok_or_else(invalid)
 }
 
 fn status_of(error: &SilenceError) -> StatusCode {
@@ -106,7 +108,7 @@ pub(super) async fn create(request: RequestContext, body: String) -> Response {
         let alerts = request.site.alerts.as_ref().ok_or(SilenceError::NotFound)?;
         let silence = Silence {
             rule: request.get("rule").unwrap_or_default().to_owned(),
-            until: end_of(fields.get("until"), request.now)?,
+            until: end_of(request.calendar(), fields.get("until"), request.now)?,
             author: fields.text("author").unwrap_or_default(),
             reason: fields.text("reason").unwrap_or_default(),
             labels: labels_of(&request),
@@ -149,8 +151,8 @@ fn form(request: &RequestContext, fields: &Fields, error: Option<&SilenceError>)
         label { "Reason" input name="reason" value=(fields.get("reason")) required maxlength=(REASON_MAX) autocomplete="off" autofocus; }
         div.row {
             label {
-                span { "End: a duration, or a time in " span.zone-name { "UTC" } }
-                input name="until" value=(fields.get("until")) placeholder="2h" data-time autocomplete="off" spellcheck="false";
+                span { "End: a duration, or a time in " (request.calendar().name()) }
+                input name="until" value=(fields.get("until")) placeholder="2h" autocomplete="off" spellcheck="false";
             }
             @if request.rights.user().is_none() {
                 label { "Your name" input name="author" value=(fields.get("author")) required maxlength=(AUTHOR_MAX) autocomplete="name"; }

@@ -57,7 +57,8 @@ impl Inbox {
     ) -> Result<Inbox, ViewError> {
         let range = request.range.clone();
         let run = request.runner();
-        let mut all = exceptions::find(&run, &range, Some(range.bucket_seconds(BUCKETS))).await?;
+        let bucket = request.calendar().bucket_sql(range.bucket_seconds(BUCKETS), "timestamp");
+        let mut all = exceptions::find(&run, &range, Some(&bucket)).await?;
         all.retain(is_wanted);
         let history = exceptions::add_history(&run, &mut all, exceptions::history_start(&range)..range.start).await;
         let marks = exceptions::add_marks(library, &mut all).await;
@@ -145,7 +146,7 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
     let with = |statuses: &[Status]| Vec::from_iter(inbox.all.iter().filter(|it| statuses.contains(&status(it))));
     let listed = with(chosen.1);
     let bucket = request.range.bucket_seconds(BUCKETS);
-    let starts = request.range.bucket_starts(bucket);
+    let starts = request.bucket_starts(bucket);
     let advice = match search {
         "" => "Exceptions are found in error messages, in the warnings of failed requests, and in failed spans.",
         _ => "Only those that match the search are listed.",

@@ -3,7 +3,7 @@ use super::{Inbox, PATH, badge, decided, decisions, to_the_second};
 use crate::cell::ago;
 use crate::part::bars::{Bar, bars};
 use crate::part::block;
-use crate::part::chart::{Chart, Series, Shape};
+use crate::part::chart::{Chart, Links, Series, Shape};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{self, visible, visible_plain};
@@ -167,7 +167,7 @@ fn frame(frame: &Frame<'_>) -> Markup {
 fn trend(request: &RequestContext, exception: &Exception) -> Markup {
     let range = &request.range;
     let bucket = range.bucket_seconds(super::BUCKETS);
-    let times = range.bucket_starts(bucket);
+    let times = request.bucket_starts(bucket);
     let values = times.iter().map(|at| Some(exception.trend.get(at).map_or(0.0, |count| *count as f64))).collect();
     let chart = Chart {
         caption: format!("Occurrences per {}", span(bucket as f64)),
@@ -177,7 +177,8 @@ fn trend(request: &RequestContext, exception: &Exception) -> Markup {
         range: Some((range.start, range.end)),
         ..Chart::default()
     };
-    chart.show()
+    let links = Links { bucket: bucket * 1_000_000, ..Links::default() };
+    html! { (chart.show_linked(&links)) (block::incomplete(request, range.start, &chart.times, bucket)) }
 }
 
 /// The occurrences by `version` or by `host`.

@@ -61,7 +61,7 @@ pub(super) fn stream(request: RequestContext, statement: Statement) -> BoxStream
 type Pieces = mpsc::Sender<String>;
 
 async fn run(request: &RequestContext, statement: &Statement, pieces: &Pieces) {
-    let prepared = statement.over(&request.range);
+    let prepared = statement.over(&request.range).in_zone(request.calendar());
     let began = Instant::now();
     if let Err(error) = try_run(request, statement, &prepared, began, pieces).await {
         say(pieces, failed(&prepared.filled, error, began.elapsed())).await;

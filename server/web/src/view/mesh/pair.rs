@@ -107,15 +107,16 @@ async fn course(
     let interval = interval.rows().next().and_then(|row| row["seconds"].number()).unwrap_or_default();
     // An empty bucket is a gap, so buckets must be at least as long as the interval between rows.
     let bucket = request.range.bucket_seconds(BUCKETS).max(interval.ceil() as i64);
+    let at = request.calendar().bucket_sql(bucket, "timestamp");
     let sql = format!(
-        "select time_bucket(interval '{bucket} seconds', timestamp) as at, {LINE} as what, {value} as value \
+        "select {at} as at, {LINE} as what, {value} as value \
          from pings where {condition} group by 1, 2"
     );
     let rows = request.query(&sql).await?;
     // Leave gaps where nothing was measured: an outage must not look like a straight line.
     let pivot =
         Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing: Missing::Gap };
-    let mut chart = pivot.chart(&rows, &request.range)?;
+    let mut chart = pivot.chart_for(&rows, request)?;
     chart.caption = title.to_owned();
     chart.unit = unit.to_owned();
     let links = Links::by_name(&chart, bucket, |name| {

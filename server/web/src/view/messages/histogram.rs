@@ -34,8 +34,9 @@ pub(in crate::view) async fn by_severity(request: RequestContext) -> Result<Mark
 async fn over_time(request: &RequestContext, search: &Search, by: &'static str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
     let condition = search.condition(request);
+    let at = request.calendar().bucket_sql(bucket, "timestamp");
     let sql = format!(
-        "select time_bucket(interval '{bucket} seconds', timestamp) as at, {by}, count(*) as messages from messages \
+        "select {at} as at, {by}, count(*) as messages from messages \
          where {condition} group by 1, 2"
     );
     let rows = request.query(&sql).await?;
@@ -47,6 +48,7 @@ async fn over_time(request: &RequestContext, search: &Search, by: &'static str) 
             p.note { strong { (counted(total as u64, "message")) } ", in buckets of " (metlog_reports::number::span(bucket as f64)) ". Click a bar, or drag to zoom." }
         }
         (chart.show_linked(&links))
+        (block::incomplete(request, request.range.start, &chart.times, bucket))
     })
 }
 
@@ -59,7 +61,7 @@ fn chart(
 ) -> Result<(Chart, Links), ViewError> {
     let pivot =
         Pivot { time: "at", name: Some(by), values: vec!["messages"], bucket_seconds: bucket, missing: Missing::Zero };
-    let mut chart = pivot.chart(rows, &request.range)?;
+    let mut chart = pivot.chart_for(rows, request)?;
     if by == "severity" {
         // Most severe first.
         chart.series.sort_by(|one, two| one.name.cmp(&two.name));

@@ -5,7 +5,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::html;
-use metlog_reports::parameter::{fill, of_range};
+use metlog_reports::parameter::{fill, of_range, time_zone};
 
 pub(super) fn show(request: &RequestContext, condition: &str) -> Page {
     let mut page = request.page("Logs");
@@ -17,7 +17,9 @@ pub(super) fn show(request: &RequestContext, condition: &str) -> Page {
         } }
     });
     // Like any query in Explore, it runs with the reader's permissions.
-    let condition = fill(condition, &of_range(&request.range)).sql;
+    let mut values = of_range(&request.range);
+    values.push(time_zone(request.calendar()));
+    let condition = fill(condition, &values).sql;
     let condition = format!("{} and ({condition})", request.range.condition("timestamp"));
     let search = Search::of(request, PATH);
     let request = request.clone();

@@ -15,8 +15,9 @@ use arrow::array::RecordBatch;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 use metlog_reports::alert::{Labels, Phase, Rule, values};
+use metlog_reports::calendar::Calendar;
 use metlog_reports::number::span;
-use metlog_reports::parameter::Value;
+use metlog_reports::parameter::{Value, time_zone};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::statement::{Language, Prepared, Statement};
 use std::collections::BTreeMap;
@@ -60,8 +61,9 @@ fn fits(rule: &Rule, range: &Range) -> bool {
 
 /// A report's query with the buckets of its alert, whatever the time range, unless they are too many.
 pub(super) fn with_its_buckets(report: &Report, query: &Statement, range: &Range) -> Statement {
-    let seconds = rule_of(report).filter(|rule| fits(rule, range)).and_then(|rule| rule.bucket_seconds());
-    query.with(seconds.map(|seconds| ("bucket".to_owned(), Value::Seconds(seconds))).as_slice())
+    let Some(rule) = rule_of(report).filter(|rule| fits(rule, range)) else { return query.clone() };
+    let bucket = rule.bucket_seconds().map(|seconds| ("bucket".to_owned(), Value::Seconds(seconds)));
+    query.with(bucket.as_slice()).with(&[time_zone(Calendar::default())])
 }
 
 /// The query for a chart of the values that a report's alert compares, and the rule to mark in it.

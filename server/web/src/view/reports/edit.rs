@@ -219,7 +219,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     let mut titled = draft.fields.clone();
     titled.set("title", draft.fields.text("title").unwrap_or_else(|| "Preview".to_owned()));
     let read = form::read(&titled);
-    if let Ok(range) = Range::read(draft.fields.get("from"), "now", request.now) {
+    if let Ok(range) = Range::read_in(request.calendar(), draft.fields.get("from"), "now", request.now) {
         request.range = range;
     }
     let mut page = request.page(match draft.base() {

@@ -2,7 +2,7 @@
 pub(super) use super::reader::Problem;
 use super::reader::{Reader, line_of};
 use crate::part::style::Style;
-use metlog_reports::parameter::OF_GRAFANA;
+use metlog_reports::parameter::{OF_GRAFANA, TIME_ZONE};
 use metlog_reports::saved::Item;
 use metlog_reports::statement::{Language, Statement};
 use toml::Spanned;
@@ -118,7 +118,8 @@ pub(super) const SUMMARIES: [(&str, Summary, &str); 5] = [
 
 /// True for a parameter that the time range fills in.
 pub(super) fn is_built_in(name: &str) -> bool {
-    ["from", "to", "bucket", metlog_reports::exceptions::PARAMETER].contains(&name) || OF_GRAFANA.contains(&name)
+    ["from", "to", "bucket", TIME_ZONE, metlog_reports::exceptions::PARAMETER].contains(&name)
+        || OF_GRAFANA.contains(&name)
 }
 
 /// Names reserved by the time range.

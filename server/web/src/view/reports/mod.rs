@@ -238,6 +238,7 @@ async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Re
     let mut origin = Origin::new(request, query);
     origin.rule = charted.as_ref().map(|(_, rule)| rule);
     origin.style = settings.style.clone();
+    let notes = html! { (notes) (origin.incomplete(&rows)) };
     let drawn = match settings.kind == ChartKind::Number || (settings.kind == ChartKind::Auto && number::is_one(&rows))
     {
         true => Some(number::draw(&settings, &rows, &origin, query).await?),

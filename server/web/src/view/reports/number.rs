@@ -84,7 +84,7 @@ fn over_time(
             }
             Summary::Last => (Some(last), html! { "latest" }),
             Summary::Sum => (Some(all.sum()), html! { "total" }),
-            Summary::Mean => (Some(all.clone().sum::<f64>() / all.count() as f64), html! { "mean" }),
+            Summary::Mean => (Some(all.clone().sum::<f64>() / all.count() as f64), html! { "mean of the points" }),
             Summary::Min => (all.reduce(f64::min), html! { "lowest" }),
             Summary::Max => (all.reduce(f64::max), html! { "highest" }),
         };

@@ -12,7 +12,7 @@ use metlog_model::table::Table;
 use metlog_reports::number::rounded;
 
 const RANGE: &str = "timestamp >= :from and timestamp < :to";
-const BUCKET: &str = "time_bucket(:bucket, timestamp)";
+const BUCKET: &str = "calendar_bucket(:bucket, timestamp, :time_zone)";
 
 /// What a chart shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,6 +8,7 @@ use crate::query::{ResultSet, Row, ViewError};
 use crate::request::RequestContext;
 use crate::view::traces::figures::percent_of;
 use metlog_model::table::Table;
+use metlog_reports::calendar::Calendar;
 use metlog_reports::range::Range;
 use std::collections::BTreeMap;
 
@@ -142,14 +143,14 @@ impl Groups {
     }
 
     /// Metrics by buckets of this length. A longer window is spread over the buckets up to its end.
-    pub(super) fn by_window(&self, bucket_seconds: i64) -> BTreeMap<i64, Periods<Totals>> {
+    pub(super) fn by_window(&self, calendar: Calendar, bucket_seconds: i64) -> BTreeMap<i64, Periods<Totals>> {
         let mut groups: BTreeMap<i64, Periods<Totals>> = BTreeMap::new();
         for row in self.0.rows() {
             let (period, totals) = Totals::read(&row);
             let end = row["subject"].time().unwrap_or_default();
             let buckets = (row["seconds"].number().unwrap_or_default() / bucket_seconds as f64).round().max(1.0);
             for back in 0..(buckets as i64).min(SPREAD_MAX) {
-                let slot = &mut groups.entry(end - back * bucket_seconds * 1_000_000).or_default()[period];
+                let slot = &mut groups.entry(calendar.shifted(bucket_seconds, end, -back)).or_default()[period];
                 let count = slot.count + totals.count / buckets;
                 // A bucket's own percentiles take precedence.
                 *slot = Totals { count, ..if back == 0 || slot.count == 0.0 { totals } else { *slot } };

@@ -27,7 +27,7 @@ fn bucket_seconds(request: &RequestContext) -> i64 {
 
 /// The SQL expression for the point in the charts that a time belongs to.
 pub(super) fn bucket(request: &RequestContext, time: &str) -> String {
-    format!("time_bucket(interval '{} seconds', {time})", bucket_seconds(request))
+    request.calendar().bucket_sql(bucket_seconds(request), time)
 }
 
 /// What the charts are drawn from, by bucket.
@@ -136,7 +136,7 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
                 let by = bucket(request, "timestamp - interval '1 microsecond'");
                 let groups =
                     Rows::Metrics(service.metric("timer", name)).totals(request, &service.periods, &by).await?;
-                groups.by_window(bucket_seconds(request))
+                groups.by_window(request.calendar(), bucket_seconds(request))
             }
             source => {
                 let rows = match source {
@@ -156,13 +156,15 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let request = &service.request;
     let range = &service.request.range;
     let length = bucket_seconds(request) * 1_000_000;
-    let times = range.bucket_starts(bucket_seconds(request));
+    let times = request.bucket_starts(bucket_seconds(request));
+    let calendar = request.calendar();
+    let shifted = |at: i64, count: i64| calendar.shifted(bucket_seconds(request), at, count);
     // By whole buckets, since those of both periods start at multiples of their length.
-    let shifts = [0, (range.end - range.start + length / 2) / length * length];
+    let shifts = [0, (range.end - range.start + length / 2) / length];
     // A period cuts its first and last bucket, and a small part of one gives a wild rate.
     let seconds = |period: usize, at: i64| {
         let within = &service.periods[period];
-        let covered = (at + length).min(within.end).min(request.now) - at.max(within.start);
+        let covered = shifted(at, 1).min(within.end).min(request.now) - at.max(within.start);
         (2 * covered >= length.min(within.end - within.start)).then_some(covered as f64 / 1e6)
     };
     let lines: Vec<_> = lines
@@ -173,7 +175,7 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let mut series = Vec::new();
     for (period, suffix) in ["", ", previous period"].into_iter().enumerate().take(1 + usize::from(has_previous)) {
         for (name, rows, value) in &lines {
-            let starts = times.iter().map(|at| at - shifts[period]);
+            let starts = times.iter().map(|at| shifted(*at, -shifts[period]));
             let values = starts
                 .map(|at| value(rows.get(&at).map(|totals| totals[period]).unwrap_or_default(), seconds(period, at)));
             series.push(Series { name: format!("{name}{suffix}"), values: values.collect() });

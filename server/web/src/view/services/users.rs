@@ -1,4 +1,4 @@
-//! A service's unique users on each day in UTC, as the report of that name counts them.
+//! A service's unique users on each of the reader's days, as the report of that name counts them.
 use super::service::{Service, filter};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
@@ -9,10 +9,10 @@ use maud::{Markup, html};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::term;
-use metlog_reports::number::readable;
+use metlog_reports::calendar::DAY_SECONDS;
 use std::collections::BTreeMap;
 
-const DAY: i64 = 86_400_000_000;
+const DAY: i64 = DAY_SECONDS * 1_000_000;
 /// Days shown, however short the time range.
 const DAYS_MIN: i64 = 7;
 /// Days shown, however long it is.
@@ -28,9 +28,11 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
         let advice = "Counting reads at least a week of messages. Without a field, the usual ones are tried.";
         return Ok(html! { p.note { (advice) } (form(&service, "")) });
     }
-    let midnight = |micros: i64| micros - micros.rem_euclid(DAY);
+    let calendar = request.calendar();
+    let midnight = |micros: i64| calendar.start(DAY_SECONDS, micros);
+    let shifted = |day: i64, count: i64| calendar.shifted(DAY_SECONDS, day, count);
     let end = request.range.end.min(request.now);
-    let last_week = midnight(end - 1) - (DAYS_MIN - 1) * DAY;
+    let last_week = shifted(midnight(end - 1), 1 - DAYS_MIN);
     let days = pinned(midnight(request.range.start.max(end - DAYS_MAX * DAY)).min(last_week), end);
     let own = filter(Table::Messages, &service.rows(""))?.to_sql();
     let messages = format!("messages where {} and {own}", days.condition("timestamp"));
@@ -39,8 +41,9 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
         None => find_field(&service, &messages).await?,
     };
     let sql = format!(
-        "select day, count(id) as users, sum(n) as messages from (select time_bucket(interval '1 day', timestamp) as day, \
+        "select day, count(id) as users, sum(n) as messages from (select {} as day, \
            fields[{}] as id, count(*) as n from {messages} group by 1, 2) where id is not null group by 1",
+        calendar.bucket_sql(DAY_SECONDS, "timestamp"),
         string(field)
     );
     let rows = request.query(&sql).await?;
@@ -52,22 +55,22 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
         let advice = "Users are counted by a field of the messages. Name yours below.";
         return Ok(html! { (block::empty("No messages with a user ID.", advice)) (form(&service, field)) });
     };
-    let times: Vec<i64> = (first.min(last_week)..end).step_by(DAY as usize).collect();
+    let times = calendar.starts(DAY_SECONDS, first.min(last_week)..end);
     let of_day = |day: i64| counts.get(&day).copied().unwrap_or_default();
     let series =
         vec![Series { name: "users".to_owned(), values: times.iter().map(|day| Some(of_day(*day)[0])).collect() }];
-    let range = times.first().map(|first| (*first, midnight(end - 1) + DAY));
+    let range = times.first().map(|first| (*first, shifted(midnight(end - 1), 1)));
     let with_user = service.rows(&term(&format!("fields.{field}"), "~", ""));
     let behind =
         Links { bucket: DAY, all: link(request, &days, "/messages", &[("filter", &with_user)]), series: Vec::new() };
     let rows = html! { @for (&day, &[users, messages]) in counts.iter().rev() {
-        @let ranges = [pinned(day, end.min(day + DAY)), pinned(day - DAY, day)];
-        @let is_whole = day + DAY <= end;
-        @let previous = (is_whole && day > days.start).then(|| of_day(day - DAY));
+        @let ranges = [pinned(day, end.min(shifted(day, 1))), pinned(shifted(day, -1), day)];
+        @let is_whole = shifted(day, 1) <= end;
+        @let previous = (is_whole && day > days.start).then(|| of_day(shifted(day, -1)));
         @let links = ranges.each_ref().map(|range| link(request, range, "/reports/unique-users", &[("service", &service.name), ("field", field)]));
         @let rows = ranges.each_ref().map(|range| link(request, range, "/messages", &[("filter", &with_user)]));
         tr {
-            th.t scope="row" { (readable(day).trim_end_matches(" 00:00:00")) @if !is_whole { span.note { " so far" } } }
+            th.t scope="row" { (calendar.date(day)) @if !is_whole { span.note { " so far" } } }
             (Measure { unit: Unit::Count, values: [Some(users), previous.map(|[users, _]| users)], links }.cell())
             (Measure { unit: Unit::Count, values: [Some(messages), previous.map(|[_, messages]| messages)], links: rows }.cell())
         }
@@ -76,7 +79,7 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
         div.grid {
             div { (Chart { caption: "Unique users per day".to_owned(), shape: Shape::Stack, times, series, range, ..Chart::default() }.show_linked(&behind)) }
             div {
-                (super::table("Users by day", &["day (UTC)"], &["users", "their messages"], &[], rows))
+                (super::table("Users by day", &[&format!("day ({})", calendar.name())], &["users", "their messages"], &[], rows))
                 p.note { "Distinct values of the field " code { (visible(field)) } ". Changes are from the day before." }
                 (form(&service, field))
             }

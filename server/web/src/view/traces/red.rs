@@ -29,7 +29,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.later(if service.is_some() { "Operations" } else { "Services" }, async move { table(&asking).await });
     page.begin("grid three");
     for (title, value, unit) in [
-        ("Rate", ":calls / :seconds", "/s"),
+        ("Rate", ":calls", "/s"),
         ("Error rate", "100.0 * :errors / :calls", "%"),
         ("95th percentile duration", "p95", "ms"),
     ] {
@@ -124,17 +124,25 @@ async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) 
     let bucket = request.range.bucket_seconds(BUCKETS);
     let column = if request.get("service").is_some() { "name" } else { "service" };
     let [calls, errors] = counts(request);
-    let value = value.replace(":seconds", &format!("{bucket}.0")).replace(":calls", calls).replace(":errors", errors);
+    let value = value.replace(":calls", calls).replace(":errors", errors);
     let condition = condition(request);
     let busiest = format!("select {column} from spans where {condition} group by 1 order by count(*) desc limit 8");
-    let at = format!("time_bucket(interval '{bucket} seconds', timestamp)");
+    let at = request.calendar().bucket_sql(bucket, "timestamp");
     let totals =
         durations::of_spans(&[(&at, "at"), (column, "what")], &format!("{condition} and {column} in ({busiest})"));
     let sql = format!("select at, what, {value} as value from ({totals})");
     let rows = request.query(&sql).await?;
     let missing = if unit == "/s" { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing };
-    let mut chart = pivot.chart(&rows, &request.range)?;
+    let mut chart = pivot.chart_for(&rows, request)?;
+    for series in chart.series.iter_mut().filter(|_| unit == "/s") {
+        // The range cuts its first and last bucket, and days differ in length.
+        for (start, value) in chart.times.iter().zip(&mut series.values) {
+            let end = request.calendar().shifted(bucket, *start, 1).min(request.range.end);
+            let seconds = (end - request.range.start.max(*start)) as f64 / 1e6;
+            *value = value.map(|count| count / seconds.max(1.0));
+        }
+    }
     let scaled = if is_scaled(request) && unit != "ms" { ", scaled by sampling probability" } else { "" };
     chart.caption = format!("{title} by {column}{scaled}");
     chart.unit = unit.to_owned();
