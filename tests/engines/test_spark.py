@@ -64,6 +64,8 @@ def test_example_on_several_executors_and_s3_equals_the_built_in_reports(warehou
         "unique-users": built_in_report(warehouse, "unique-users"),
         "request-time": built_in_report(warehouse, "request-time", name="'request'", step="interval '1 hour'"),
     }
+    # The example does not repeat the timer's name.
+    expected["request-time"] = [(time, *numbers) for time, _, *numbers in expected["request-time"]]
     assert len(expected["unique-users"]) == 2 and sum(row[-1] for row in expected["request-time"]) == 80
     files, warehouse.store_options = create_bucket(seaweedfs, "logs")
     pyarrow.fs.copy_files(str(warehouse.root), "logs/metlog", destination_filesystem=files)

@@ -53,8 +53,9 @@ def test_histograms_are_times_only_in_one_unit_of_time(metlog):
     slowest = sorted((timer["name"], timer["mean"]) for timer in report("slowest-names"))
     assert slowest == [("shop.duration", 2000), ("shop.mixed", 2), ("shop.mixed", 2000)]
     for unit, expected in [("ms", (2, 30)), ("s", (2000, 35))]:
-        assert [(hour["mean"], hour["requests"]) for hour in report(f"request-time?unit={unit}")] == [expected]
-    [mixed] = report("request-time")
+        [hour] = report(f"request-time?name=%25&unit={unit}")
+        assert (hour["mean"], hour["requests"]) == expected
+    [mixed] = report("request-time?name=%25")
     assert [mixed["mean"], mixed["requests"]] == pytest.approx([(30 * 2 + 35 * 2000) / 65, 65])
     assert [mixed["p50"], mixed["p99"]] == pytest.approx([2000, 2000], rel=0.021)
     [seconds] = report("request-time?name=shop.duration")

@@ -21,11 +21,28 @@ pub(crate) fn link(request: &RequestContext, label: &str, fields: &[(&str, &str)
 /// The three ways to keep a query, with these fields filled in; nothing for users who cannot save.
 pub(crate) fn links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
     let without_threshold = Vec::from_iter(fields.iter().copied().filter(|(name, _)| *name != "alert.threshold"));
+    links_to(request, Forms { panel: &without_threshold, alert: fields })
+}
+
+/// The fields of the forms for a panel or a report, and for an alert.
+pub(crate) struct Forms<'f> {
+    pub(crate) panel: &'f [(&'f str, &'f str)],
+    pub(crate) alert: &'f [(&'f str, &'f str)],
+}
+
+/// Like [`links`], with a query of its own for the alert.
+pub(crate) fn links_to(request: &RequestContext, Forms { panel, alert }: Forms<'_>) -> Markup {
     html! { @if request.rights.can_edit() {
-        a.button.save href=(request.link_with_range(NEW_ALERT, fields)) { "Alert on this" } " "
-        (link(request, ADD_TO_DASHBOARD, &without_threshold)) " "
-        (link(request, "Save as report", &without_threshold))
+        (alert_link(request, alert)) " "
+        (link(request, ADD_TO_DASHBOARD, panel)) " "
+        (link(request, "Save as report", panel))
     } }
+}
+
+/// A link to the form for an alert. It drops the range on screen, which would set the length of the alert's buckets.
+pub(crate) fn alert_link(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
+    let fields = [fields, &[("from", ""), ("to", "")]].concat();
+    html! { a.button.save href=(request.link(NEW_ALERT, &fields)) { "Alert on this" } }
 }
 
 /// The ways to keep a query that counts, over time, the rows of a table that meet a condition. An alert fires on the

@@ -117,7 +117,7 @@ fn alert_link(request: &RequestContext) -> String {
     let fields = [
         ("title", "New exceptions"),
         ("sql", &sql),
-        ("from", "-15m"),
+        ("from", "-12h"),
         ("to", ""),
         ("chart.type", "none"),
         ("alert.threshold", "0"),

@@ -3,6 +3,7 @@
 //! `histogram`, `fields`, and `rows` or `patterns` are parts with their own queries, `row` is one message with its
 //! neighbours, and `message` is the message type they share.
 mod context;
+mod facets;
 mod fields;
 mod histogram;
 mod message;

@@ -16,6 +16,7 @@ use futures::{StreamExt, stream};
 use maud::{Markup, html};
 use metlog_reports::alert::{Labels, Phase, Rule, values};
 use metlog_reports::calendar::Calendar;
+use metlog_reports::exceptions;
 use metlog_reports::number::span;
 use metlog_reports::parameter::{Value, time_zone};
 use metlog_reports::range::{Micros, Range};
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 /// Maximum evaluations for a chart of a rule's past. Each is a query.
 const EVALUATIONS_MAX: i64 = 60;
-const CONCURRENT_EVALUATIONS: usize = 2;
+pub(super) const CONCURRENT_EVALUATIONS: usize = 2;
 /// The earlier evaluations are left out after this time.
 const TIME_MAX: Duration = Duration::from_secs(5);
 /// So many windows are shown if the time range is a single one, as that of a notification's link.
@@ -133,7 +134,9 @@ pub(super) async fn replay(request: RequestContext, rule: Rule) -> Markup {
 async fn past_values(request: &RequestContext, rule: &Rule) -> Result<Markup, ViewError> {
     let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
     let Statement { language, text } = rule.statement();
-    if language == Language::Sql && !language.names(&text).contains(&"to") {
+    if language == Language::Sql
+        && !language.names(&text).iter().any(|name| ["to", exceptions::PARAMETER].contains(name))
+    {
         return Ok(
             html! { p.note { "Its past cannot be shown, because the query does not end at " code { ":to" } "." } },
         );

@@ -1,6 +1,7 @@
 //! Creating, copying, changing and deleting a saved report, with a preview of its result and its alert.
 use super::catalog::ReportCatalog;
 use super::draft::{self, Draft, Fields, not_found, refusal};
+use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, pasted};
 use crate::part::block;
 use crate::part::save::FOR_DASHBOARD;
@@ -37,13 +38,18 @@ const EXAMPLE: [(&str, &str); 4] = [
 
 /// The form for a new alert: an example, unless the URL has the fields.
 pub(in crate::view) async fn new_alert(library: Library, mut request: RequestContext) -> Response {
-    if request.get("alert.threshold").is_none() {
+    let is_suggested = request.get(SUGGEST).is_some();
+    if request.get("alert.threshold").is_none() && !is_suggested {
         request.parameters.push((form::IS_EXAMPLE.to_owned(), "true".to_owned()));
     }
     for (name, value) in EXAMPLE {
         if request.get(name).is_none() {
             request.parameters.insert(0, (name.to_owned(), value.to_owned()));
         }
+    }
+    if is_suggested && request.rights.can_edit() {
+        let threshold = threshold::suggested(&request, Fields(request.parameters.clone())).await;
+        request.parameters.insert(0, ("alert.threshold".to_owned(), threshold.unwrap_or_default()));
     }
     new(library, request).await
 }
@@ -64,7 +70,9 @@ fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
     let mut of_threshold = EXAMPLE.iter().filter(|(name, _)| matches!(*name, "alert.comparison" | "alert.threshold"));
     let is_example = fields.find(form::IS_EXAMPLE).is_some() && of_threshold.all(|(name, it)| fields.get(name) == *it);
     let is_promql = form::language(&fields) == Language::Promql;
-    if is_promql && request.path == NEW_ALERT && (is_example || fields.text("alert.threshold").is_none()) {
+    // The query of a chart is no condition.
+    let is_condition = is_promql && request.get(SUGGEST).is_none();
+    if is_condition && request.path == NEW_ALERT && (is_example || fields.text("alert.threshold").is_none()) {
         fields.set("alert.comparison", form::ANY);
         fields.set("alert.threshold", "");
     }
@@ -153,7 +161,7 @@ async fn until_listed(request: &RequestContext, draft: &Draft) {
 }
 
 /// A report opens on a range that ends now, so a fixed one becomes its length.
-fn relative(range: &Range) -> String {
+pub(in crate::view) fn relative(range: &Range) -> String {
     let is_relative = moment(&range.from, 0) != moment(&range.from, 86_400_000_000);
     if is_relative && range.to == "now" {
         return range.from.clone();

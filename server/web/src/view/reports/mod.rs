@@ -3,7 +3,7 @@
 //! `file` parses a report file with `reader`, `catalog` finds all reports (built in, in the owner's folder and saved), `fields` turns
 //! parameters and their `choices` into a form and input into values, and `draw` and `number` show the result. `edit`
 //! saves reports, with the fields of `form`, a `pasted` Prometheus rule, and what `draft` shares with dashboards.
-//! `alert` shows a report's rule.
+//! `alert` shows a report's rule, and `threshold` suggests one.
 mod alert;
 pub(super) mod catalog;
 pub(super) mod choices;
@@ -17,6 +17,7 @@ pub(super) mod form;
 mod number;
 mod pasted;
 mod reader;
+pub(super) mod threshold;
 
 use crate::cell::Cell;
 use crate::part::alert::runbook;

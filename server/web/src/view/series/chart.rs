@@ -1,5 +1,6 @@
 //! Charts of the selected names, one per unit, since milliseconds and counts cannot share an axis.
-use super::choice::{By, Choice, EVERY_MIN};
+use super::choice::Choice;
+use super::queries::{Plot, ROWS_MAX, list};
 use super::statistic::Statistic;
 use crate::part::chart::{Chart, Links, Series};
 use crate::part::pivot::{Missing, Pivot};
@@ -20,8 +21,6 @@ use std::collections::BTreeMap;
 const FIRST_NAMES: usize = 3;
 /// Maximum tags offered.
 const TAGS_MAX: usize = 50;
-/// Maximum rows read per chart, at one row per series and bucket.
-const ROWS_MAX: usize = 100_000;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {
     let asking = request.clone();
@@ -47,10 +46,9 @@ async fn charts(request: &RequestContext, mut choice: Choice) -> Result<Markup, 
             names.iter().map(String::as_str).filter(|name| choice.names.iter().any(|other| other == name)).collect();
         let statistics = if choice.statistics.is_empty() { Statistic::usual(kind) } else { choice.statistics.clone() };
         if !names.is_empty() {
+            let plot = Plot { choice: &choice, kind, names: &names, statistics: &statistics };
             // Show this kind even if another one fails.
-            shown.push(
-                drawn(request, &choice, kind, &names, &statistics).await.unwrap_or_else(|error| block::error(&error)),
-            );
+            shown.push(drawn(request, &plot).await.unwrap_or_else(|error| block::error(&error)));
         }
     }
     Ok(html! {
@@ -91,95 +89,48 @@ async fn tags(request: &RequestContext, choice: &Choice) -> Result<Vec<String>, 
     Ok(request.query(&sql).await?.rows().map(|row| row["tag"].text()).collect())
 }
 
-fn list<'a>(texts: impl Iterator<Item = &'a str>) -> String {
-    texts.map(sql::string).collect::<Vec<_>>().join(", ")
-}
-
-/// The SQL for the name of a line.
-fn line_name(choice: &Choice) -> String {
-    match &choice.by {
-        By::Nothing => "name".to_owned(),
-        By::Host => "concat(name, ' ', hostname)".to_owned(),
-        By::Tag(tag) => format!("concat(name, ' ', coalesce(tags[{}], '(none)'))", sql::string(tag)),
-    }
-}
-
-/// A link that saves the chart as a report, whose query does by itself what [`chart`] does to the rows.
-fn save_link(
-    request: &RequestContext,
-    choice: &Choice,
-    kind: &str,
-    names: &[&str],
-    statistics: &[Statistic],
-    unit: &str,
-) -> Markup {
-    let is_total =
-        statistics.iter().any(|statistic| matches!(statistic, Statistic::Rate | Statistic::Count | Statistic::Sum));
-    // A total depends on the length of its bucket, so a threshold must see the one that the chart has.
-    let is_fixed = is_total || request.get("every").is_some();
-    let bucket = match is_fixed {
-        true => format!("interval '{} seconds'", choice.every),
-        false => format!("greatest(:bucket, interval '{EVERY_MIN} seconds')"),
-    };
-    let value = |statistic: &Statistic| {
-        let per_second =
-            if *statistic == Statistic::Rate { format!(" / extract(epoch from {bucket})") } else { String::new() };
-        format!("{}{per_second} as \"{}\"", statistic.sql(), statistic.name())
-    };
-    // Totals of the incomplete buckets at both ends are too low, which would raise false alerts.
-    let complete = if is_total { format!("\nwhere time >= :from and time + {bucket} <= :to") } else { String::new() };
-    let sql = format!(
-        "select * from (\n  select time_bucket({bucket}, timestamp - interval '1 microsecond') as time,\n         {} as series,\n         {}\n  \
-         from metrics\n  where timestamp > :from and timestamp <= :to and kind = {} and name in ({}) and ({})\n  group by 1, 2){complete}\norder by 1, 2",
-        line_name(choice),
-        statistics.iter().map(value).collect::<Vec<_>>().join(",\n         "),
-        sql::string(kind),
-        list(names.iter().copied()),
-        choice.filter.to_sql(),
-    );
+/// The links that keep the chart as a report, a panel or an alert.
+fn save_links(request: &RequestContext, plot: &Plot<'_>, unit: &str) -> Markup {
+    let Plot { choice, names, statistics, .. } = *plot;
+    let is_chosen = request.get("every").is_some();
+    // A total depends on the length of its bucket, so a report must have the one that the chart has.
+    let is_fixed = is_chosen || statistics.iter().any(Statistic::is_total);
     let title = format!("{}: {}", names.join(", "), titles(statistics));
     let values = statistics.iter().map(Statistic::name).collect::<Vec<_>>().join("\n");
-    // An alert's window must hold a complete bucket.
-    let window = if is_fixed && 2 * choice.every > 300 { format!("{}s", 2 * choice.every) } else { String::new() };
-    let fields = [
-        ("title", &*title),
-        ("sql", &sql),
-        ("chart.type", "line"),
-        ("chart.time", "time"),
-        ("chart.name", "series"),
-        ("chart.values", &values),
-        ("chart.unit", unit),
-        ("alert.window", &window),
-    ];
-    save::links(request, &fields)
+    // If the report gets a threshold, its window must hold a complete bucket.
+    let two_buckets = if is_fixed && 2 * choice.every > 300 { format!("{}s", 2 * choice.every) } else { String::new() };
+    // Whoever chose to see counts per hour means a threshold per hour.
+    let is_per_interval = is_chosen && matches!(statistics.last(), Some(Statistic::Count | Statistic::Sum));
+    let window = if is_per_interval { format!("{}s", choice.every.max(60)) } else { String::new() };
+    let forms = save::Forms {
+        panel: &[
+            ("title", &title),
+            ("sql", &plot.for_report(is_fixed)),
+            ("chart.type", "line"),
+            ("chart.time", "time"),
+            ("chart.name", "series"),
+            ("chart.values", &values),
+            ("chart.unit", unit),
+            ("alert.window", &two_buckets),
+        ],
+        alert: &[
+            ("title", &title),
+            ("sql", &plot.for_alert()),
+            ("chart.type", "none"),
+            ("alert.column", values.lines().last().unwrap_or_default()),
+            ("alert.window", &window),
+        ],
+    };
+    save::links_to(request, forms)
 }
 
-/// The query for the names of one kind. A window belongs to the bucket containing its last instant.
-fn sql(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> String {
-    let name = line_name(choice);
-    let values = statistics.iter().map(|statistic| format!("{} as \"{}\"", statistic.sql(), statistic.name()));
-    format!(
-        "select time_bucket(interval '{} seconds', timestamp - interval '1 microsecond') as at, {name} as series, {}, \
-         max(window_seconds) as window_seconds from metrics where {} and kind = {} and name in ({}) group by 1, 2 order by 1 limit {ROWS_MAX}",
-        choice.every,
-        values.collect::<Vec<_>>().join(", "),
-        choice.found(request),
-        sql::string(kind),
-        list(names.iter().copied())
-    )
-}
-
-async fn drawn(
-    request: &RequestContext,
-    choice: &Choice,
-    kind: &str,
-    names: &[&str],
-    statistics: &[Statistic],
-) -> Result<Markup, ViewError> {
-    let sql = sql(request, choice, kind, names, statistics);
-    let (rows, units) = futures::try_join!(request.query(&sql), units(request, choice, kind, names, statistics))?;
-    let of_kind = format!("kind = {} and name in ({})", sql::string(kind), list(names.iter().copied()));
-    let (mut chart, links) = chart(request, choice, &rows, statistics, &of_kind)?;
+async fn drawn(request: &RequestContext, plot: &Plot<'_>) -> Result<Markup, ViewError> {
+    let Plot { choice, kind, names, statistics } = *plot;
+    let sql = plot.over_time(request);
+    let whole_sql = plot.whole_range(request);
+    let (rows, whole, units) =
+        futures::try_join!(request.query(&sql), request.query(&whole_sql), units(request, plot))?;
+    let (mut chart, links) = chart(request, plot, &rows)?;
     if let [unit] = units.as_slice() {
         chart.unit.clone_from(unit);
     }
@@ -188,13 +139,18 @@ async fn drawn(
         section.drawn-series {
             div.card-head {
                 h3 { (visible(&titles(statistics))) " of " (kind) "s, in buckets of " (span(choice.every as f64)) }
-                (save_link(request, choice, kind, names, statistics, &chart.unit))
+                (save_links(request, plot, &chart.unit))
             }
             (block::partial(rows.partial.as_deref()))
             @if units.len() > 1 { p.banner.warn { "These series have different units. Choose one with a filter such as " code { "tags.unit=s" } "." } }
             @if rows.len() == ROWS_MAX { (block::truncated(ROWS_MAX, None)) }
             (chart.show_linked(&links))
-            (ends(&chart, &links))
+            (block::incomplete(request, request.range.start, &chart.times, choice.every))
+            (ends(&chart, &links, &of_whole_range(request, statistics, &whole)))
+            @if statistics.iter().any(|statistic| matches!(statistic, Statistic::Percentile(_))) {
+                p.note { "Percentiles are estimates: accurate to 1%, and those of a histogram only to its buckets." }
+            }
+            @if kind == "set" { p.note { "A set counts distinct values within each flush interval, not across them." } }
             details.sql { summary { "SQL" } pre tabindex="0" { code { (visible(&sql)) } } p { a href=(request.link("/explore", &[("sql", &sql)])) { "Open in Explore" } } }
         }
     })
@@ -205,13 +161,8 @@ fn titles(statistics: &[Statistic]) -> String {
 }
 
 /// The units of a chart's values, up to two. A timer is in ms unless its tag `unit` names another, as OpenTelemetry's do.
-async fn units(
-    request: &RequestContext,
-    choice: &Choice,
-    kind: &str,
-    names: &[&str],
-    statistics: &[Statistic],
-) -> Result<Vec<String>, ViewError> {
+async fn units(request: &RequestContext, plot: &Plot<'_>) -> Result<Vec<String>, ViewError> {
+    let Plot { choice, kind, names, statistics } = *plot;
     if statistics.iter().all(|statistic| *statistic == Statistic::Rate) {
         return Ok(vec!["/s".to_owned()]);
     }
@@ -226,13 +177,8 @@ async fn units(
     Ok(request.query(&sql).await?.rows().map(|row| visible_plain(&row["unit"].text())).collect())
 }
 
-fn chart(
-    request: &RequestContext,
-    choice: &Choice,
-    rows: &ResultSet,
-    statistics: &[Statistic],
-    condition: &str,
-) -> Result<(Chart, Links), ViewError> {
+fn chart(request: &RequestContext, plot: &Plot<'_>, rows: &ResultSet) -> Result<(Chart, Links), ViewError> {
+    let Plot { choice, statistics, .. } = *plot;
     let values: Vec<String> = statistics.iter().map(Statistic::name).collect();
     let missing = if choice.is_filled { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot {
@@ -242,20 +188,20 @@ fn chart(
         bucket_seconds: choice.every,
         missing,
     };
-    let mut chart = pivot.chart(rows, &request.range)?;
-    let every = choice.every * 1_000_000;
+    let mut chart = pivot.chart_for(rows, request)?;
+    let calendar = request.calendar();
+    let end_of = |start: i64| calendar.shifted(choice.every, start, 1);
     // The first bucket may begin long before the range.
     let first = chart.times.first().copied().unwrap_or(request.range.start);
     chart.range = Some((request.range.start.min(first), request.range.end));
     let links = Links::by_name(&chart, choice.every, |series| {
-        let line = series.map(|series| format!(" and {} = {}", line_name(choice), sql::string(pivot.name_of(series))));
-        let filter = if choice.filter.is_all() { String::new() } else { format!(" and ({})", choice.filter.to_sql()) };
-        in_explore(request, Table::Metrics, &format!("{condition}{filter}{}", line.unwrap_or_default()))
+        let line = series.map(|series| format!(" and {} = {}", plot.line_name(), sql::string(pivot.name_of(series))));
+        in_explore(request, Table::Metrics, &format!("{}{}", plot.condition(), line.unwrap_or_default()))
     });
     let window = |row: Row| Some(((row["series"].text(), row["at"].time()?), row["window_seconds"].number()?));
     let windows: BTreeMap<(String, i64), f64> = rows.rows().filter_map(window).collect();
     // The last bucket is still open, so its count is incomplete.
-    let open = chart.times.partition_point(|at| at + every <= request.now);
+    let open = chart.times.partition_point(|at| end_of(*at) <= request.now);
     for series in &mut chart.series {
         let is_rate = match statistics {
             [one] => *one == Statistic::Rate,
@@ -268,31 +214,46 @@ fn chart(
             } else if is_rate {
                 let start = chart.times[at];
                 let window = windows.get(&(pivot.name_of(&series.name).to_owned(), start)).copied().unwrap_or_default();
-                *value = value.map(|count| count / seconds_covered(&request.range, start..start + every, window));
+                *value = value.map(|count| count / seconds_covered(&request.range, start..end_of(start), window));
             }
         }
     }
     Ok((chart, links))
 }
 
-/// Each series' last, minimum and maximum values, as numbers.
-fn ends(chart: &Chart, links: &Links) -> Markup {
-    let of = |series: &Series| {
-        let values: Vec<f64> = series.values.iter().flatten().copied().filter(|value| value.is_finite()).collect();
-        let last = values.last().copied()?;
-        let fold = |with: fn(f64, f64) -> f64| values.iter().copied().reduce(with);
-        Some([last, fold(f64::min)?, fold(f64::max)?, values.iter().sum::<f64>() / values.len() as f64])
+/// The value of each of the chart's series over the whole time range, by its name in the chart.
+fn of_whole_range(request: &RequestContext, statistics: &[Statistic], rows: &ResultSet) -> BTreeMap<String, f64> {
+    let mut values = BTreeMap::new();
+    for row in rows.rows() {
+        let line = row["series"].text();
+        let window = row["window_seconds"].number().unwrap_or_default();
+        let seconds = seconds_covered(&request.range, i64::MIN..request.now, window);
+        for statistic in statistics {
+            let column = statistic.name();
+            let Some(value) = row[column.as_str()].number() else { continue };
+            let name = if statistics.len() == 1 { line.clone() } else { format!("{line} {column}") };
+            values.insert(name, if *statistic == Statistic::Rate { value / seconds } else { value });
+        }
+    }
+    values
+}
+
+/// Each series' value over the whole range, and its last, lowest and highest point.
+fn ends(chart: &Chart, links: &Links, whole: &BTreeMap<String, f64>) -> Markup {
+    let numbers = |series: &Series| {
+        let points = || series.values.iter().flatten().copied().filter(|value| value.is_finite());
+        [whole.get(&series.name).copied(), points().next_back(), points().reduce(f64::min), points().reduce(f64::max)]
     };
     html! {
         div.scroll tabindex="0" role="region" aria-label="Series" {
             table.data.ends {
-                thead { tr { th scope="col" { "series" } @for head in ["last", "min", "max", "mean"] { th.n scope="col" { (head) } } } }
+                thead { tr { th scope="col" { "series" } @for head in ["whole range", "last point", "lowest point", "highest point"] { th.n scope="col" { (head) } } } }
                 tbody { @for (series, colour) in chart.series.iter().zip(chart.colours(chart.series.len(), links)) { tr {
                     th scope="row" class=(colour) { i.swatch {} (visible(&series.name)) }
-                    @match of(series) {
-                        Some(numbers) => { @for number in numbers { td.n { (with_unit(number, &chart.unit)) } } }
-                        None => { td.n colspan="4" { span.null { "no value" } } }
-                    }
+                    @for number in numbers(series) { td.n title=[number] { @match number {
+                        Some(number) => { (with_unit(number, &chart.unit)) }
+                        None => { span.null { "–" } }
+                    } } }
                 } } }
             }
         }

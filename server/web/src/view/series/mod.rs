@@ -1,11 +1,12 @@
 //! Metrics: find names, chart any statistic for several of them over time, and inspect cardinality.
 //!
-//! `choice` is the selection in the URL, `finder` the tree and search, `chart` the drawing, `statistic` the available
-//! statistics and their SQL, and `cardinality` the names and tags with high or growing cardinality.
+//! `choice` is the selection in the URL, `finder` the tree and search, `chart` the drawing, `queries` its SQL,
+//! `statistic` the available statistics, and `cardinality` the names and tags with high or growing cardinality.
 mod cardinality;
 mod chart;
 mod choice;
 mod finder;
+mod queries;
 mod statistic;
 
 use crate::part::search::empty::Searched;

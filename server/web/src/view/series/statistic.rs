@@ -75,6 +75,11 @@ impl Statistic {
         }
     }
 
+    /// True if it adds up the values of its bucket.
+    pub(super) fn is_total(&self) -> bool {
+        matches!(self, Statistic::Rate | Statistic::Count | Statistic::Sum)
+    }
+
     /// The default statistics for a kind of series.
     pub(super) fn usual(kind: &str) -> Vec<Statistic> {
         match kind {

@@ -12,6 +12,7 @@ mod errors;
 mod health;
 mod list;
 mod losses;
+mod mean;
 mod offer;
 mod one;
 mod runtime;

@@ -1,15 +1,15 @@
 //! "Alert on this" and "Add to dashboard" below a service's charts, and the queries that they fill into their forms.
 use super::access_log;
 use super::service::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS, Service, Source, filter};
+use crate::part::save::Forms;
 use crate::part::{durations, save};
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::view::reports::edit::NEW_ALERT;
+use crate::view::reports::threshold::{SUGGEST, Suggestion};
 use maud::{Markup, html};
 use metlog_engine::trace::find::span_weight;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_reports::number::rounded;
 
 const RANGE: &str = "timestamp >= :from and timestamp < :to";
 const BUCKET: &str = "calendar_bucket(:bucket, timestamp, :time_zone)";
@@ -23,39 +23,30 @@ pub(super) enum Subject {
     ErrorMessages,
 }
 
-/// The fields of the forms for a panel and for an alert.
-pub(super) struct Forms<'f> {
-    pub(super) panel: &'f [(&'f str, &'f str)],
-    pub(super) alert: &'f [(&'f str, &'f str)],
-}
-
 /// Both links; nothing for users who cannot save.
 pub(super) fn links(request: &RequestContext, Forms { panel, alert }: Forms<'_>) -> Markup {
     html! { @if request.rights.can_edit() { p.offers {
-        a.button.save href=(request.link_with_range(NEW_ALERT, alert)) { "Alert on this" }
+        (save::alert_link(request, alert))
         (save::link(request, "Add to dashboard", panel))
     } } }
 }
 
-/// The links for a chart. `source` is that of the service's requests, if it has any, and `usual` the median of the
-/// chart's main line, from which the alert's threshold is suggested.
+/// The links for a chart. `source` is that of the service's requests, if it has any.
 pub(super) fn of_chart(
     service: &Service,
     source: Option<&Source>,
     subject: Subject,
     [title, unit]: [&str; 2],
-    usual: f64,
 ) -> Result<Markup, ViewError> {
     let title = format!("{title} of {}", service.name);
     let panel = sql(service, source, subject, false)?;
     let alert = sql(service, source, subject, true)?;
-    let (comparison, threshold) = match subject {
-        Subject::Traffic => ("<=", usual / 4.0),
-        Subject::RequestTime => (">", 2.0 * usual),
-        Subject::ErrorRate => (">", f64::max(2.0 * usual, 5.0)),
-        Subject::ErrorMessages => (">", f64::max(10.0 * usual, 10.0)),
+    let (comparison, suggestion) = match subject {
+        Subject::Traffic => ("<=", Suggestion::new(0.25)),
+        Subject::RequestTime => (">", Suggestion::new(2.0)),
+        Subject::ErrorRate => (">", Suggestion { factor: 2.0, min: Some(5.0), max: Some(90.0) }),
+        Subject::ErrorMessages => (">", Suggestion { factor: 2.0, min: Some(10.0), max: None }),
     };
-    let threshold = rounded(threshold);
     let forms = Forms {
         panel: &[
             ("title", &title),
@@ -64,7 +55,12 @@ pub(super) fn of_chart(
             ("chart.time", "time"),
             ("chart.unit", unit),
         ],
-        alert: &[("title", &title), ("sql", &alert), ("alert.comparison", comparison), ("alert.threshold", &threshold)],
+        alert: &[
+            ("title", &title),
+            ("sql", &alert),
+            ("alert.comparison", comparison),
+            (SUGGEST, &suggestion.to_json()),
+        ],
     };
     Ok(links(&service.request, forms))
 }

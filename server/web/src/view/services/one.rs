@@ -89,7 +89,7 @@ pub(super) fn page(service: Service) -> Page {
     };
     page.card(
         "Summary",
-        html! { span.note { "Compared with the previous period of the same length." } },
+        html! { span.note { "Compared with the previous period of the same length. Percentiles are estimates." } },
         summary(data.clone()),
     );
     page.when_ready(versions::card(service.clone()));

@@ -1,17 +1,18 @@
 //! The standard metrics of a service's runtime and host, under the names that OpenTelemetry's and Prometheus's
 //! libraries give them.
-use super::offer::{self, Forms};
+use super::offer;
 use super::service::{Service, filter};
 use crate::part::block;
 use crate::part::chart::Chart;
 use crate::part::pivot::{Missing, Pivot};
+use crate::part::save::Forms;
 use crate::part::style::promql_label;
 use crate::query::ViewError;
+use crate::view::reports::threshold::{SUGGEST, Suggestion};
 use futures::TryFutureExt;
 use futures::future::try_join_all;
 use maud::{Markup, html};
 use metlog_model::table::Table;
-use metlog_reports::number::rounded;
 use metlog_reports::parameter::bucket_seconds;
 use metlog_reports::statement::{Language, Statement};
 use std::collections::BTreeSet;
@@ -26,6 +27,8 @@ struct Standard {
     metrics: &'static [&'static str],
     /// True if it describes the host rather than the process.
     is_of_host: bool,
+    /// The multiple of its usual value at which an alert is suggested. Below 1, it is low values that are bad.
+    trouble: f64,
 }
 
 /// The labels by which series name their host: an exporter's address, the listener that scrapes it, or OTLP's resource.
@@ -38,11 +41,11 @@ const RATE: &str = "sum by (instance) (rate(#[5m]))";
 const MAX: &str = "max by (instance) (#)";
 
 const fn standard(title: &'static str, unit: &'static str, query: &'static str, metrics: &'static [&str]) -> Standard {
-    Standard { title, unit, query, metrics, is_of_host: false }
+    Standard { title, unit, query, metrics, is_of_host: false, trouble: 2.0 }
 }
 
 const fn of_host(title: &'static str, unit: &'static str, query: &'static str, metrics: &'static [&str]) -> Standard {
-    Standard { title, unit, query, metrics, is_of_host: true }
+    Standard { title, unit, query, metrics, is_of_host: true, trouble: 2.0 }
 }
 
 const STANDARDS: [Standard; 17] = [
@@ -107,13 +110,17 @@ const STANDARDS: [Standard; 17] = [
             "node_cpu_seconds_total mode!=\"idle\"",
         ],
     ),
-    of_host(
-        "Host memory in use",
-        "bytes",
-        SUM,
-        &["system_memory_usage_bytes state=~\"used|\", system_memory_state=~\"used|\""],
-    ),
-    of_host("Host memory available", "bytes", SUM, &["node_memory_MemAvailable_bytes"]),
+    // Twice the usual amount may be more than the host has.
+    Standard {
+        trouble: 1.25,
+        ..of_host(
+            "Host memory in use",
+            "bytes",
+            SUM,
+            &["system_memory_usage_bytes state=~\"used|\", system_memory_state=~\"used|\""],
+        )
+    },
+    Standard { trouble: 0.25, ..of_host("Host memory available", "bytes", SUM, &["node_memory_MemAvailable_bytes"]) },
     of_host("Host load", "", MAX, &["system_cpu_load_average_1m", "node_load1"]),
 ];
 
@@ -219,16 +226,18 @@ async fn chart(service: &Service, standard: &Standard, query: String, by: &str) 
     for series in &mut chart.series {
         series.name = promql_label(&series.name, by).unwrap_or_else(|| service.name.clone());
     }
-    let peak = chart.series.iter().flat_map(|series| series.values.iter().flatten().copied()).fold(0.0, f64::max);
     let chart = Chart { caption: standard.title.to_owned(), unit: standard.unit.to_owned(), ..chart };
     let title = format!("{}: {}", service.name, standard.title);
-    let threshold = rounded(2.0 * peak);
+    let comparison = if standard.trouble < 1.0 { "<" } else { ">" };
+    // A share never exceeds 1.
+    let suggestion = Suggestion { factor: standard.trouble, min: None, max: (standard.unit == "ratio").then_some(0.9) };
+    let suggestion = suggestion.to_json();
     let both = [("title", &*title), ("sql", &query), ("language", Language::Promql.key())];
     let legend = format!("{{{{{by}}}}}");
     let forms = Forms {
         panel: &[&both[..], &[("chart.type", "line"), ("chart.unit", standard.unit), ("chart.legend", &legend)]]
             .concat(),
-        alert: &[&both[..], &[("alert.comparison", ">"), ("alert.threshold", &threshold)]].concat(),
+        alert: &[&both[..], &[("alert.comparison", comparison), (SUGGEST, &suggestion)]].concat(),
     };
     Ok(html! { div { h3 { (standard.title) } (chart.show()) (offer::links(request, forms)) } })
 }

@@ -7,7 +7,9 @@ use crate::part::measure::{Measure, Periods, Unit};
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::number::counted;
+use regex::Regex;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// The titles of [`Requests::measures`].
 pub(super) const REQUEST_TITLES: [&str; 7] =
@@ -15,6 +17,12 @@ pub(super) const REQUEST_TITLES: [&str; 7] =
 /// The titles of [`Summary::measures`].
 pub(super) const TITLES: [&str; 7] =
     ["requests", "request rate", "error rate", "p95", "p99", "messages", "error messages"];
+
+/// The names of the timers of calls to others, and of those of requests. The report `request-time` has the same patterns.
+static TIMER_NAMES: LazyLock<[Regex; 2]> = LazyLock::new(|| {
+    ["[._](cache|client|db|redis|sql|upstream)[._]", "request|response|(http|rpc).server"]
+        .map(|pattern| Regex::new(pattern).expect("a constant pattern is valid"))
+});
 
 /// A service's requests: its request spans, or else the lines of its access log, or else the samples of a timer.
 #[derive(Debug, Clone)]
@@ -32,8 +40,13 @@ impl Requests {
     pub(super) fn of_timers(timers: &BTreeMap<String, Periods<Totals>>) -> Option<Requests> {
         let rank = |(name, totals): &(&String, &Periods<Totals>)| {
             let name = name.to_ascii_lowercase();
-            let is_named_so = ["request", "response"].iter().any(|word| name.contains(word));
-            (totals.iter().any(|of| of.p95().is_some()), is_named_so, (totals[0].count + totals[1].count) as u64)
+            let [is_of_calls, is_named_so] = TIMER_NAMES.each_ref().map(|names| names.is_match(&name));
+            (
+                totals.iter().any(|of| of.p95().is_some()),
+                !is_of_calls,
+                is_named_so,
+                (totals[0].count + totals[1].count) as u64,
+            )
         };
         // Reversed, so that the first name wins a tie.
         let (name, totals) = timers.iter().rev().max_by_key(rank)?;

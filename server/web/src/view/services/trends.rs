@@ -1,15 +1,18 @@
 //! A service's traffic, request time and errors over time, with those of the previous period.
+use super::mean;
 use super::offer::{self, Subject};
 use super::one::Data;
 use super::service::{ERRORS, REQUESTS, Service, Source};
 use super::totals::{Rows, Totals};
+use crate::part::block;
 use crate::part::chart::{Chart, Links, Series};
 use crate::part::measure::Periods;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use futures::{FutureExt, try_join};
-use maud::html;
+use maud::{Markup, html};
+use metlog_reports::number::rounded;
 use std::collections::BTreeMap;
 
 /// Points per chart.
@@ -97,12 +100,37 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
             let all = series.first().cloned().unwrap_or_default();
             // Percentiles are of the same rows.
             let series = if series.iter().all(|link| *link == all) { Vec::new() } else { series };
-            let offers = |usual| offer::of_chart(&service, buckets.source.as_ref(), subject, [title, unit], usual);
-            let offers = usual(&chart).map(offers).transpose()?.unwrap_or_default();
-            Ok(html! { (chart.show_all(current, &Links { bucket, all, series })) (offers) })
+            let offers = match chart.series.is_empty() {
+                true => html! {},
+                false => offer::of_chart(&service, buckets.source.as_ref(), subject, [title, unit])?,
+            };
+            let note = note(&service, buckets.source.as_ref(), subject, &chart).await?;
+            Ok(html! { (chart.show_all(current, &Links { bucket, all, series })) (note) (offers) })
         });
     }
     page.end();
+}
+
+/// What the points of a chart do not tell.
+async fn note(
+    service: &Service,
+    source: Option<&Source>,
+    subject: Subject,
+    chart: &Chart,
+) -> Result<Markup, ViewError> {
+    let request = &service.request;
+    Ok(match (subject, source) {
+        (Subject::RequestTime, Some(source)) => {
+            let mean = mean::request_time(service, source).await?;
+            html! { @if let Some(ms) = mean {
+                p.note { "Mean of the time range: " strong title=(ms) { (rounded(ms)) " ms" } ". Percentiles are estimates." }
+            } }
+        }
+        (Subject::ErrorMessages, _) if !chart.series.is_empty() => {
+            block::incomplete(request, request.range.start, &chart.times, bucket_seconds(request))
+        }
+        _ => html! {},
+    })
 }
 
 /// The URL of the rows behind a line.
@@ -115,14 +143,6 @@ fn rows(service: &Service, buckets: &Buckets, subject: Subject, line: &str) -> S
         None => service.message_links(if subject == Subject::ErrorMessages { ERRORS } else { "" }),
     };
     link
-}
-
-/// The median of a chart's p95, or else of its first line; `None` if it has no line.
-fn usual(chart: &Chart) -> Option<f64> {
-    let line = chart.series.iter().find(|series| series.name == "p95").or(chart.series.first())?;
-    let mut values = Vec::from_iter(line.values.iter().flatten().copied());
-    values.sort_by(f64::total_cmp);
-    Some(values.get(values.len() / 2).copied().unwrap_or_default())
 }
 
 async fn read(data: Data) -> Result<Buckets, ViewError> {

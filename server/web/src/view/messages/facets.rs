@@ -1,0 +1,104 @@
+//! Counts the values of the columns, tokens and fields of the messages that meet a condition.
+//!
+//! Fields are counted in the newest messages only, since a field may have as many values as there are messages.
+use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
+use futures::future::try_join_all;
+use metlog_read::service::OF_MESSAGE;
+use std::collections::HashMap;
+
+/// Maximum values listed per column.
+const VALUES_MAX: usize = 10;
+/// How many of the newest messages are sampled for field counts.
+pub(super) const SAMPLE: u64 = 10_000;
+/// Maximum rows that a query returns.
+const GROUPS_MAX: usize = 5_000;
+const COLUMNS: [&str; 4] = ["type", "logger", "severity", "hostname"];
+
+/// The values of one column.
+pub(super) struct Facet {
+    /// As a filter names it.
+    pub(super) column: String,
+    /// The most frequent values and their counts.
+    pub(super) values: Vec<(String, u64)>,
+    /// The number of its values.
+    pub(super) distinct: u64,
+    /// The sum of their counts.
+    pub(super) total: u64,
+    /// True if it may have more values than were counted.
+    pub(super) is_cut: bool,
+}
+
+impl Facet {
+    /// Adds up the column `n` for each value of a column.
+    fn from_rows(rows: &ResultSet, column: &str) -> Facet {
+        let mut sums: HashMap<String, u64> = HashMap::new();
+        for row in rows.rows() {
+            *sums.entry(row[column].text()).or_default() += row["n"].count();
+        }
+        let distinct = sums.len() as u64;
+        let total = sums.values().sum();
+        let mut values: Vec<_> = sums.into_iter().collect();
+        values.sort_by(|(one, n), (two, m)| m.cmp(n).then_with(|| one.cmp(two)));
+        values.truncate(VALUES_MAX);
+        Facet { column: column.to_owned(), values, distinct, total, is_cut: rows.len() == GROUPS_MAX }
+    }
+}
+
+/// Counts the values of an expression over the rows that `from` names.
+async fn count(request: &RequestContext, column: &str, value: &str, from: &str) -> Result<Facet, ViewError> {
+    let sql = format!(
+        "select {value} as {column}, count(*) as n from {from} group by 1 order by n desc, 1 limit {GROUPS_MAX}"
+    );
+    Ok(Facet::from_rows(&request.query(&sql).await?, column))
+}
+
+/// Apart from the columns, which can be counted without reading any fields.
+pub(super) async fn services(request: &RequestContext, condition: &str) -> Result<Facet, ViewError> {
+    count(request, "service", OF_MESSAGE, &format!("messages where {condition}")).await
+}
+
+/// One query serves all columns, unless their values have too many combinations.
+pub(super) async fn columns(request: &RequestContext, condition: &str) -> Result<Vec<Facet>, ViewError> {
+    let list = COLUMNS.join(", ");
+    let from = format!("messages where {condition}");
+    let rows =
+        request.query(&format!("select {list}, count(*) as n from {from} group by {list} limit {GROUPS_MAX}")).await?;
+    if rows.len() < GROUPS_MAX {
+        return Ok(COLUMNS.map(|column| Facet::from_rows(&rows, column)).into());
+    }
+    let each = COLUMNS.map(|column| count(request, column, column, &from));
+    try_join_all(each).await
+}
+
+pub(super) async fn tokens(request: &RequestContext, condition: &str) -> Result<Facet, ViewError> {
+    count(request, "token", "token", &format!("(select unnest(tokens) as token from messages where {condition})")).await
+}
+
+/// The most frequent fields of the newest messages, up to `limit`, and the number of all their fields.
+pub(super) async fn fields(
+    request: &RequestContext,
+    condition: &str,
+    limit: usize,
+) -> Result<(Vec<Facet>, u64), ViewError> {
+    let sql = format!(
+        "with newest as (select fields from messages where {condition} order by timestamp desc limit {SAMPLE}), \
+         counted as (select entry['key'] as k, entry['value'] as v, count(*) as n \
+           from (select unnest(map_entries(fields)) as entry from newest) group by 1, 2), \
+         ranked as (select *, row_number() over (partition by k order by n desc, v) as place, \
+           count(*) over (partition by k) as different, sum(n) over (partition by k) as total from counted) \
+         select *, count(case when place = 1 then 1 end) over () as all_fields from ranked \
+         where place <= {VALUES_MAX} order by total desc, k, place limit {}",
+        limit * VALUES_MAX
+    );
+    let result = request.query(&sql).await?;
+    let rows = Vec::from_iter(result.rows());
+    let facets = rows.chunk_by(|one, two| one["k"] == two["k"]).take(limit).map(|rows| Facet {
+        column: format!("fields.{}", rows[0]["k"].text()),
+        values: rows.iter().map(|row| (row["v"].text(), row["n"].count())).collect(),
+        distinct: rows[0]["different"].count(),
+        total: rows[0]["total"].count(),
+        is_cut: false,
+    });
+    Ok((facets.collect(), rows.first().map_or(0, |row| row["all_fields"].count())))
+}

@@ -1,0 +1,51 @@
+//! Suggests a new alert's threshold from what its own query finds in the last hour, whatever range was on screen.
+use super::alert;
+use super::draft::Fields;
+use super::form;
+use crate::request::RequestContext;
+use futures::{StreamExt, stream};
+use metlog_model::time::HOUR;
+use metlog_reports::alert::instances;
+use metlog_reports::number::rounded;
+use serde::{Deserialize, Serialize};
+
+/// The URL parameter that holds a [`Suggestion`].
+pub(in crate::view) const SUGGEST: &str = "suggest-threshold";
+/// Their windows of five minutes cover the hour.
+const EVALUATIONS: i64 = 12;
+
+/// How a threshold follows from the usual value.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(in crate::view) struct Suggestion {
+    pub(in crate::view) factor: f64,
+    pub(in crate::view) min: Option<f64>,
+    pub(in crate::view) max: Option<f64>,
+}
+
+impl Suggestion {
+    /// A multiple of the usual value, without bounds.
+    pub(in crate::view) const fn new(factor: f64) -> Suggestion {
+        Suggestion { factor, min: None, max: None }
+    }
+
+    /// The value of [`SUGGEST`].
+    pub(in crate::view) fn to_json(self) -> String {
+        serde_json::json!(self).to_string()
+    }
+}
+
+/// The threshold for a form's fields, if the URL asks for one and there is something to go by.
+pub(super) async fn suggested(request: &RequestContext, mut fields: Fields) -> Option<String> {
+    let Suggestion { factor, min, max } = serde_json::from_str(request.get(SUGGEST)?).ok()?;
+    // Only a report with a threshold has a rule.
+    fields.set("alert.threshold", "0");
+    let rule = form::read(&fields).ok()?.1?;
+    let times = Vec::from_iter((0..EVALUATIONS).map(|back| request.now - back * HOUR / EVALUATIONS));
+    let evaluations = stream::iter(times).map(|at| alert::rows(request, &rule, at));
+    let found: Vec<_> = evaluations.buffered(alert::CONCURRENT_EVALUATIONS).collect().await;
+    // The form's preview says why a query fails.
+    let mut values: Vec<f64> = found.iter().flatten().filter_map(|rows| instances(&rule, rows).ok()?.worst).collect();
+    values.sort_by(f64::total_cmp);
+    let scaled = values.get(values.len() / 2).map(|median| factor * median).or(min).or(max)?;
+    Some(rounded(scaled.max(min.unwrap_or(f64::MIN)).min(max.unwrap_or(f64::MAX))))
+}
