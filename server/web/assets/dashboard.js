@@ -23,11 +23,12 @@ function limit() {
 }
 
 /** The panels as the server reads them.
- * @returns {{report: string, wide?: boolean, width?: number, height?: number}[]} */
+ * @returns {{report: string, parameters?: object, wide?: boolean, width?: number, height?: number}[]} */
 const layout = () => panels().map((panel) => {
   const width = Number(panel.dataset.width);
   const report = one(panel, ".tools").dataset.report ?? "";
-  return { report, wide: width === COLUMNS, width: width === COLUMNS ? undefined : width, height: Number(panel.dataset.height) };
+  const parameters = JSON.parse(one(panel, ".tools").dataset.parameters || "{}");
+  return { report, parameters, wide: width === COLUMNS, width: width === COLUMNS ? undefined : width, height: Number(panel.dataset.height) };
 });
 
 /** A URL of this page with these panels.

@@ -55,10 +55,10 @@ pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &Rep
 
 /// The controls in a panel's head. A report that the user may not change is edited as a copy.
 pub(super) fn tools(request: &RequestContext, panel: &Panel, report: Option<&Report>) -> Markup {
-    let title = visible_plain(report.map_or(&panel.report, |report| &report.title));
+    let title = panel.title(report);
     let is_own = report.and_then(|it| it.saved.as_ref()).is_some_and(|item| item.can_be_changed_by(&request.rights));
     let form = format!("{}/{}", path(Kind::Report, &panel.report), if is_own { "edit" } else { "copy" });
-    html! { span.tools data-report=(panel.report) {
+    html! { span.tools data-report=(panel.report) data-parameters=(panel.parameters_json()) {
         button.move type="button" title="Move" aria-label={ "Move: " (title) } { "⠿" }
         @if report.is_some() { a.button data-edit href=(request.link_with_range(&form, &[(WITHOUT_ALERT, if is_own { "" } else { "true" })])) aria-label={ "Edit: " (title) } { "Edit" } }
         button.remove type="button" title="Remove" aria-label={ "Remove: " (title) } { "×" }

@@ -2,8 +2,9 @@
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, Panel};
+use crate::view::reports::dashboard::{ADD_WITH, Dashboard, PANELS_MAX, Panel};
 use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
+use crate::view::reports::edit::relative;
 use crate::view::reports::fields::{chosen, field};
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
@@ -20,9 +21,12 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
+    let catalog = ReportCatalog::all(&request, &library).await;
     let read = |text: &str| Dashboard::read(text).map(|dashboard| fields_of(&dashboard));
     let mut draft = match (name, request.get("copy")) {
-        (None, None) => Draft::new(Kind::Dashboard, None, Fields(vec![("from".to_owned(), "-24h".to_owned())])),
+        (None, None) => {
+            Draft::new(Kind::Dashboard, None, Fields(vec![("from".to_owned(), first_range(&request, &catalog))]))
+        }
         (None, Some(original)) => match library.get(Kind::Dashboard, original).await {
             Ok(item) => match item.and_then(|item| Dashboard::of(&item).ok()) {
                 Some(it) => Draft::new(
@@ -40,9 +44,19 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
         },
     };
     let mut dashboard = dashboard_of(&draft.fields);
-    dashboard.panels.extend(request.get("add").map(panel));
+    let parameters = serde_json::from_str(request.get(ADD_WITH).unwrap_or_default()).unwrap_or_default();
+    dashboard.panels.extend(request.get("add").map(|report| Panel { parameters, ..panel(report) }));
     draft.read_history(&library).await;
-    show(&request, &ReportCatalog::all(&request, &library).await, &draft, &dashboard, None)
+    show(&request, &catalog, &draft, &dashboard, None)
+}
+
+/// A new dashboard opens with the time range in which its first report was seen.
+fn first_range(request: &RequestContext, catalog: &ReportCatalog) -> String {
+    match request.get("add").and_then(|name| catalog.find(name)) {
+        Some(_) if request.get("from").is_some() => relative(&request.range),
+        Some(report) => report.from.clone().unwrap_or_else(|| metlog_reports::range::FROM.to_owned()),
+        None => "-24h".to_owned(),
+    }
 }
 
 pub(super) async fn submit(
@@ -113,6 +127,7 @@ pub(super) fn fields_of(dashboard: &Dashboard) -> Fields {
     }
     for (at, panel) in dashboard.panels.iter().enumerate() {
         fields.set(&format!("panels.{at}.report"), &panel.report);
+        fields.set(&format!("panels.{at}.parameters"), panel.parameters_json());
         fields.set(&format!("panels.{at}.wide"), panel.wide.to_string());
         for (key, size) in [("width", panel.width), ("height", panel.height)] {
             fields.set(&format!("panels.{at}.{key}"), size.map(|size| size.to_string()).unwrap_or_default());
@@ -125,7 +140,8 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
     let panel = |at: usize| {
         let report = fields.find(&format!("panels.{at}.report"))?.to_owned();
         let [width, height] = ["width", "height"].map(|key| fields.get(&format!("panels.{at}.{key}")).parse().ok());
-        Some(Panel { report, wide: fields.get(&format!("panels.{at}.wide")) == "true", width, height })
+        let parameters = serde_json::from_str(fields.get(&format!("panels.{at}.parameters"))).unwrap_or_default();
+        Some(Panel { report, wide: fields.get(&format!("panels.{at}.wide")) == "true", width, height, parameters })
     };
     let mut defaults: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, value) in fields.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT)?, value))) {
@@ -186,9 +202,10 @@ fn show(
 
 fn row(catalog: &ReportCatalog, panel: &Panel, at: usize, focus: Option<&str>) -> Markup {
     let report = catalog.find(&panel.report);
-    let title = visible_plain(report.map_or(&panel.report, |report| &report.title));
+    let title = panel.title(report);
     html! { li {
         input type="hidden" name=(format!("panels.{at}.report")) value=(panel.report);
+        input type="hidden" name=(format!("panels.{at}.parameters")) value=(panel.parameters_json());
         @for (key, size) in [("width", panel.width), ("height", panel.height)] { input type="hidden" name=(format!("panels.{at}.{key}")) value=[size]; }
         span.grow { (title) @if report.is_none() { " " span.badge.warn { "missing" } } }
         label.check { input type="checkbox" name=(format!("panels.{at}.wide")) value="true" checked[panel.wide]; "Full width" span.sr { ": " (title) } }

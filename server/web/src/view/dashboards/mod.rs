@@ -5,7 +5,7 @@ mod arrange;
 mod edit;
 
 use super::reports::catalog::ReportCatalog;
-use super::reports::dashboard::{Dashboard, Panel, refresh_seconds};
+use super::reports::dashboard::{ADD_WITH, Dashboard, Panel, refresh_seconds};
 use super::reports::draft::{copy_link, deleted, edit_link, not_found, path, refusal, saved_by};
 use super::reports::file::{Parameter, Report};
 use super::reports::{self, choices, fields};
@@ -40,6 +40,7 @@ pub(crate) fn routes() -> Vec<Route> {
 /// All dashboards; with `add`, they lead to the form that adds that report, to a copy if the user may not change them.
 async fn list(library: Library, request: RequestContext) -> Page {
     let add = request.get("add").filter(|_| request.rights.can_edit());
+    let own = (ADD_WITH, request.get(ADD_WITH).unwrap_or_default());
     let items = match library.list(Kind::Dashboard).await {
         Ok(items) => items,
         Err(error) => return refusal(&request, &error),
@@ -48,15 +49,15 @@ async fn list(library: Library, request: RequestContext) -> Page {
     all.sort_by_cached_key(|(_, read)| read.as_ref().ok().map(|dashboard| dashboard.title.to_lowercase()));
     let link = |item: &Item| match add {
         Some(report) if !item.can_be_changed_by(&request.rights) => {
-            request.link(NEW, &[("copy", &item.name), ("add", report)])
+            request.link(NEW, &[("copy", &item.name), ("add", report), own])
         }
-        Some(report) => request.link(&format!("{}/edit", path(Kind::Dashboard, &item.name)), &[("add", report)]),
+        Some(report) => request.link(&format!("{}/edit", path(Kind::Dashboard, &item.name)), &[("add", report), own]),
         None => request.link(&path(Kind::Dashboard, &item.name), &[]),
     };
     let mut page = request.page(if add.is_some() { "Add to a dashboard" } else { "Dashboards" });
     page.now(html! {
         @if request.rights.can_edit() {
-            p.actions.top { a.button href=(request.link(NEW, &[("add", add.unwrap_or_default())])) { "New dashboard" } }
+            p.actions.top { a.button href=(request.link(NEW, &[("add", add.unwrap_or_default()), own])) { "New dashboard" } }
         }
         @for (item, read) in &all { @if let Err(problems) = read { (broken(&request, item, problems)) } }
         @if all.is_empty() {
@@ -144,7 +145,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         let report = catalog.find(&panel.report);
         let tools = is_editing.then(|| arrange::tools(&request, panel, report));
         match report {
-            Some(report) => add_panel(&mut page, &request, report.clone(), &shared, tools),
+            Some(report) => add_panel(&mut page, &request, panel, report.clone(), &shared, tools).await,
             None => add_missing(&mut page, &request, &library, &catalog, panel, tools).await,
         }
         page.end();
@@ -238,14 +239,21 @@ fn inherited(report: &Report, shared: &[(Parameter, String)]) -> Vec<Parameter> 
     report.parameters.iter().map(|own| inherit(own).unwrap_or_else(|| own.clone())).collect()
 }
 
-fn add_panel(
+async fn add_panel(
     page: &mut Page,
     request: &RequestContext,
+    panel: &Panel,
     report: Report,
     shared: &[(Parameter, String)],
     tools: Option<Markup>,
 ) {
-    let title = visible_plain(&report.title);
+    let title = panel.title(Some(&report));
+    let mut own = report.parameters.clone();
+    own.retain(|parameter| panel.parameters.contains_key(&parameter.name));
+    choices::fill(request, &mut own).await;
+    let own = own.iter().map(|parameter| (parameter.clone(), panel.parameters[&parameter.name].clone()));
+    let others = shared.iter().filter(|(common, _)| !panel.parameters.contains_key(&common.name)).cloned();
+    let shared = &Vec::from_iter(own.chain(others));
     let parameters = inherited(&report, shared);
     let given = share(&parameters, shared);
     let input: Vec<(&str, &str)> =

@@ -1,15 +1,17 @@
 //! A dashboard's TOML: its reports in order, and the defaults of the parameters that they share.
 use super::catalog::ReportCatalog;
 use super::draft::path;
-use super::file::Parameter;
+use super::file::{Parameter, Report};
 use crate::request::RequestContext;
-use crate::text::visible;
+use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_model::duration::millis;
 use metlog_reports::saved::{Item, Kind, Library};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The URL parameter with the own parameters of a panel that is being added.
+pub(in crate::view) const ADD_WITH: &str = "add-with";
 /// Each panel is a query.
 pub(in crate::view) const PANELS_MAX: usize = 24;
 
@@ -40,9 +42,24 @@ pub(in crate::view) struct Panel {
     pub(in crate::view) width: Option<u8>,
     /// In units of which a chart usually has four.
     pub(in crate::view) height: Option<u8>,
+    /// Its own values for parameters, which it then does not share with the other panels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(in crate::view) parameters: BTreeMap<String, String>,
 }
 
 impl Panel {
+    /// Its own parameters, as a form or a URL carries them.
+    pub(in crate::view) fn parameters_json(&self) -> String {
+        if self.parameters.is_empty() { String::new() } else { serde_json::json!(self.parameters).to_string() }
+    }
+
+    /// Its report's title, and its own parameters.
+    pub(in crate::view) fn title(&self, report: Option<&Report>) -> String {
+        let title = report.map_or(&self.report, |report| &report.title);
+        let own = self.parameters.iter().map(|(name, text)| format!(" · {name}: {}", text.trim().replace('\n', ", ")));
+        visible_plain(&format!("{title}{}", own.collect::<String>()))
+    }
+
     /// Its width and height, within what the style sheet has.
     pub(in crate::view) fn size(&self) -> (u8, u8) {
         (if self.wide { 12 } else { self.width.unwrap_or(6).clamp(2, 12) }, self.height.unwrap_or(4).clamp(1, 10))
@@ -93,9 +110,12 @@ impl Dashboard {
     /// The parameters of its reports, each name once, as the first report declares it that has several values or a query
     /// for it, or else as the first that has it.
     pub(in crate::view) fn parameters(&self, catalog: &ReportCatalog) -> Vec<Parameter> {
-        let reports = self.panels.iter().filter_map(|panel| catalog.find(&panel.report));
+        let declared = self.panels.iter().flat_map(|panel| {
+            let all = catalog.find(&panel.report).into_iter().flat_map(|report| &report.parameters);
+            all.filter(|parameter| !panel.parameters.contains_key(&parameter.name))
+        });
         let mut shared: Vec<Parameter> = Vec::new();
-        for parameter in reports.flat_map(|report| &report.parameters) {
+        for parameter in declared {
             let default = self.defaults.get(&parameter.name).unwrap_or(&parameter.default).clone();
             let parameter = Parameter { default, ..parameter.clone() };
             let rank = |it: &Parameter| (it.is_multiple, it.query.is_some());

@@ -25,7 +25,7 @@ pub(in crate::view) struct Report {
     /// The question that it answers.
     pub(super) answers: String,
     /// The start of its time range, unless the URL gives one.
-    pub(super) from: Option<String>,
+    pub(in crate::view) from: Option<String>,
     pub(in crate::view) query: Statement,
     pub(in crate::view) parameters: Vec<Parameter>,
     /// `None` if the chart should be inferred.

@@ -31,6 +31,7 @@ use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::extract::Path;
 use catalog::{Broken, ReportCatalog};
+use dashboard::{ADD_WITH, Panel};
 use file::{ChartKind, Report};
 use maud::{Markup, html};
 use metlog_reports::alert::Details;
@@ -128,7 +129,10 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     page.now(fields::form(&parameters, &request, &typed));
     match typed.fill(&report.query) {
         Ok(query) => {
-            page.now(actions(&request, report, &alert::with_its_buckets(report, &query, &request.range)));
+            let chosen = parameters.iter().zip(&typed.texts).filter(|(it, text)| it.default.trim() != text.trim());
+            let own = chosen.map(|(parameter, text)| (parameter.name.clone(), text.clone())).collect();
+            let panel = Panel { parameters: own, ..Panel::default() };
+            page.now(actions(&request, report, &panel, &alert::with_its_buckets(report, &query, &request.range)));
             let shown = html! { section.card { details.sql { summary { (query.language.title()) } pre { (visible_lines(&query.text)) } } } };
             add_result(&mut page, "Result", report, &request, query);
             page.now(shown);
@@ -148,7 +152,7 @@ fn origin(request: &RequestContext, report: &Report) -> Markup {
 }
 
 /// Actions on the report and its result. The time range carries over to Explore as a range.
-fn actions(request: &RequestContext, report: &Report, query: &Statement) -> Markup {
+fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Statement) -> Markup {
     let file = |format: &str| request.link_with_range("/explore/export", &[("format", format), query.pair()]);
     let copy = RequestContext { path: format!("{}/copy", request.path), ..request.clone() }.here_with(&[]);
     html! {
@@ -156,7 +160,7 @@ fn actions(request: &RequestContext, report: &Report, query: &Statement) -> Mark
             @if let Some(item) = &report.saved { (draft::edit_link(request, Kind::Report, item, "Edit")) }
             @if request.rights.can_edit() {
                 a.button href=(copy) { "Save a copy" }
-                a.button href=(request.link("/dashboards", &[("add", &report.name)])) { "Add to dashboard" }
+                a.button href=(request.link("/dashboards", &[("add", &report.name), (ADD_WITH, &panel.parameters_json())])) { "Add to dashboard" }
             }
             a.button href=(request.link_with_range("/explore", &[query.pair()])) { "Open in Explore" }
             a.button href=(file("csv")) download { "CSV" }

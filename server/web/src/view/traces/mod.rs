@@ -26,6 +26,7 @@ use crate::request::RequestContext;
 use crate::view::route::Route;
 use maud::{Markup, html};
 use metlog_engine::trace::find::Traces;
+use metlog_read::filter::term;
 use std::sync::Arc;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -67,10 +68,22 @@ fn tabs(request: &RequestContext) -> Markup {
         ("/traces/compare", "Compare"),
         ("/traces/live", "Live"),
     ];
+    // Compare sets the spans that were searched for against the others of their service and operation.
+    let among = [("service", "service"), ("operation", "name")];
+    let among = among.iter().filter_map(|(key, column)| Some(term(column, "=", request.get(key)?)));
+    let among = request.get("base").map_or_else(|| Vec::from_iter(among).join(" "), str::to_owned);
+    let selected = [
+        request.get("filter").map(|filter| format!("({filter})")),
+        request.get("errors").map(|_| "status=error".to_owned()),
+        request.get("min").map(|duration| term("duration", ">=", duration)),
+        request.get("max").map(|duration| term("duration", "<=", duration)),
+    ];
+    let selected = Vec::from_iter(selected.into_iter().flatten()).join(" ");
+    let searched = [("base", among.as_str()), ("filter", selected.as_str())];
     html! {
         nav.tabs aria-label="Traces" {
             @for (path, title) in TABS {
-                a href=(request.link(path, &[])) aria-current=[(request.path == path).then_some("page")] { (title) }
+                a href=(request.link(path, if path == "/traces/compare" { &searched[..] } else { &[] })) aria-current=[(request.path == path).then_some("page")] { (title) }
             }
         }
     }
