@@ -117,6 +117,7 @@ class Serve:
 
 def filled(report, begin, end):
     values = {"from": f"timestamp '{begin:%Y-%m-%dT%H:%M:%SZ}'", "to": f"timestamp '{end:%Y-%m-%dT%H:%M:%SZ}'", "bucket": "interval '7200 seconds'"}
+    values["time_zone"] = "'UTC'"
     for parameter in report.get("parameters", []):
         default = parameter.get("default", parameter.get("choices", [""])[0])
         kind = parameter.get("type", "text")
@@ -131,6 +132,7 @@ def filled(report, begin, end):
 def for_duckdb(sql):
     # No service is selected, and DuckDB lacks the functions that find a row's.
     sql = re.sub(r"\('' = '' or (array_has\(services_of\(name, tags\), ''\)|service_of\([^)]*\) = '')\)", "true", sql)
+    sql = re.sub(r"calendar_bucket\(([^()]*), 'UTC'\)", r"time_bucket(\1)", sql)
     return sql.replace("octet_length(", "strlen(")
 
 

@@ -116,6 +116,7 @@ mod tests {
     use super::*;
     use crate::part::measure::pinned;
     use arrow::array::{ArrayRef, Float64Array, RecordBatch, TimestampMicrosecondArray};
+    use metlog_model::time::MINUTE;
     use std::sync::Arc;
 
     #[test]
@@ -129,7 +130,6 @@ mod tests {
 
     #[test]
     fn a_breach_of_promql_ends_one_check_after_its_last_point() {
-        const MINUTE: Micros = 60_000_000;
         let rule = Rule::read("r", "promql = 'a'\n[alert]\nthreshold = '< 5'\nfor = '10m'").unwrap().unwrap();
         let times: ArrayRef = Arc::new(TimestampMicrosecondArray::from(vec![0, 120 * MINUTE, 180 * MINUTE]));
         let values: ArrayRef = Arc::new(Float64Array::from(vec![1.0; 3]));

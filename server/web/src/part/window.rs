@@ -1,8 +1,7 @@
 //! Which windows of `metrics` belong to a time range: those that it overlaps. A row's `timestamp` is its window's end.
-use metlog_model::time::HOUR;
+use metlog_model::time::{HOUR, MINUTE};
 use metlog_reports::range::{Micros, Range, timestamp};
 
-const MINUTE: Micros = 60_000_000;
 /// How long after a range its windows may end, as an SQL interval and in µs. Without a bound, all later objects would be
 /// read.
 const LATE: (&str, Micros) = ("1 hour", HOUR);

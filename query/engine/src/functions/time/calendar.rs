@@ -11,12 +11,11 @@ use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     ColumnarValue, Documentation, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
 };
-use metlog_model::time::{HOUR, SECOND};
+use metlog_model::time::{DAY, HOUR, SECOND};
 use std::cell::Cell;
 use std::sync::Arc;
 
 const NAME: &str = "calendar_bucket";
-const DAY: i64 = 24 * HOUR;
 const FIRST_MONDAY: i64 = 4 * DAY;
 
 /// The start of the bucket that a time is in; `None` beyond the years of the calendar. Times and lengths are in µs.

@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn end_is_a_duration_or_a_time() {
-        let end = |typed| end_of(typed, 1_000_000).ok();
+        let end = |typed| end_of(Calendar::default(), typed, 1_000_000).ok();
         assert_eq!([end(" 1h30m "), end("1970-01-02 00:00")], [Some(5_401_000_000), Some(86_400_000_000)]);
         assert_eq!(end("soon"), None);
     }

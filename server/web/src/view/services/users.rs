@@ -8,11 +8,11 @@ use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
+use metlog_model::time::DAY;
 use metlog_read::filter::term;
 use metlog_reports::calendar::DAY_SECONDS;
 use std::collections::BTreeMap;
 
-const DAY: i64 = DAY_SECONDS * 1_000_000;
 /// Days shown, however short the time range.
 const DAYS_MIN: i64 = 7;
 /// Days shown, however long it is.
