@@ -1,6 +1,7 @@
 //! Which exceptions are the same bug: those with the same type, causes, and functions of the application.
 //!
-//! **Invariant.** Decisions are stored under a group's ID, so a change to these rules loses some of them.
+//! **Invariant.** Decisions are stored under a group's ID, so a change to these rules must leave a way to compute the
+//! ID that a release gave it.
 use super::{Frame, Raised, Thrown, former, read, short_kind};
 use metlog_search::pattern;
 use regex::Regex;
@@ -21,6 +22,16 @@ const QUOTING_CODE: [&str; 5] = ["TypeError", "ReferenceError", "NullPointerExce
 static DATA: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"\B'.*?'\B|"[^"]*"|: [^\sA-Z]\S*$"#).expect("a constant pattern is valid"));
 
+/// How Ruby and PHP name a method that does not exist. The object that follows in Ruby is data.
+static MISSING_METHOD: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^undefined [a-z ]*method [`'][^']*'|^Call to [^(]*").expect("a constant pattern is valid")
+});
+/// A variable with up to three characters, between what JavaScript's errors say around one.
+static MANGLED_WORD: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(^|[ (\[]|(?:of|access|evaluating) ')[A-Za-z_$][A-Za-z0-9_$]{0,2}([.(\[\]']| is )")
+        .expect("a constant pattern is valid")
+});
+
 /// What one occurrence says about the bug behind it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
@@ -33,6 +44,9 @@ pub struct Group {
     pub kind: String,
     /// Its name in earlier releases; may be empty.
     pub former_name: String,
+    /// Its ID under the first rules, if that was another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_id: Option<String>,
     /// A hash of each thing that the ID depends on, with the outermost call last. Python prints only the calls that an
     /// exception has left so far, so this is a prefix of the same in a report from further up.
     pub parts: String,
@@ -45,9 +59,14 @@ impl Group {
     /// The group of a message's exception, if it has one.
     pub fn of(payload: &str, fields: &[(&str, &str)]) -> Option<Group> {
         read(payload, fields.iter().copied(), |thrown| {
-            let parts = parts(thrown);
+            let id_of = |parts: &[String]| format!("{:016x}", hash(&parts.join("\n")));
+            let first = first_parts(thrown);
+            let refined = refined_parts(thrown).filter(|refined| *refined != first);
+            let former_id = refined.is_some().then(|| id_of(&first));
+            let parts = refined.unwrap_or(first);
             Group {
-                id: format!("{:016x}", hash(&parts.join("\n"))),
+                id: id_of(&parts),
+                former_id,
                 name: thrown.name(),
                 kind: thrown.kind.to_owned(),
                 former_name: former::name(payload, fields.iter().copied()),
@@ -62,7 +81,31 @@ fn hash(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-fn parts(thrown: &Thrown<'_>) -> Vec<String> {
+/// The parts under the first rules, which still hold for most exceptions.
+fn first_parts(thrown: &Thrown<'_>) -> Vec<String> {
+    if thrown.is_of_script { vec![short_kind(thrown.kind).to_owned()] } else { parts(thrown, calls, false) }
+}
+
+/// The parts of an exception for which the first rules merge or split bugs.
+fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
+    if thrown.chain.is_empty() && !thrown.stack.is_empty() {
+        let message = thrown.message.lines().next().unwrap_or_default();
+        let text = masked(&Raised { kind: thrown.kind, message, frames: Vec::new() });
+        return Some(vec![short_kind(thrown.kind).to_owned(), text]);
+    }
+    // Tasks fail in any order.
+    let is_of_tasks =
+        |raised: &Raised<'_>| ["ExceptionGroup", "AggregateException"].iter().any(|it| raised.kind.ends_with(it));
+    if thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own && is_minified(frame)) {
+        Some(parts(thrown, minified_calls, false))
+    } else if thrown.is_of_script {
+        Some(parts(thrown, script_calls, false))
+    } else {
+        thrown.chain.iter().any(is_of_tasks).then(|| parts(thrown, calls, true))
+    }
+}
+
+fn parts(thrown: &Thrown<'_>, calls: fn(&Raised<'_>, bool) -> Vec<String>, sorts_causes: bool) -> Vec<String> {
     let Some((outermost, causes)) = thrown.chain.split_first() else { return vec![short_kind(thrown.kind).to_owned()] };
     // Node's spans have an error's code as its type, and its logs have its class, but both have the same stack trace.
     let is_unnamed = matches!(outermost.kind, "" | "error");
@@ -70,6 +113,9 @@ fn parts(thrown: &Thrown<'_>) -> Vec<String> {
     let has_own = thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own);
     let described = causes.iter().map(|cause| format!("{} {}", cause.kind, calls(cause, has_own).join(" ")));
     parts.extend(distinct(described));
+    if sorts_causes {
+        parts[1..].sort_unstable();
+    }
     parts.extend(calls(outermost, has_own));
     parts
 }
@@ -90,6 +136,42 @@ fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     // Go has one type for all the faults that its runtime detects.
     let text = (needs_text || raised.message.starts_with("runtime error: ")).then(|| masked(raised));
     distinct(text.into_iter().chain(own.map(call)))
+}
+
+/// Like [`calls`], for what `scripts` reads.
+fn script_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
+    let own = Vec::from_iter(raised.frames.iter().filter(|frame| frame.is_own || !has_own));
+    // A built-in function has the place of its caller. Ruby calls the block of a route `block in <class:App>`.
+    let mut innermost = own.iter().take_while(|frame| frame.path == own[0].path && frame.line == own[0].line);
+    let says_little = innermost.any(|frame| is_anonymous(frame.function) || frame.function.ends_with('>'));
+    let missing = MISSING_METHOD.find(raised.message).map(|found| found.as_str().replace('`', "'"));
+    let text = missing.or_else(|| says_little.then(|| masked(raised)));
+    // Rails compiles a template into a method with numbers in its name.
+    let calls = own.iter().map(|frame| match frame.function.contains("_app_views_") {
+        true => call(&Frame { function: "", ..**frame }),
+        false => call(frame),
+    });
+    distinct(text.into_iter().chain(calls))
+}
+
+/// True if a frame's line is longer than people write them, or its names look like those of a minifier.
+fn is_minified(frame: &Frame<'_>) -> bool {
+    let is_mangled = (1..=2).contains(&frame.function.rsplit('.').next().unwrap_or_default().len());
+    let is_first_line = frame.line == "1";
+    frame.column > 300
+        || (frame.column > 100 && (is_mangled || is_first_line))
+        || (frame.column > 0 && (frame.path.contains(".min.") || (is_mangled && is_first_line)))
+}
+
+/// Like [`calls`], for minified JavaScript. Each build renames its files, functions and variables, which leaves the
+/// text and the names of methods.
+fn minified_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
+    let message = MANGLED_WORD.replace_all(raised.message, "$1$2");
+    let text = masked(&Raised { kind: raised.kind, message: &message, frames: Vec::new() });
+    let own = raised.frames.iter().filter(|frame| frame.is_own || !has_own);
+    let names = own.flat_map(|frame| frame.function.split(|c: char| !c.is_alphanumeric() && c != '_'));
+    let kept = names.filter(|name| name.len() > 3 && !matches!(*name, "Object" | "anonymous" | "async"));
+    distinct([text].into_iter().chain(kept.map(str::to_owned)))
 }
 
 fn is_anonymous(function: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Which frames are not the application's. Many unrelated errors are raised in the same library.
 //!
-//! A path tells that for Python, JavaScript, Go's modules and Rust's crates. Elsewhere only a list of names can. A
-//! library that is missing from it counts as the application, which gives a poorer name but merges no bugs.
+//! A path tells that for Python, JavaScript, Ruby, PHP, Go's modules and Rust's crates. Elsewhere only a list of names
+//! can. A library that is missing from it counts as the application, which gives a poorer name but merges no bugs.
 
 /// Parts of the paths of runtimes and installed packages.
 const PATHS: &str = "site-packages dist-packages /lib/python /lib64/python \\Lib\\ <frozen node_modules node: \
@@ -34,6 +34,10 @@ const CRATES: &str = "std core alloc __rustc anyhow axum futures futures_util hy
 
 pub(super) fn has_path(path: &str) -> bool {
     PATHS.split(' ').any(|part| path.contains(part))
+}
+
+pub(super) fn has_ruby_path(path: &str) -> bool {
+    ["/gems/", "/lib/ruby/", "vendor/", "<internal:"].iter().any(|part| path.contains(part))
 }
 
 /// For a method of the JVM or .NET, with its class and namespace.

@@ -1,10 +1,12 @@
 //! The exception that a message reports: its name, such as `KeyError at cart.py:17`, its text, and its [`Group`].
 //!
-//! This file finds it in the fields of common loggers, or else in the payload, where a log file has it. `stack` reads
-//! stack traces, `library` tells the application's frames from others, and `group` decides which are the same bug.
+//! This file finds it in the fields of common loggers, or else in the payload, where a log file has it. `stack` and
+//! `scripts` read stack traces, `library` tells the application's frames from others, and `group` decides which are the
+//! same bug.
 mod former;
 mod group;
 mod library;
+mod scripts;
 mod stack;
 #[cfg(test)]
 mod tests;
@@ -54,8 +56,10 @@ pub struct Thrown<'a> {
     pub message: &'a str,
     /// Its stack trace as it was printed; empty if it has none.
     pub stack: &'a str,
-    /// What that holds: the exception itself, and then its causes.
+    /// What that holds: the exception itself, and then its causes. Empty if it is not understood.
     pub chain: Vec<Raised<'a>>,
+    /// True if `scripts` read the chain.
+    is_of_script: bool,
 }
 
 impl Thrown<'_> {
@@ -105,13 +109,30 @@ pub fn read<'a, T>(
         };
         fields.iter().find(|(key, _)| *key == name).map(|(_, value)| *value).or_else(nested)
     };
-    let mut texts = STACK_FIELDS.into_iter().filter_map(field).chain([payload]);
-    let (stack, chain) = texts.find_map(|text| Some((text, stack::parse(text)?))).unwrap_or_default();
+    let texts = || STACK_FIELDS.into_iter().filter_map(field).chain([payload]);
+    let parsed = texts().find_map(|text| Some((text, stack::parse(text)?, false)));
+    let parsed = parsed.or_else(|| texts().find_map(|text| Some((text, scripts::parse(text)?, true))));
+    let named = TYPE_FIELDS.into_iter().find_map(field);
+    // A trace that is not understood is still one if the name of its field says so, or if the message names a type.
+    let unparsed = || {
+        let is_trace = |key: &str, text: &str| match key.contains("stack") || key == "traceback" {
+            true => text.trim().contains('\n') || (named.is_some() && !text.trim().is_empty()),
+            false => text.trim().contains('\n') && named.is_some(),
+        };
+        STACK_FIELDS.into_iter().find_map(|key| field(key).filter(|text| is_trace(key, text)))
+    };
+    let (stack, mut chain, is_of_script) =
+        parsed.or_else(|| Some((unparsed()?, Vec::new(), false))).unwrap_or_default();
     let outermost = chain.first();
-    let kind = TYPE_FIELDS.into_iter().find_map(field).or(outermost.map(|raised| raised.kind))?;
+    let guessed = || Some(stack::heading(&[stack.lines().next()?]).unwrap_or_default().0);
+    let kind = named.or(outermost.map(|raised| raised.kind)).or_else(guessed)?;
     let printed = outermost.map(|raised| raised.message).filter(|message| !message.is_empty());
     let message = MESSAGE_FIELDS.into_iter().find_map(field).or(printed).unwrap_or(payload);
-    Some(with(&Thrown { kind, message, stack, chain }))
+    if let Some(only_frames) = chain.first_mut().filter(|raised| is_of_script && raised.kind.is_empty()) {
+        only_frames.kind = kind;
+        only_frames.message = message.lines().next().unwrap_or_default();
+    }
+    Some(with(&Thrown { kind, message, stack, chain, is_of_script }))
 }
 
 pub(crate) fn of_message<'a>(payload: &str, fields: impl Iterator<Item = (&'a str, &'a str)>) -> String {

@@ -28,6 +28,8 @@ pub struct Frame<'a> {
     pub path: &'a str,
     /// The line's number.
     pub line: &'a str,
+    /// The position in that line for JavaScript, and otherwise 0.
+    pub column: u32,
     /// True if it is the application's, and not that of a library or the runtime.
     pub is_own: bool,
 }
@@ -74,7 +76,7 @@ fn python(text: &str) -> Vec<Raised<'_>> {
         let indent = whole.len() - line.len();
         if let Some((path, rest)) = line.strip_prefix("File \"").and_then(|rest| rest.split_once("\", line ")) {
             let (line, function) = rest.split_once(", in ").unwrap_or((rest, ""));
-            frames.push(Frame { function, path, line, is_own: !library::has_path(path) });
+            frames.push(Frame { function, path, line, column: 0, is_own: !library::has_path(path) });
             frame_indent = indent;
         } else if line.starts_with("+-+") {
             is_in_group = true;
@@ -122,7 +124,7 @@ fn rust(text: &str) -> Vec<Raised<'_>> {
         match frames.iter_mut().find(|frame| frame.is_own) {
             Some(frame) if frame.path.is_empty() && is_own => *frame = Frame { path, line, ..*frame },
             Some(_) => {}
-            None => frames.insert(0, Frame { function: "", path, line, is_own }),
+            None => frames.insert(0, Frame { function: "", path, line, column: 0, is_own }),
         }
     }
     vec![Raised { kind: PANIC, message, frames }]
@@ -147,7 +149,7 @@ fn go(text: &str) -> Vec<Raised<'_>> {
                 raised.kind = PANIC;
             }
             let is_own = !library::has_go_function(function) && !library::has_path(path);
-            raised.frames.push(Frame { function, path, line, is_own });
+            raised.frames.push(Frame { function, path, line, column: 0, is_own });
         } else if raised.frames.is_empty()
             && raised.message.is_empty()
             && let Some(at) = call.find(PANIC).or(call.find("fatal error"))
@@ -211,16 +213,21 @@ fn frame_after_at(text: &str) -> Option<Frame<'_>> {
         let (path, line) = of_dotnet.or_else(|| path_and_line(inside)).unwrap_or_default();
         // The JVM may name a class loader and a module first, and a lambda's class has its address after a slash.
         let function = method.split("/0x").next().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
-        return Some(Frame { function, path, line, is_own: !library::has_method(function) });
+        return Some(Frame { function, path, line, column: 0, is_own: !library::has_method(function) });
     }
     let (function, place) = text.strip_suffix(')').and_then(|it| it.split_once(" (")).unwrap_or(("", text));
+    javascript_frame(function, place)
+}
+
+pub(super) fn javascript_frame<'a>(function: &'a str, place: &'a str) -> Option<Frame<'a>> {
     let (path, line) = path_and_line(place)?;
-    Some(Frame { function, path, line, is_own: !library::has_path(path) })
+    let column = place.get(path.len() + line.len() + 2..).and_then(|digits| digits.parse().ok()).unwrap_or(0);
+    Some(Frame { function, path, line, column, is_own: !library::has_path(path) })
 }
 
 /// The type and text of the exception that these lines announce. A log line before it, or its own text, may have words
 /// such as `Error` too, so the word that looks most like a type wins, and of equal ones the first.
-fn heading<'a>(lines: &[&'a str]) -> Option<(&'a str, &'a str)> {
+pub(super) fn heading<'a>(lines: &[&'a str]) -> Option<(&'a str, &'a str)> {
     let is_in_word = |c: char| c.is_alphanumeric() || "._$+`".contains(c);
     let mut candidates = Vec::new();
     for line in lines {

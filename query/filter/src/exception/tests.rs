@@ -3,13 +3,16 @@ use super::*;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-const FIXTURES: [&str; 6] = [
+const FIXTURES: [&str; 9] = [
     include_str!("fixtures/dotnet.txt"),
     include_str!("fixtures/go.txt"),
     include_str!("fixtures/java.txt"),
     include_str!("fixtures/node.txt"),
     include_str!("fixtures/python.txt"),
     include_str!("fixtures/rust.txt"),
+    include_str!("fixtures/ruby.txt"),
+    include_str!("fixtures/php.txt"),
+    include_str!("fixtures/minified.txt"),
 ];
 const JAVA: &str = "java.lang.IllegalStateException: boom\n\tat shop.Cart.pay(Cart.java:17)";
 
@@ -42,6 +45,8 @@ fn causes_follow_the_exception_with_their_own_frames() {
         (FIXTURES[0], "System.NullReferenceException", "Acme.Shop.Tax"),
         (FIXTURES[2], "java.lang.NullPointerException", "com.acme.Shop.tax"),
         (FIXTURES[3], "TypeError", "tax"),
+        (FIXTURES[6], "KeyError", "fetch"),
+        (FIXTURES[7], "DivisionByZeroError", "App\\Cart->tax"),
         (FIXTURES[4], "KeyError", "tax"),
     ] {
         let stack = fixture.split("\n=== ").find(|section| section.contains("billing failed")).unwrap();
@@ -105,6 +110,50 @@ fn the_keys_of_stored_decisions_do_not_change() {
     let found = group("x.Oops: Error here\n\tat org.json.A.b(A.java:3)\n\tat shop.Cart.pay(Cart.java:17)");
     assert_eq!((found.name.as_str(), found.former_name.as_str()), ("Oops at Cart.java:17", "Error at A.java:3"));
     assert_eq!(found.id, "642390c9b6279d63");
+}
+
+#[test]
+fn the_loggers_of_ruby_and_php_are_understood() {
+    let rack = "rack (3.0.8) lib/rack/head.rb:15:in `call'\napp/cart.rb:3:in 'Cart#pay'";
+    let calls = "#0 /app/Cart.php(12): Db->run('a')\n#1 {main}";
+    for (text, name) in [
+        (format!("E, [2025-03-04T05:06:07 #12] ERROR -- shop: boom (IOError)\n{rack}"), "IOError at cart.rb:3"),
+        (format!("[ab-12] Db::NotFound (boom):\n[ab-12]\n[ab-12] {rack}"), "Db::NotFound at cart.rb:3"),
+        (format!("pid=1 WARN: KeyError: boom\n{rack}"), "KeyError at cart.rb:3"),
+        (
+            format!("[object] (PDOException(code: 0): boom at /app/vendor/db.php:3)\n[stacktrace]\n{calls}"),
+            "PDOException at Cart.php:12",
+        ),
+        (format!("App\\Gone: boom\nand more in /app/Db.php:3\nStack trace:\n{calls}"), "App\\Gone at Db.php:3"),
+    ] {
+        let found = read(&text, [].into_iter(), |thrown| format!("{}: {}", thrown.name(), thrown.message));
+        assert_eq!(found, Some(format!("{name}: boom")));
+    }
+}
+
+#[test]
+fn without_telling_frames_the_text_decides() {
+    for stack in ["e@https://shop.test/a.js:1:900\n@https://shop.test/a.js:1:950", "lib/cart.ex:7: Cart.pay/1"] {
+        let of = |message| {
+            let fields = [("exception.type", "Oops"), ("exception.message", message), ("exception.stacktrace", stack)];
+            assert_eq!(read("", fields.into_iter(), |thrown| thrown.stack.to_owned()).unwrap(), stack);
+            Group::of("", &fields).unwrap()
+        };
+        assert_eq!(of("order 12 failed").id, of("order 345 failed").id);
+        assert_ne!(of("order 12 failed").id, of("nothing in stock").id);
+        assert_eq!(of("nothing in stock").former_id, Group::of("", &[("exception.type", "Oops")]).map(|it| it.id));
+    }
+}
+
+#[test]
+fn the_order_in_which_tasks_fail_does_not_count() {
+    let id = |kinds: [&str; 2]| {
+        let members =
+            kinds.map(|kind| format!("    |   File \"/app/a.py\", line 2, in f\n    | {kind}: no\n")).concat();
+        group(&format!("  |   File \"/app/a.py\", line 7, in g\n  | ExceptionGroup: two\n  +-+--\n{members}")).id
+    };
+    assert_eq!(id(["KeyError", "OSError"]), id(["OSError", "KeyError"]));
+    assert_ne!(id(["KeyError", "OSError"]), id(["KeyError", "TypeError"]));
 }
 
 proptest! {

@@ -37,6 +37,8 @@ pub struct Exception {
     pub first_name: String,
     /// Every name that it was read under, also those of earlier releases.
     pub names: BTreeSet<String>,
+    /// The IDs that earlier releases gave its occurrences, with the first and last time of each.
+    pub(super) former_ids: BTreeMap<String, [Micros; 2]>,
     /// False if its spans are counted, because too few messages report it or none.
     pub is_logged: bool,
     /// The text of its last occurrence.
@@ -73,11 +75,20 @@ impl Exception {
         }
     }
 
+    /// Takes on the names and former IDs of other occurrences.
+    fn add_names(&mut self, other: &Exception) {
+        self.names.extend(other.names.iter().cloned());
+        for (id, [first, last]) in &other.former_ids {
+            let known = self.former_ids.entry(id.clone()).or_insert([*first, *last]);
+            *known = [known[0].min(*first), known[1].max(*last)];
+        }
+    }
+
     /// Adds other occurrences from the same source.
     fn add(&mut self, other: Exception) {
         self.occurred_earlier(&other);
         self.count += other.count;
-        self.names.extend(other.names);
+        self.add_names(&other);
         for (at, count) in other.trend {
             *self.trend.entry(at).or_default() += count;
         }
@@ -179,7 +190,7 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
             let mut counted = span.clone();
             if let Some(message) = logged.same(span) {
                 counted.occurred_earlier(message);
-                counted.names.extend(message.names.iter().cloned());
+                counted.add_names(message);
             }
             all.insert(key(span), counted);
         }
@@ -209,7 +220,7 @@ pub async fn add_history(run: Run<'_>, all: &mut [Exception], period: std::ops::
             exception.occurred_earlier(earlier);
         }
         let same = of_messages.into_iter().chain(of_spans.filter(|_| !known.is_logged));
-        exception.names.extend(same.flat_map(|earlier| earlier.names.iter().cloned()));
+        same.for_each(|earlier| exception.add_names(earlier));
         if exception.version.is_empty() {
             exception.version = traced.version_of(&known);
         }
@@ -267,6 +278,7 @@ fn read(batches: &[RecordBatch]) -> Result<Vec<Counted>, Error> {
                 id: group.id,
                 parts: group.parts,
                 names: [group.name.clone(), former_name].into_iter().filter(|name| !name.is_empty()).collect(),
+                former_ids: group.former_id.into_iter().map(|id| (id, [firsts.value(row), lasts.value(row)])).collect(),
                 first_name: group.name.clone(),
                 name: group.name,
                 is_logged,

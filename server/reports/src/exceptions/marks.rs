@@ -4,16 +4,20 @@
 //! A mark belongs to an exception's ID. Earlier releases kept it under the exception's name, and such a mark applies to
 //! every exception that has had that name. When it is first read, it is copied to their IDs, and closed to exceptions
 //! that begin later: another bug may move to the same line. Of several marks, the latest counts.
+//! A mark under an ID from earlier rules of grouping is treated like one under a name.
 use super::found::Exception;
 use crate::range::Micros;
 use crate::saved::{self, Kind, Library};
 use metlog_engine::Permissions;
+use metlog_model::time::MINUTE;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// How many files one request writes to copy marks of names to IDs. Each takes a listing of the store.
 const COPIES_MAX: usize = 10;
+/// After this long, an alert on new exceptions has announced one.
+const ANNOUNCED_WITHIN: Micros = 15 * MINUTE;
 
 /// What an editor can decide.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +53,9 @@ struct Saved {
     /// Set for a mark under a name once it has been copied to an ID. It does not apply to what first occurs after this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     closed: Option<Micros>,
+    /// True if it was decided under the present rules of grouping, and so is not about what once had the same ID.
+    #[serde(default)]
+    is_regrouped: bool,
 }
 
 /// Why marks were not read or set.
@@ -82,7 +89,9 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
     if all.is_empty() {
         return Ok(());
     }
-    let names = all.iter().flat_map(|it| it.names.iter().chain([&it.id]).map(|key| name_of(&it.service, key)));
+    let names = all.iter().flat_map(|it| {
+        it.names.iter().chain(it.former_ids.keys()).chain([&it.id]).map(|key| name_of(&it.service, key))
+    });
     let items = library.select(Kind::Exception, &names.collect()).await?;
     let files: BTreeMap<String, Result<Saved, Unreadable>> =
         items.into_iter().map(|item| (item.name.clone(), read(item))).collect();
@@ -111,13 +120,23 @@ fn latest_mark<'f>(
 ) -> Result<Option<&'f Saved>, MarkError> {
     let file = |key: &String| files.get(&name_of(&exception.service, key));
     let own = file(&exception.id);
-    let found = || exception.names.iter().filter_map(file).chain(own);
+    // Where several groups have become one, resolving one of them did not resolve those that went on. Their known
+    // occurrences must not turn into a regression.
+    let announced = chrono::Utc::now().timestamp_micros() - ANNOUNCED_WITHIN;
+    let undecided = exception.former_ids.iter().filter(|(id, [first, _])| file(id).is_none() && *first < announced);
+    let open_until = undecided.map(|(_, [_, last])| *last).max();
+    let is_void = |saved: &Saved| {
+        saved.is_regrouped || (saved.decision == Some(Decision::Resolved) && open_until > Some(saved.at))
+    };
+    let former = || exception.former_ids.keys().filter_map(file).filter(|file| !file.as_ref().is_ok_and(is_void));
+    let found = || exception.names.iter().filter_map(file).chain(former()).chain(own);
     // A new decision under a name replaces a damaged copy, as one under the ID does.
     let is_replaced = own.is_some_and(Result::is_err) && found().flatten().any(|saved| saved.closed.is_none());
     if !is_replaced && let Some(Err(why)) = own.or_else(|| found().find(|file| file.is_err())) {
         return Err(MarkError::Damaged(format!("`{}`", exception.name), why.to_string()));
     }
-    let applies = |saved: &&Saved| saved.closed.is_none_or(|closed| exception.first <= closed);
+    let applies =
+        |saved: &&Saved| saved.exception == exception.id || saved.closed.is_none_or(|closed| exception.first <= closed);
     Ok(found().flatten().filter(applies).max_by_key(|saved| saved.at))
 }
 
@@ -126,7 +145,7 @@ fn plan_copies(mark: &Saved, id: &str, newest: Option<Micros>, copies: &mut Vec<
     if mark.exception == id {
         return;
     }
-    copies.push(Saved { exception: id.to_owned(), closed: None, ..mark.clone() });
+    copies.push(Saved { exception: id.to_owned(), closed: None, is_regrouped: true, ..mark.clone() });
     if mark.closed.is_none() && !copies.iter().any(|copy| is_same_file(copy, mark)) {
         copies.push(Saved { closed: newest, ..mark.clone() });
     }
@@ -181,6 +200,7 @@ pub async fn set_mark(
     }
     let author = by.user().map(str::to_owned);
     let service = service.to_owned();
-    let mark = Saved { decision, at: now, author, service, exception: exception.to_owned(), closed: None };
+    let mark =
+        Saved { decision, at: now, author, service, exception: exception.to_owned(), closed: None, is_regrouped: true };
     Ok(write(library, &mark, by).await?)
 }

@@ -70,9 +70,9 @@ impl Exception {
         }
     }
 
-    /// True if this is its ID, or one of its names.
+    /// True if this is its ID, or one of its names or former IDs.
     pub fn is_called(&self, text: &str) -> bool {
-        self.id == text || self.names.contains(text)
+        self.id == text || self.names.contains(text) || self.former_ids.contains_key(text)
     }
 }
 

@@ -126,6 +126,13 @@ fn first_stack_trace(payloads: &ArrayRef, fields: &ArrayRef) -> Option<Markup> {
 }
 
 fn stack_trace(thrown: &Thrown<'_>) -> Markup {
+    if thrown.chain.is_empty() && !thrown.stack.is_empty() {
+        return html! {
+            p { (text::cell(thrown.message)) }
+            p.note { "The format of its stack trace is unknown, so it is grouped by its type and text." }
+            (text::block(thrown.stack))
+        };
+    }
     if thrown.chain.is_empty() {
         return html! { p.note { "It was reported without a stack trace." } (text::block(thrown.message)) };
     }

@@ -1,0 +1,131 @@
+//! Reads the stack traces of Ruby, PHP, Firefox and Safari, with any log line before them.
+use super::library;
+use super::stack::{Frame, Raised, javascript_frame};
+use regex::{Captures, Regex};
+use std::sync::LazyLock;
+
+fn pattern(text: &str) -> Regex {
+    Regex::new(text).expect("a constant pattern is valid")
+}
+
+/// Rails names the gem before the path. The first frame of an uncaught exception is followed by its text.
+static RUBY_FRAME: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r"(?<gem>\([0-9][^ )]*\) )?(?<path>[^ \t]+):(?<line>[0-9]+):in [`'](?<function>[^']*)'(?:: (?<said>.*))?")
+});
+/// As Rails, Ruby with or without its logger, and Sidekiq announce an exception.
+static RUBY_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
+    let kind = "(?<kind>(?:[A-Z][A-Za-z0-9_]*::)*[A-Z][A-Z0-9]*[a-z][A-Za-z0-9_]*)";
+    [
+        pattern(&format!(r"(?:^| ){kind} \((?<message>.*)\):$")),
+        pattern(&format!(r"^(?:.* -- [^:]*: )?(?<message>.*) \({kind}\)$")),
+        pattern(&format!(r"(?:^| ){kind}(?:: | - | \()(?<message>.*)")),
+    ]
+});
+static PHP_CALL: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r"^#[0-9]+ (?:(?:(?<path>.+?)\((?<line>[0-9]+)\)|\[internal function\]): (?<function>[^(]*)|\{main\})")
+});
+/// As Monolog and PHP itself announce an exception. Its text may have several lines.
+static PHP_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
+    let kind = r"(?<kind>[A-Za-z_\\][A-Za-z0-9_\\]*)";
+    let rest = r"(?<message>[^\r\n]*)(?s:.*) (?:in|at) (?<path>[^ \n]+):(?<line>[0-9]+)";
+    [
+        pattern(&format!(r"\[object\] \({kind}\(code: [^)]*\): {rest}")),
+        pattern(&format!(r"(?m)(?:Uncaught|^Next) {kind}(?:: )?{rest}")),
+        pattern(&format!(r"(?m)(?:^|[\]:] )(?<kind>[A-Z][A-Z0-9\\]*[a-z][A-Za-z0-9_\\]*)(?:: {rest}| in )")),
+    ]
+});
+
+/// The exception in a text, and then its causes; `None` if the text has no frame.
+pub(super) fn parse(text: &str) -> Option<Vec<Raised<'_>>> {
+    if !text.contains('\n') {
+        return None;
+    }
+    let mut chains = [ruby, php, browser].into_iter().map(|language| language(text));
+    chains.find(|chain| chain.iter().any(|raised| !raised.frames.is_empty()))
+}
+
+/// A group of a match; empty if it took no part.
+fn part<'a>(found: &Captures<'a>, name: &str) -> &'a str {
+    found.name(name).map_or("", |part| part.as_str())
+}
+
+fn announced<'a>(heading: &Captures<'a>) -> Raised<'a> {
+    Raised { kind: part(heading, "kind"), message: part(heading, "message"), frames: Vec::new() }
+}
+
+/// The innermost frame comes first, and causes follow their effects.
+fn ruby(text: &str) -> Vec<Raised<'_>> {
+    let mut chain: Vec<Raised<'_>> = Vec::new();
+    if !text.contains(":in ") {
+        return chain;
+    }
+    let mut head = Vec::new();
+    for line in text.lines().map(str::trim) {
+        let Some(found) = RUBY_FRAME.captures(line) else {
+            head.push(line);
+            continue;
+        };
+        let said = part(&found, "said");
+        if let Some(heading) = RUBY_HEADINGS[1].captures(said) {
+            chain.push(announced(&heading));
+        } else if chain.is_empty() && !said.starts_with("warning: ") {
+            let heading = RUBY_HEADINGS.iter().find_map(|form| head.iter().find_map(|line| form.captures(line)));
+            chain.push(heading.as_ref().map(announced).unwrap_or_default());
+        }
+        let path = part(&found, "path");
+        let is_own = found.name("gem").is_none() && !library::has_ruby_path(path);
+        if let Some(raised) = chain.last_mut() {
+            raised.frames.push(Frame {
+                function: part(&found, "function"),
+                path,
+                line: part(&found, "line"),
+                column: 0,
+                is_own,
+            });
+        }
+    }
+    chain
+}
+
+/// Each numbered line has a function and the place that called it, so a frame's own place is in the line before.
+fn php(text: &str) -> Vec<Raised<'_>> {
+    let mut chain: Vec<Raised<'_>> = Vec::new();
+    if !text.contains("#0 ") {
+        return chain;
+    }
+    let mut place = ["", ""];
+    // The bytes since the last numbered line.
+    let mut head = 0..0;
+    for whole in text.split_inclusive('\n') {
+        let before = &text[head.clone()];
+        head.end += whole.len();
+        let Some(call) = PHP_CALL.captures(whole.trim()) else { continue };
+        head.start = head.end;
+        if call[0].starts_with("#0 ") {
+            let heading = PHP_HEADINGS.iter().find_map(|form| form.captures(before));
+            place = heading.as_ref().map(|found| [part(found, "path"), part(found, "line")]).unwrap_or_default();
+            chain.push(heading.as_ref().map(announced).unwrap_or_default());
+        }
+        let [path, line] = std::mem::replace(&mut place, [part(&call, "path"), part(&call, "line")]);
+        // Since PHP 8.4, the name of a closure has its place.
+        let function = Some(part(&call, "function")).filter(|name| !name.contains("{closure")).unwrap_or("{closure}");
+        if let Some(raised) = chain.last_mut() {
+            // Without a place of its own, a function counts as its caller does.
+            let is_own = !library::has_path(if path.is_empty() { place[0] } else { path });
+            raised.frames.push(Frame { function, path, line, column: 0, is_own });
+        }
+    }
+    // PHP prints a cause before its effect, and Monolog after it.
+    if !text.contains("[previous exception]") {
+        chain.reverse();
+    }
+    chain
+}
+
+/// Firefox and Safari print `function@https://host/file.js:7:12`, and neither a type nor a text.
+fn browser(text: &str) -> Vec<Raised<'_>> {
+    let calls = text.lines().filter_map(|line| line.trim().split_once('@')).filter(|(_, place)| place.contains("://"));
+    let frames =
+        calls.filter_map(|(function, place)| javascript_frame(function, place)).filter(|frame| frame.column > 0);
+    vec![Raised { frames: frames.collect(), ..Raised::default() }]
+}
