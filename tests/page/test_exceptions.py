@@ -189,7 +189,7 @@ def inbox(metlog, query=""):
 def test_a_release_that_moves_every_line_has_no_new_exception(start_metlog):
     metlog = start_with_otlp(start_metlog)
     bugs = 0
-    for language in ["dotnet", "go", "java", "node", "python", "rust"]:
+    for language in ["dotnet", "go", "java", "node", "python", "rust", "ruby", "php", "minified"]:
         first, second = printed(language)
         log(metlog, language, *map(thrown, first.values()), minutes_ago=90)
         log(metlog, language, *map(thrown, second.values()))

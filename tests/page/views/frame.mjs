@@ -28,6 +28,8 @@ export default async function frame(browser, server) {
   check(!page.url().includes("zone=local") && page.url().includes("from=-10m"), "Back works");
   const later = await browser.open(`/explore?sql=${encodeURIComponent("select timestamp '2026-01-02T03:04:05Z' as t")}`);
   check(await later.locator("#result td").textContent() === "2026-01-02 08:34:05", "the zone is remembered");
+  await later.goto(`${server.base}/explore?from=today&sql=${encodeURIComponent("select :from as t")}`);
+  check((await later.locator("#result td").textContent()).endsWith(" 00:00:00"), "today begins at the reader's midnight");
   await Promise.all([later.waitForEvent("load"), later.getByRole("link", { name: "Local", exact: true }).click()]);
   await later.goto(`${server.base}/messages`);
   check(await later.locator("a.zone").textContent() === "UTC", "and so is the way back");
@@ -46,6 +48,11 @@ export default async function frame(browser, server) {
   check((await cells.nth(0).textContent()).startsWith("2026-01-02 08:34:05"), "times are those of the reader");
   check(await cells.nth(1).textContent() === "9223372036854775807", "64 bits are right");
   check(await cells.nth(2).locator(".null").count() === 1 && await cells.nth(3).locator(".empty-text").count() === 1, "null is not empty");
+
+  await page.goto(`${server.base}/messages`);
+  await page.locator("#over-time .legend button").first().click();
+  const [tops, shown] = await page.locator("#over-time figure").evaluate(({ metlogPlot, dataset }) => [metlogPlot.data[1], JSON.parse(dataset.chart).values.slice(1)]);
+  check(shown.length > 0 && tops.every((top, at) => top === shown.reduce((sum, values) => sum + values[at], 0)), "no bar stands on a hidden one");
 
   await page.goto(`${server.base}/reports/unique-users`);
   await page.locator(".u-over").waitFor();
