@@ -3,6 +3,7 @@
 import hashlib
 import json
 import re
+import shutil
 import time
 import urllib.parse
 from pathlib import Path
@@ -227,6 +228,22 @@ def test_a_decision_under_a_former_name_does_not_hide_a_later_bug_at_its_line(st
     log(metlog, "shop", thrown(node["duplicate"]), thrown(node["column"]))
 
     assert ["totl" in row for row in rows(inbox(metlog))] == [True]
+
+
+def test_what_a_release_resolved_stays_so_in_its_new_groups(start_metlog):
+    metlog = start_with_otlp(start_metlog)
+    # They are for all of Ruby's NoMethodErrors, and for the first build of the minified bug.
+    shutil.copytree(Path(__file__).with_name("released_decisions"), metlog.folder / "warehouse/saved/exceptions")
+    ruby = printed("ruby")[0]
+    stacks = [ruby["total"], ruby["zip"], ruby["closed"], *(build["discount"] for build in printed("minified"))]
+    log(metlog, "shop", *[thrown(stack) | {"timeUnixNano": str(1_750_000_000 * 10**9)} for stack in stacks])
+
+    def types(status):
+        return sorted(row.split()[0] for row in rows(inbox(metlog, f"from=2025-06-15&to=2025-06-16&status={status}")))
+
+    assert types("resolved") == ["NoMethodError", "NoMethodError", "TypeError"]
+    log(metlog, "shop", thrown(ruby["street"]) | {"timeUnixNano": str(1_750_000_060 * 10**9)})
+    assert types("open") == ["NoMethodError", "RuntimeError"], "a later bug is not covered"
 
 
 def test_spans_and_the_warnings_of_failed_requests_have_exceptions(start_metlog):

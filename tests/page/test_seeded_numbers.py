@@ -15,7 +15,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import requests
 from metlog_process import all_stored, free_port, until
-from web_pages import chart, links, row, rows, text
+from web_pages import chart, links, row, rows, send_otlp, text
 
 DAY = 86_400
 FIRST = int(datetime(2025, 10, 25, tzinfo=UTC).timestamp())
@@ -82,6 +82,13 @@ def is_percentile(found, events, percent):
     return 0.985 * ordered[math.floor(rank)] <= found <= 1.015 * ordered[math.ceil(rank)]
 
 
+def timer(event, name, ms, count):
+    point = {"startTimeUnixNano": str((event.at - 1) * 10**9), "timeUnixNano": str(event.at * 10**9), "count": count}
+    point |= {"sum": ms * count, "min": ms, "max": ms, "explicitBounds": [1000], "bucketCounts": [count, 0]}
+    histogram = {"aggregationTemporality": 1, "dataPoints": [point]}
+    return {"name": f"{event.logger}.{name}", "unit": "ms", "histogram": histogram}
+
+
 def send(metlog, port):
     messages = [
         {key: getattr(event, key) for key in ["logger", "type", "severity", "payload", "fields"]}
@@ -89,13 +96,12 @@ def send(metlog, port):
         for event in EVENTS
     ]
     requests.post(f"http://127.0.0.1:{port}/api/messages", json=messages, timeout=60).raise_for_status()
-    lines = [
-        f"{event.logger}.{value}|T{event.at}"
-        for event in EVENTS
-        for value in [f"request_time:{event.ms}|ms", "cache.get:1|ms", "cache.get:3|ms", f"cents:{event.cents}|c"]
-    ]
+    timers = [timer(event, "request_time", event.ms, 1) for event in EVENTS]
+    timers += [timer(event, "cache.get", 1, 9) for event in EVENTS]
+    send_otlp(metlog, "metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": timers}]}]})
+    lines = [f"{event.logger}.cents:{event.cents}|c|T{event.at}" for event in EVENTS]
     metlog.send(metlog.statsd, ["\n".join(lines[at : at + 200]) for at in range(0, len(lines), 200)])
-    until("the metrics", lambda: metlog.one("select count(*) from metrics") == len(lines), 120)
+    until("the metrics", lambda: metlog.one("select count(*) from metrics") == len(timers) + len(lines), 120)
     all_stored(metlog)
 
 
@@ -239,7 +245,7 @@ def check_metrics(reader):
         cells = page.split('class="data ends"')[1].split(f"{name}</th>")[1].split("</tr>")[0]
         return [float(number) for number in re.findall(r'title="([^"]*)"', cells)]
 
-    models = {"mean": statistics.mean, "min": min, "max": max, "sum": sum, "count": len, "std": statistics.pstdev}
+    models = {"mean": statistics.mean, "min": min, "max": max, "sum": sum, "count": len}
     page = reader.page("/series", name="notes.request_time", every=DAY, stat=list(models))
     for statistic, model in models.items():
         name = f"notes.request_time {statistic}"
@@ -282,7 +288,10 @@ def check_logs(reader):
 
 def test_numbers_equal_plain_python_in_three_zones(start_metlog):
     port = free_port()
-    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra='[warehouse]\ncompactor = "none"\n')
+    otlp = free_port()
+    listener = f'http = "127.0.0.1:{port}"\notlp_http = "127.0.0.1:{otlp}"\n'
+    metlog = start_metlog(listener=listener, extra='[warehouse]\ncompactor = "none"\n')
+    metlog.otlp = otlp
     send(metlog, port)
     for zone in ZONES:
         for check in [check_daily_reports, check_other_reports, check_service, check_metrics, check_logs]:

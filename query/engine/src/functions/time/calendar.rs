@@ -1,9 +1,9 @@
 //! `calendar_bucket(interval, timestamp, zone)`: `time_bucket`, but whole days begin at midnight in a time zone.
 use crate::functions::documents;
 use arrow::array::timezone::Tz;
-use arrow::datatypes::{DataType, IntervalUnit, TimeUnit, TimestampMicrosecondType};
+use arrow::datatypes::{DataType, IntervalUnit, TimeUnit, TimestampNanosecondType};
 use chrono::{DateTime, Offset, TimeDelta, TimeZone};
-use datafusion::common::cast::as_timestamp_microsecond_array;
+use datafusion::common::cast::as_timestamp_nanosecond_array;
 use datafusion::common::utils::take_function_args;
 use datafusion::common::{ScalarValue, plan_err};
 use datafusion::error::Result;
@@ -42,8 +42,9 @@ fn grain(zone: Tz) -> Option<i64> {
     [HOUR, HOUR / 4].into_iter().find(|grain| offsets.clone().all(|offset| offset % grain == 0))
 }
 
+/// What `time_bucket` takes and returns too.
 fn time_type() -> DataType {
-    DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))
+    DataType::Timestamp(TimeUnit::Nanosecond, Some("UTC".into()))
 }
 
 pub(in crate::functions) fn function() -> ScalarUDF {
@@ -103,7 +104,7 @@ impl ScalarUDFImpl for CalendarBucket {
         if read_length(interval)? % DAY != 0 || zone.try_as_str().flatten() == Some("UTC") {
             return Ok(ExprSimplifyResult::Simplified(in_utc(interval.clone())));
         }
-        let is_of_row = matches!(time, Expr::Column(_) | Expr::BinaryExpr(_))
+        let is_of_row = !matches!(time, Expr::ScalarFunction(_))
             && time.column_refs().iter().any(|column| column.name == "timestamp");
         if is_of_row && let Some(grain) = grain(parsed) {
             let rounded = in_utc(ScalarValue::new_interval_mdn(0, 0, grain * 1_000));
@@ -124,11 +125,11 @@ impl ScalarUDFImpl for CalendarBucket {
         let times = times.into_array(call.number_rows)?;
         // Times that were rounded first come in long runs.
         let previous: Cell<Option<(i64, Option<i64>)>> = Cell::new(None);
-        let starts = as_timestamp_microsecond_array(&times)?.unary_opt::<_, TimestampMicrosecondType>(|at| {
+        let starts = as_timestamp_nanosecond_array(&times)?.unary_opt::<_, TimestampNanosecondType>(|at| {
             if previous.get().is_none_or(|(time, _)| time != at) {
-                previous.set(Some((at, calendar_bucket(length, at, zone))));
+                previous.set(Some((at, calendar_bucket(length, at.div_euclid(1_000), zone))));
             }
-            previous.get().and_then(|(_, start)| start)
+            previous.get().and_then(|(_, start)| start?.checked_mul(1_000))
         });
         Ok(ColumnarValue::Array(Arc::new(starts.with_data_type(time_type()))))
     }
