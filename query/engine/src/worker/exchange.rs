@@ -4,7 +4,7 @@ use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, BytesOf, Cold, Done, Failed, Taken, to_ipc, write_hot_reply};
 use super::peers::PeerSession;
 use super::pool::Pool;
-use super::process::Worker;
+use super::process::{Failure, Worker};
 use super::scheduler::Permit;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::permissions::Permissions;
@@ -63,7 +63,7 @@ pub(crate) async fn start(
     until: Instant,
     permissions: Permissions,
     progress: watch::Sender<Scanned>,
-) -> Result<Reply, Error> {
+) -> Result<Reply, Failure> {
     let (body, chunks) = mpsc::channel(CHUNKS_MAX);
     let (head, begun) = oneshot::channel();
     let is_complete = Arc::new(AtomicBool::new(false));
@@ -87,7 +87,7 @@ pub(crate) async fn start(
     // If this future is dropped, so is `chunks`, which ends the exchange.
     match begun.await {
         Ok(begin) => Ok(Reply { begin: begin?, chunks, is_complete, failure }),
-        Err(_) => Err(Error::new(ErrorKind::Internal, "the query was never started")),
+        Err(_) => Err(Error::new(ErrorKind::Internal, "the query was never started").into()),
     }
 }
 
@@ -98,7 +98,7 @@ struct Exchange {
     permit: Permit,
     /// The deadline for killing the worker. Each part of the result, and each report of progress, postpones it.
     until: Instant,
-    head: Option<oneshot::Sender<Result<Begin, Error>>>,
+    head: Option<oneshot::Sender<Result<Begin, Failure>>>,
     body: mpsc::Sender<Vec<u8>>,
     is_complete: Arc<AtomicBool>,
     failure: Arc<OnceLock<Error>>,
@@ -146,10 +146,10 @@ impl Exchange {
             }
             ExchangeEnd::Broken(error) => {
                 tracing::debug!(%error, "the channel to a worker");
-                let error = self.worker.why_it_ended(self.pool.config.query.memory_bytes).await;
-                count(if error.kind == ErrorKind::Limit { &counts.over_memory } else { &counts.broken });
+                let failure = self.worker.why_it_ended(self.pool.config.query.memory_bytes).await;
+                count(if failure.error.kind == ErrorKind::Limit { &counts.over_memory } else { &counts.broken });
                 let pool = Arc::clone(&self.pool);
-                fail(self.head, &self.failure, error);
+                fail(self.head, &self.failure, failure);
                 return pool.keep_one_ready();
             }
             ExchangeEnd::TooLate => {
@@ -170,7 +170,7 @@ impl Exchange {
         };
         let is_broken = error.as_ref().is_some_and(|error| error.kind == ErrorKind::Internal);
         if let Some(error) = error {
-            fail(self.head, &self.failure, error);
+            fail(self.head, &self.failure, error.into());
         }
         if is_clean {
             self.lease.note_in(&mut self.worker.recent);
@@ -323,12 +323,12 @@ impl Exchange {
 
 /// Reports the error to the caller. After the first byte, the result is cut off and the reason is kept for callers that
 /// check.
-fn fail(head: Option<oneshot::Sender<Result<Begin, Error>>>, failure: &OnceLock<Error>, error: Error) {
+fn fail(head: Option<oneshot::Sender<Result<Begin, Failure>>>, kept: &OnceLock<Error>, failure: Failure) {
     match head {
-        Some(head) => drop(head.send(Err(error))),
+        Some(head) => drop(head.send(Err(failure))),
         None => {
-            tracing::warn!(error = ?error.to_string(), "result truncated");
-            let _ = failure.set(error);
+            tracing::warn!(error = ?failure.error.to_string(), "result truncated");
+            let _ = kept.set(failure.error);
         }
     }
 }

@@ -3,7 +3,7 @@ use super::affinity::{Busy, Idle, Template};
 use super::exchange::{self, Reply};
 use super::frame::{Frame, FrameKind};
 use super::messages::{Failed, Query, Setup};
-use super::process::{Worker, over_memory};
+use super::process::{Failure, Worker};
 use super::scheduler::Scheduler;
 use crate::engine::Config;
 use crate::error::{Error, ErrorKind, too_late};
@@ -220,14 +220,14 @@ impl Pool {
     ) -> Result<Reply, Error> {
         let until = Instant::now() + self.config.query.time_max;
         let first = self.attempt(&mut query, until, progress.clone()).await;
-        let has_died = first.as_ref().is_err_and(|error| *error == over_memory(self.config.query.memory_bytes));
+        let has_died = first.as_ref().is_err_and(|failure| failure.has_died_for_memory);
         if !has_died || query.evaluator.is_some() || self.options.spill.is_none() {
-            return first;
+            return first.map_err(|failure| failure.error);
         }
         // A worker's limit also counts what its allocator has kept from earlier queries, and from a first plan that did
         // not fit. So the query gets a new worker, which begins with the plan that spills.
         query.prefers_spilling = true;
-        self.attempt(&mut query, until, progress).await
+        self.attempt(&mut query, until, progress).await.map_err(|failure| failure.error)
     }
 
     /// Gives a query to one worker, and waits for the beginning of its result.
@@ -236,7 +236,7 @@ impl Pool {
         query: &mut Query,
         until: Instant,
         progress: watch::Sender<Scanned>,
-    ) -> Result<Reply, Error> {
+    ) -> Result<Reply, Failure> {
         let time_max = self.config.query.time_max;
         let mut permit = self.scheduler.take(until).await.ok_or_else(|| no_turn(&self.config.query))?;
         permit.held = Some(self.memory(until).await.ok_or_else(|| no_memory(&self.config.budget))?);
@@ -344,7 +344,7 @@ impl Pool {
                     Ok(failed) => Err(failed.error()),
                     Err(error) => Err(not_started(&error)),
                 },
-                Err(_) => Err(worker.why_it_ended(self.config.query.memory_bytes).await),
+                Err(_) => Err(worker.why_it_ended(self.config.query.memory_bytes).await.error),
             }
         };
         self.counts.started.fetch_add(1, Ordering::Relaxed);

@@ -121,13 +121,14 @@ impl Worker {
     }
 
     /// Why its channel closed, as an error for the waiting caller. `memory_bytes` is the limit of its queries.
-    pub(crate) async fn why_it_ended(mut self, memory_bytes: usize) -> Error {
+    pub(crate) async fn why_it_ended(mut self, memory_bytes: usize) -> Failure {
         let End { status, words } = self.wait().await;
         let is_killed = status.and_then(|status| status.signal()) == Some(Signal::SIGKILL as i32);
         let status = status.map_or_else(|| "it did not exit".to_owned(), |status| status.to_string());
         let is_refused = words.contains("memory allocation of") || words.contains("Cannot allocate memory");
+        let has_died_for_memory = is_refused || is_killed;
         let error = match () {
-            () if is_refused || is_killed => over_memory(memory_bytes),
+            () if has_died_for_memory => over_memory(memory_bytes),
             () if words.contains("overflowed its stack") => {
                 Error::new(ErrorKind::Limit, "the query is nested too deeply")
             }
@@ -137,12 +138,25 @@ impl Worker {
             ErrorKind::Internal => tracing::error!(status, words, "a query crashed its worker process"),
             _ => tracing::info!(status, words, "a query crashed its worker process"),
         }
-        error
+        Failure { error, has_died_for_memory }
+    }
+}
+
+/// Why a worker gave no result.
+pub(crate) struct Failure {
+    pub(crate) error: Error,
+    /// True if the process ran out of memory, which a new one may not.
+    pub(crate) has_died_for_memory: bool,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure { error, has_died_for_memory: false }
     }
 }
 
 /// The error of a query whose worker has died for lack of memory.
-pub(crate) fn over_memory(memory_bytes: usize) -> Error {
+fn over_memory(memory_bytes: usize) -> Error {
     let limit = size_text(memory_bytes as u64);
     let message = format!(
         "the query exceeded its memory limit, `query.memory` ({limit}): raise that, or select fewer or shorter rows"
