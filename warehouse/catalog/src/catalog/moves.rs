@@ -40,6 +40,9 @@ pub struct Move {
 }
 
 impl Moves {
+    /// Begins the names of the objects in `history/` that list the sources of finished moves.
+    pub const FINISHED_RECORD: &str = "moved-";
+
     /// True for a piece that does not count yet.
     pub fn is_unfinished_piece(&self, path: &ObjectPath) -> bool {
         self.current.as_ref().is_some_and(|current| *path == current.id.piece(path.table, path.partition))

@@ -4,7 +4,7 @@
 //! fails if that epoch is over. The query then starts afresh.
 use super::resolve::LOSSES_MAX;
 use super::{ATTEMPTS_MAX, Catalog, FoundObjects, Object, TableView};
-use crate::catalog::{Cover, IndexedSegments, Manifest, ManifestCache, Versions};
+use crate::catalog::{Cover, IndexedSegments, Manifest, ManifestCache, Moves, Versions};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
 use crate::storage::Storage;
@@ -12,6 +12,7 @@ use futures::future::try_join;
 use futures::{StreamExt, TryStreamExt};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
+use metlog_store::checksum::decode_json;
 use metlog_store::stored;
 use object_store::{ObjectMeta, ObjectStore};
 use std::sync::Arc;
@@ -91,6 +92,20 @@ impl TableView {
         Err(Error::Conflict)
     }
 
+    /// The sources of finished moves, according to `history/`. A damaged record counts as empty.
+    async fn recorded_sources(&self) -> Result<Cover> {
+        let mut records =
+            self.storage.list(&layout::directory(&layout::history(self.table), Partition::Unknown)).await?;
+        records.retain(|meta| meta.location.filename().is_some_and(|name| name.starts_with(Moves::FINISHED_RECORD)));
+        let mut sources = Cover::default();
+        for record in records {
+            // Only a move replaces a record.
+            let content = self.storage.get(&record.location).await?.ok_or(Error::Moved(self.table))?;
+            sources = sources.union(&decode_json(&content).unwrap_or_default());
+        }
+        Ok(sources)
+    }
+
     /// The objects and losses of the unknown partition. The result holds only once [`TableView::look_again`] has
     /// succeeded.
     pub(super) async fn find_unpartitioned(&self) -> Result<FoundObjects> {
@@ -111,6 +126,11 @@ impl TableView {
             }
             if let Some(guard) = guard {
                 return Err(Error::UnknownGuard(guard));
+            }
+            // A catalog that knows of no move may have been lost, and a restore may have brought back a source.
+            if manifest.moves.epoch == 0 && !listing.is_empty() {
+                let moved = self.recorded_sources().await?;
+                listing.retain(|object| !moved.contains(&object.path));
             }
             let resolver = self.resolver();
             let readable = listing.iter().filter(|object| object.meta.size > 0 && !resolver.is_hot(&object.path));

@@ -135,14 +135,47 @@ async fn source_that_returns_adds_only_its_new_rows_and_no_erased_one() {
         warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("secret")).await.unwrap();
         warehouse.segment.set(0);
         warehouse.store_unpartitioned(&messages(&rows)).await;
-        match keeps_catalog {
-            true => assert_eq!(warehouse.payloads().await, ["a", "b"]),
-            false => warehouse.delete_all("catalog").await,
+        if !keeps_catalog {
+            warehouse.delete_all("catalog").await;
         }
+        assert_eq!(warehouse.payloads().await, ["a", "b"]);
         assert!(warehouse.verify(false, false).await.iter().any(|finding| finding.defect == crate::Defect::Doubled));
         warehouse.compact(Mode::Background, &replacing()).await;
         warehouse.holds(&["a", "b", "new"].map(str::to_owned)).await;
     }
+}
+
+#[tokio::test]
+async fn rows_that_were_erased_before_their_move_stay_erased_when_the_source_returns() {
+    let warehouse = Warehouse::remote();
+    let rows = [(3, "app"), (3, "secret"), (4, "secret"), (40 * YEAR_HOURS, "secret")];
+    warehouse.store_unpartitioned(&messages(&rows.map(|(age, it)| (warehouse.hours_ago(age), it, it)))).await;
+    let source = warehouse.keys("messages").await.remove(0);
+    let backup = warehouse.content(&source).await;
+    warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("secret")).await.unwrap();
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    warehouse.write(&source, backup).await;
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    warehouse.holds(&["app".to_owned()]).await;
+}
+
+#[tokio::test]
+async fn repair_makes_a_lost_piece_again_once_all_of_its_sources_are_back() {
+    let warehouse = Warehouse::remote();
+    warehouse.import([3, 4]).await;
+    warehouse.import([3, 4]).await;
+    let mut backups = Vec::new();
+    for source in warehouse.keys("messages").await {
+        backups.push((warehouse.content(&source).await, source));
+    }
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    warehouse.delete(&warehouse.keys("messages").await[0]).await;
+    for ((content, source), is_last) in backups.into_iter().zip([false, true]) {
+        warehouse.write(&source, content).await;
+        let findings = warehouse.verify(true, false).await;
+        assert_eq!(findings.iter().all(|it| it.outcome == FindingOutcome::Repaired), is_last, "{findings:?}");
+    }
+    warehouse.holds(&["3", "3", "4", "4"].map(str::to_owned)).await;
 }
 
 #[tokio::test]

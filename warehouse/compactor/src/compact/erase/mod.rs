@@ -6,7 +6,9 @@ use super::Compactor;
 use super::context::Context;
 use super::expire::rewrite::rewrite_objects;
 use super::export::Refresh;
+use super::integrity::history::note_erased;
 use super::integrity::notes::read_notes;
+use super::integrity::rows::Recording;
 use super::integrity::unpartitioned::{commit_unpartitioned, load_unpartitioned};
 use super::moves::{Extent, delete_staged};
 use super::report::{Progress, Report};
@@ -112,7 +114,11 @@ impl Eraser<'_> {
     async fn erase_unpartitioned(&self, before: &Manifest, report: &mut Report) -> Result<()> {
         let Eraser { context, freed, table, filter } = *self;
         let unpartitioned = context.list_unpartitioned(table).await?;
-        let metas = unpartitioned.iter().map(|object| object.meta.clone()).collect();
+        let metas: Vec<_> = unpartitioned.iter().map(|object| object.meta.clone()).collect();
+        let recording = Recording { filter, hashes: Default::default() };
+        if context.count_rows(table, metas.clone(), &recording, report).await? > 0 {
+            note_erased(&context.storage, table, Partition::Unknown, recording.hashes.into_inner()).await?;
+        }
         note_traces(context, table, Partition::Unknown, metas, filter, report).await?;
         rewrite_objects(context, &unpartitioned, filter, false, Mode::Complete, report).await?;
 

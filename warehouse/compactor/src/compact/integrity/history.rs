@@ -73,11 +73,11 @@ pub(in crate::compact) async fn history_of(storage: &Storage, table: Table, hour
 pub(in crate::compact) async fn note_erased(
     storage: &Storage,
     table: Table,
-    hour: Hour,
+    partition: impl Into<Partition>,
     hashes: Vec<u64>,
 ) -> Result<()> {
     let content: Vec<u8> = hashes.into_iter().flat_map(u64::to_le_bytes).collect();
-    let key = format!("{}/{}", directory(table, hour), erased_name(&content));
+    let key = format!("{}/{}", directory(table, partition), erased_name(&content));
     match storage.put(&key, content.into()).await {
         // The erasure may be what makes room.
         Err(error) if is_full(&error) => {
@@ -88,14 +88,14 @@ pub(in crate::compact) async fn note_erased(
     Ok(())
 }
 
-/// Adds the rows that were erased from an hour.
+/// Adds the rows that were erased from a partition.
 pub(in crate::compact) async fn with_erased(
     storage: &Storage,
     rows: RowSet,
     table: Table,
-    hour: Hour,
+    partition: impl Into<Partition>,
 ) -> Result<RowSet> {
-    let mut objects = storage.list(&directory(table, hour)).await?;
+    let mut objects = storage.list(&directory(table, partition)).await?;
     objects.retain(|meta| meta.location.filename().is_some_and(|name| name.starts_with(ERASED)));
     let mut erased = Vec::new();
     let mut downloads = std::pin::pin!(download(storage, objects));

@@ -3,7 +3,7 @@
 //! Each addition writes a new object with all names, and deletes only the objects that it has read. So compactors that
 //! add at the same time lose nothing of each other's.
 use super::history;
-use crate::catalog::Cover;
+use crate::catalog::{Cover, Moves};
 use crate::compact::context::{Context, download};
 use crate::error::Result;
 use crate::storage::Storage;
@@ -27,7 +27,7 @@ impl MoveRecord {
     fn prefix(self) -> &'static str {
         match self {
             MoveRecord::Begun => "moving-",
-            MoveRecord::Finished => "moved-",
+            MoveRecord::Finished => Moves::FINISHED_RECORD,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! One attempt to carry out a move, in the steps that the parent module describes.
 use super::{Mover, Source, staging_directory};
-use crate::catalog::{Cover, Manifest, Move, Moves};
+use crate::catalog::{self, Cover, Defect, Manifest, Move, Moves, Versions};
 use crate::codec::Piece;
 use crate::compact::integrity::history::with_erased;
 use crate::compact::integrity::moved::{MoveRecord, add_to_record};
@@ -15,8 +15,9 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
+use metlog_model::time::Hour;
 use metlog_model::trace_index::UNKNOWN_HOUR;
-use metlog_store::late;
+use metlog_store::{MOVED, late};
 use std::collections::BTreeSet;
 
 const GUARD_TEXT: &[u8] =
@@ -86,6 +87,7 @@ impl Mover<'_> {
             let mut others = self.context.list_unpartitioned(table).await?;
             others.retain(|object| moves.counts(&object.path) && !planned.sources.contains(&object.path));
             let rows = rows_of(self.context, table, others.into_iter().map(|object| object.meta).collect()).await?;
+            let rows = with_erased(&self.context.storage, rows, table, Partition::Unknown).await?;
             let repeats = rows.repeats();
             let path = planned.id.piece(table, Partition::Unknown);
             for source in &mut sources {
@@ -119,15 +121,30 @@ impl Mover<'_> {
     async fn rows_to_add(&self, view: Option<&TableView>, path: &ObjectPath, piece: Bytes) -> Result<Option<Bytes>> {
         let Some((view, hour)) = view.zip(path.partition.hour()) else { return Ok(Some(piece)) };
         let found = view.find(&[path.partition]).await?;
-        // The lost object may have these rows, and may yet come back.
-        if let Some(loss) = found.losses.first() {
-            return Err(Error::Lost(loss.clone()));
-        }
         let rows =
             rows_of(self.context, path.table, found.objects.into_iter().map(|object| object.meta).collect()).await?;
         let rows = with_erased(&self.context.storage, rows, path.table, hour).await?;
         let rest = self.context.codec.erase(path, piece, &rows.repeats())?;
-        Ok((rest.rows > 0).then_some(rest.object))
+        match &found.losses[..] {
+            [] => Ok((rest.rows > 0).then_some(rest.object)),
+            [loss]
+                if loss.defect == Defect::Missing && self.rows_of_piece(&loss.path, hour).await? == Some(rest.rows) =>
+            {
+                // Under its own name, the piece counts once even if a backup of it is restored too.
+                self.context.storage.put(&loss.path.key(), rest.object).await?;
+                Ok(None)
+            }
+            // The lost object may have these rows, and may yet come back.
+            [loss, ..] => Err(Error::Lost(loss.clone())),
+        }
+    }
+
+    /// How many rows an object had, if it is a piece and a pass has read its footer.
+    async fn rows_of_piece(&self, path: &ObjectPath, hour: Hour) -> Result<Option<u64>> {
+        let versions = Versions::list(&self.context.storage, path.table).await?;
+        let manifest = catalog::load(&self.context.storage, versions.newest(hour.into())).await?;
+        let checked = manifest.hour(hour).checked.get(&path.key());
+        Ok(checked.filter(|_| path.listener == MOVED).map(|checked| checked.rows))
     }
 
     /// Puts the staged pieces into the table, and leaves none staged, of this attempt or an earlier one.

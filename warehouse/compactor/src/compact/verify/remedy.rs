@@ -67,6 +67,12 @@ impl<F: RowFilter> RowFilter for OtherParts<'_, F> {
     }
 }
 
+/// A move also makes a lost piece again, if its sources have been restored.
+fn may_need_move(Problem { finding, fix }: &Problem) -> bool {
+    let is_piece = || ObjectPath::parse(&finding.key).is_some_and(|path| path.listener == metlog_store::MOVED);
+    matches!(fix, Fix::Move) || (matches!((fix, finding.defect), (Fix::None, Defect::Missing)) && is_piece())
+}
+
 pub(super) async fn move_aside(storage: &Storage, key: &str) -> Result<()> {
     if let Some(content) = storage.get(&storage.path(key)).await?.filter(|content| !content.is_empty()) {
         storage.put(&format!("{DAMAGED}/{key}"), content).await?;
@@ -86,7 +92,7 @@ impl Verifier<'_> {
                 Fix::None | Fix::Pass | Fix::Unmark | Fix::Move | Fix::PutBack { .. } => (),
             }
         }
-        if self.scope.repairs && problems.iter().any(|problem| matches!(problem.fix, Fix::Move)) {
+        if self.scope.repairs && problems.iter().any(may_need_move) {
             match self.compactor.mover().move_rows(self.table, Extent::Unfinished, &mut Report::default()).await {
                 Err(error @ Error::Store(_)) => return Err(error),
                 // An error is only logged: the second look shows what the move has left undone.
