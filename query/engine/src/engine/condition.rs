@@ -1,7 +1,7 @@
 //! An SQL condition on one table's rows, evaluated outside of a query.
 use crate::error::{Error, ErrorKind};
 use crate::functions::short_circuit;
-use crate::plan::{corrections, depth, dialect};
+use crate::plan::{corrections, depth, dialect, idioms};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Int32Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimestampMicrosecondType};
 use datafusion::common::DFSchema;
@@ -36,8 +36,9 @@ impl Condition {
         let schema = Arc::new(Schema::new([&table.schema().fields()[..], &partition].concat()));
         let columns = Arc::new(DFSchema::try_from_qualified_schema(table.name(), &schema)?);
         let invalid = |message: &str| Err(Error::new(ErrorKind::Sql, message));
-        let parsed = dialect::expression(sql)?;
-        corrections::syntax::check(&parsed.expr)?;
+        let mut parsed = dialect::expression(sql)?;
+        idioms::translate(&mut parsed.expr)?;
+        corrections::syntax::check(&parsed.expr, &state)?;
         if let Some(word) = &parsed.alias {
             return invalid(&format!("unexpected `{word}` after the condition"));
         }

@@ -10,8 +10,10 @@ use crate::memory::spill::Spill;
 use crate::output::Batches;
 use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::AggregateCache;
-use crate::plan::corrections::Corrections;
+use crate::plan::corrections::dependencies::WithoutKeys;
+use crate::plan::corrections::{Corrections, OperandTypes};
 use crate::plan::fields::PushDownFields;
+use crate::plan::idioms::lateral::UnnestPerRow;
 use crate::plan::plan_cache::PlanCache;
 use crate::plan::window_fields::WindowFields;
 use crate::plan::{guards, orderings};
@@ -293,6 +295,8 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
     // A join then holds its whole small side before it returns a row, so that another plan can still replace it. Nor are
     // the rows of its large side copied between partitions.
     options.optimizer.repartition_joins = false;
+    // `select … from (… order by n) limit 10` would get any ten rows.
+    options.sql_parser.enable_subquery_sort_elimination = false;
     options.sql_parser.collect_spans = true;
     options.execution.time_zone = Some("UTC".to_owned());
     // Plans stick to the tables' types, which the result formats and other readers also support.
@@ -300,14 +304,16 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
     options.execution.parquet.schema_force_view_types = false;
     options.execution.parquet.bloom_filter_on_read = true;
     options.execution.parquet.enable_page_index = true;
-    let builder = functions::allowed(SessionStateBuilder::new_with_default_features())
+    let mut builder = functions::allowed(SessionStateBuilder::new_with_default_features())
         .with_config(config)
         .with_runtime_env(runtime)
+        .with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(WithoutKeys)])
         .with_analyzer_rule(Arc::new(WindowFields))
         .with_analyzer_rule(Arc::new(Corrections))
         .with_physical_optimizer_rules(orderings::rules())
         .with_physical_optimizer_rule(Arc::new(PushDownFields))
         .with_file_formats(Vec::new())
         .with_table_factories(Default::default());
+    builder.expr_planners().get_or_insert_default().push(Arc::new(OperandTypes));
     guards::install(builder)
 }

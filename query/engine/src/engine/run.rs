@@ -3,6 +3,7 @@
 //! - An object is gone, since merging and retention delete some all the time, or a rollup or summary is unreadable.
 //! - Its rows are too long for the [size of its batches](BatchSize).
 //! - It has run out of memory. The second plan is slower, but [can spill](spilling).
+//! - A join without an equality cannot hold the side that seemed smaller.
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement};
 use crate::error::message::root_of;
@@ -14,7 +15,7 @@ use crate::output::batch_bytes;
 use crate::permissions::Permissions;
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::{aggregate_cache, corrections, explain, guards, iox};
-use crate::plan::{newest_first, rollups, single_stage, spilling, window_memory};
+use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_memory};
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
 use crate::scan::spans;
@@ -59,6 +60,8 @@ pub(super) struct Run {
     batch: Arc<BatchSize>,
     /// True once it uses the plan that spills.
     prefers_spilling: bool,
+    /// True once its joins without an equality hold the side that seemed larger.
+    holds_other_sides: bool,
     has_returned_rows: bool,
     /// How often it may still start again for the store's sake.
     restarts: usize,
@@ -96,6 +99,7 @@ impl Run {
             plan: CurrentPlan::default(),
             batch: BatchSize::first(memory_bytes / partitions),
             prefers_spilling,
+            holds_other_sides: false,
             has_returned_rows: false,
             restarts: RESTARTS_MAX,
         }
@@ -125,9 +129,8 @@ impl Run {
                 return self.execute(plan, self.context(&engine.state)?);
             }
         };
-        let runtime = Arc::clone(engine.state.runtime_env());
         let mut state = match self.prefers_spilling {
-            true => spilling::install(super::state(runtime, engine.config.memory_bytes)).build(),
+            true => self.spilling_state(),
             false => SessionState::clone(&engine.state),
         };
         let config = state.config().clone().with_batch_size(self.batch.rows);
@@ -147,6 +150,7 @@ impl Run {
             true => state.optimize(&logical)?,
             false => engine.plans.optimize(&logical, &state)?,
         };
+        corrections::check_optimized(&optimized)?;
         sources.narrow_to(&optimized, &state)?;
         let optimized = rollups::apply(optimized, &state, &sources, permissions)?;
         let optimized = guards::apply(optimized, &mut state)?;
@@ -160,12 +164,22 @@ impl Run {
         let optimized = newest_first::apply(optimized, &state, &sources)?;
         let plan = state.query_planner().create_physical_plan(&optimized, &state).await?;
         let plan = self.batch.limit_filters(plan)?;
+        let plan = corrections::physical::joins::without_second_execution(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
         let context = self.context(&state)?;
         let rows = self.execute(plan, Arc::clone(&context))?;
         let rows = if spilling::may_fail_late(&optimized) { held_back(rows) } else { rows };
         Ok(RowSearch { state, plan: logical, context, until: *until }.watch(rows))
+    }
+
+    fn spilling_state(&self) -> SessionState {
+        let runtime = Arc::clone(self.engine.state.runtime_env());
+        let mut builder = spilling::install(super::state(runtime, self.engine.config.memory_bytes));
+        if self.holds_other_sides {
+            orderings::hold_other_sides(&mut builder);
+        }
+        builder.build()
     }
 
     fn execute(
@@ -236,6 +250,8 @@ impl Run {
         if !self.prefers_spilling {
             self.prefers_spilling = true;
             self.memory.settle_on_plan();
+        } else if self.memory.has_refused_loop() && !self.holds_other_sides {
+            self.holds_other_sides = true;
         } else if self.memory.has_spilled() && self.batch.rows > LAST_BATCH_ROWS {
             self.batch = self.batch.with_rows(LAST_BATCH_ROWS);
         } else {

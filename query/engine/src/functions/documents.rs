@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 34] = [
+const OWN: [(&str, &str, &str); 41] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -18,6 +18,9 @@ const OWN: [(&str, &str, &str); 34] = [
         "calendar_bucket(interval, timestamp, zone)",
         "Like time_bucket, but intervals of whole days begin at midnight in the time zone.",
     ),
+    ("date_add", "date_add(date, days)", "The date that many days later."),
+    ("date_sub", "date_sub(date, days)", "The date that many days earlier."),
+    ("datediff", "datediff(end, start)", "The number of days from one date to another."),
     ("duration_bucket", "duration_bucket(nanos)", "The duration, rounded down by less than a tenth."),
     ("event_names", "event_names(events)", "The names of a span's events, as a list of strings."),
     ("exception_fields", "exception_fields(events)", "The attributes of a span's first exception, as a map."),
@@ -44,6 +47,7 @@ const OWN: [(&str, &str, &str); 34] = [
     ("json_length", "json_length(json, key, …)", "The number of items in an array, or of keys in an object."),
     ("json_object_keys", "json_object_keys(json, key, …)", "The keys of an object."),
     ("log_pattern", "log_pattern(text)", "The text with its numbers, IDs and addresses replaced by <*>."),
+    ("parse_url", "parse_url(url, part[, key])", "A part of a URL, such as 'HOST' or 'PATH', or a key of its 'QUERY'."),
     (
         "regexp_extract",
         "regexp_extract(text, pattern[, group])",
@@ -51,9 +55,11 @@ const OWN: [(&str, &str, &str); 34] = [
     ),
     ("service_of", "service_of(logger, fields['service.name'])", "The service of a message."),
     ("services_of", "services_of(name, tags)", "The services that a series belongs to, as a list of strings."),
+    ("size", "size(list)", "The number of items in a list or a map; -1 for null."),
     ("sketch_merge", "sketch_merge(sketch)", "Merges sketches into one."),
     ("sketch_quantile", "sketch_quantile(sketch, q)", "The q-quantile of the samples, for q from 0 to 1."),
     ("sketch_scale", "sketch_scale(sketch, factor)", "A sketch of the samples multiplied by the factor."),
+    ("split", "split(text, pattern)", "The parts of the text between the matches of a regular expression."),
     (
         "time_bucket",
         "time_bucket(interval, timestamp[, origin])",
@@ -71,6 +77,7 @@ const OWN: [(&str, &str, &str); 34] = [
         "The tree of a trace: for each span its position, depth, children, descendants, self_nanos and critical_nanos.",
     ),
     ("unit_ms", "unit_ms(unit)", "The length of a timer's unit in ms: 1 without a unit, null if it measures no time."),
+    ("unix_timestamp", "unix_timestamp([time[, pattern]])", "Seconds since 1970. A pattern is like 'yyyy-MM-dd'."),
 ];
 
 static DOCUMENTS: LazyLock<HashMap<&str, Documentation>> = LazyLock::new(|| {

@@ -4,7 +4,8 @@ use super::listed::Growth;
 use super::{documents, formats, json, regex, types};
 use crate::error::{Error, ErrorKind};
 use crate::output::slice_bytes;
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
+use arrow::compute::take;
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
@@ -87,10 +88,11 @@ impl ScalarUDFImpl for Guarded {
         self.inner.coerce_types(arguments)
     }
 
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    fn invoke_with_args(&self, mut call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let rows = call.number_rows;
         let given = call.args.iter().map(|value| Given::of(value, rows, self.growth)).collect::<Result<Vec<_>>>()?;
         check(self.name(), made(self.name(), self.growth, &given, rows))?;
+        normalize(self.name(), &mut call.args)?;
         self.inner.invoke_with_args(call)
     }
 
@@ -105,6 +107,23 @@ impl ScalarUDFImpl for Guarded {
     fn struct_field_mapping(&self, literals: &[Option<ScalarValue>]) -> Option<StructFieldMapping> {
         self.inner.inner().struct_field_mapping(literals)
     }
+}
+
+/// Gives arguments another layout in memory, if the function would misread theirs.
+fn normalize(function: &str, arguments: &mut [ColumnarValue]) -> Result<()> {
+    match (function, arguments) {
+        // A constant time would get the first row's format in every row (datafusion#25700).
+        ("to_char", [time, ColumnarValue::Array(formats)]) => *time = time.to_array(formats.len())?.into(),
+        // A list that `CASE` has made null still has its items, and they would reappear (datafusion#25229).
+        ("array_append", [ColumnarValue::Array(lists), _]) | ("array_prepend", [_, ColumnarValue::Array(lists)])
+            if lists.null_count() > 0 =>
+        {
+            let valid = UInt32Array::from_iter_values_with_nulls(0..lists.len() as u32, lists.nulls().cloned());
+            *lists = take(lists.as_ref(), &valid, None)?;
+        }
+        _ => (),
+    }
+    Ok(())
 }
 
 /// One argument, across a whole batch.

@@ -11,6 +11,7 @@ mod exception;
 mod extreme;
 mod formats;
 mod growth;
+pub(crate) mod hive;
 mod json;
 pub(crate) mod listed;
 pub(crate) mod of_others;
@@ -52,7 +53,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(attributes::names()),
         Arc::new(attributes::exception_text()),
     ];
-    json::functions().into_iter().chain(exception::functions()).chain(others).collect()
+    json::functions().into_iter().chain(exception::functions()).chain(hive::functions()).chain(others).collect()
 }
 
 fn own_aggregate() -> Vec<Arc<AggregateUDF>> {

@@ -121,7 +121,7 @@ impl ScalarUDFImpl for Extract {
             let pattern = patterns.value(row);
             let regex = match compiled.take() {
                 Some((known, regex)) if known == pattern => regex,
-                _ => compile(pattern)?,
+                _ => compile(self.name(), pattern)?,
             };
             let group = groups.map_or(0, |groups| groups.value(row));
             found.append_option(find(&regex, pattern, texts.value(row), group)?);
@@ -135,12 +135,12 @@ impl ScalarUDFImpl for Extract {
     }
 }
 
-fn compile(pattern: &str) -> Result<Regex> {
+pub(super) fn compile(function: &str, pattern: &str) -> Result<Regex> {
     Regex::new(pattern).map_err(|error| {
         let text = error.to_string();
         // The last line of a syntax error describes it; earlier lines draw an arrow to it.
         let reason = text.lines().next_back().unwrap_or_default().trim_start_matches("error: ").to_owned();
-        exec_datafusion_err!("regexp_extract: '{pattern}' is not a regular expression: {reason}")
+        exec_datafusion_err!("{function}: '{pattern}' is not a regular expression: {reason}")
     })
 }
 

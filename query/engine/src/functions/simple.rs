@@ -4,7 +4,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, Documentation, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Documentation, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
 use std::hash::{Hash, Hasher};
 
@@ -13,6 +13,17 @@ type Evaluate = fn(&[ArrayRef]) -> Result<ArrayRef>;
 
 pub(crate) fn function(name: &'static str, takes: Vec<DataType>, returns: DataType, evaluate: Evaluate) -> ScalarUDF {
     let signature = Signature::exact(takes, Volatility::Immutable);
+    ScalarUDF::new_from_impl(Simple { name, signature, returns, evaluate })
+}
+
+/// A function that can be called in any of these forms.
+pub(super) fn with_forms(
+    name: &'static str,
+    forms: Vec<TypeSignature>,
+    returns: DataType,
+    evaluate: Evaluate,
+) -> ScalarUDF {
+    let signature = Signature::one_of(forms, Volatility::Immutable);
     ScalarUDF::new_from_impl(Simple { name, signature, returns, evaluate })
 }
 

@@ -52,6 +52,8 @@ struct State {
     is_last_plan: bool,
     /// True once an operator that can spill has been refused.
     has_spilled: bool,
+    /// True once a join without an equality has been refused.
+    has_refused_loop: bool,
     /// True if the plan has groups that each hold a set of values.
     has_sets: bool,
 }
@@ -74,7 +76,10 @@ impl QueryMemory {
 
     /// Lets hash joins and windows have all of the memory, since no plan that spills will replace them.
     pub(crate) fn settle_on_plan(&self) {
-        self.state().is_last_plan = true;
+        let mut state = self.state();
+        state.is_last_plan = true;
+        // A hash join of the first plan may have taken the memory.
+        state.has_refused_loop = false;
     }
 
     /// Declares that the plan has groups that each hold a set of values.
@@ -91,6 +96,11 @@ impl QueryMemory {
     /// True if a sort or an aggregate has been told to spill.
     pub(crate) fn has_spilled(&self) -> bool {
         self.state().has_spilled
+    }
+
+    /// True if a join without an equality could not hold its side.
+    pub(crate) fn has_refused_loop(&self) -> bool {
+        self.state().has_refused_loop
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -156,6 +166,7 @@ impl MemoryPool for QueryMemory {
         }
         state.has_spilled |= self.can_spill && consumer.yields();
         let name = reservation.consumer().name();
+        state.has_refused_loop |= name.starts_with("NestedLoopJoin") || name.starts_with("CrossJoin");
         if self.can_spill && state.has_sets && name.contains("Aggregate") {
             self.sets_refused.notify_one();
         }

@@ -1,7 +1,7 @@
 //! Parses SQL in DataFusion's generic dialect, with PostgreSQL's precedence for `->`, `->>`, `@>` and `IS DISTINCT FROM`.
 use crate::error::{Error, ErrorKind};
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement};
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, ExprWithAlias};
+use datafusion::sql::sqlparser::ast::{Array, BinaryOperator, Expr, ExprWithAlias, Statement as Sql};
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -27,6 +27,28 @@ pub(crate) fn statement(sql: &str) -> Result<Statement, Error> {
 /// [`ErrorKind::Sql`].
 pub(crate) fn expression(sql: &str) -> Result<ExprWithAlias, Error> {
     Ok(parser(sql)?.parse_into_expr()?)
+}
+
+/// The query, unwrapped from any `explain`; `None` for other statements.
+pub(crate) fn query_in(statement: &mut Statement) -> Option<&mut Sql> {
+    match statement {
+        Statement::Statement(sql) => query_of(sql),
+        Statement::Explain(explain) => query_in(&mut explain.statement),
+        Statement::CreateExternalTable(_) | Statement::CopyTo(_) | Statement::Reset(_) => None,
+    }
+}
+
+fn query_of(sql: &mut Sql) -> Option<&mut Sql> {
+    match sql {
+        Sql::Explain { statement, .. } => query_of(statement),
+        Sql::Query(_)
+        | Sql::ExplainTable { .. }
+        | Sql::ShowTables { .. }
+        | Sql::ShowColumns { .. }
+        | Sql::ShowFunctions { .. }
+        | Sql::ShowVariable { .. } => Some(sql),
+        _ => None,
+    }
 }
 
 fn parser(sql: &str) -> Result<DFParser<'_>, Error> {
@@ -56,6 +78,10 @@ impl Dialect for Metlog {
             Precedence::PgOther => 2 * GenericDialect.prec_value(Precedence::Eq) + 1,
             other => 2 * GenericDialect.prec_value(other),
         }
+    }
+
+    fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        starts_hive_list(parser).then(|| hive_list(parser))
     }
 
     fn parse_infix(&self, parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
@@ -115,6 +141,20 @@ impl Dialect for Metlog {
         supports_window_clause_named_window_reference supports_window_function_null_treatment_arg supports_with_fill
         supports_xml_expressions
     }
+}
+
+/// True before Hive's `array(1, 2)`, in which the generic parser would expect a query.
+fn starts_hive_list(parser: &Parser) -> bool {
+    let token = |nth: usize| &parser.peek_nth_token_ref(nth).token;
+    let is = |nth: usize, keyword: Keyword| matches!(token(nth), Token::Word(word) if word.keyword == keyword);
+    is(0, Keyword::ARRAY) && *token(1) == Token::LParen && !is(2, Keyword::SELECT) && !is(2, Keyword::WITH)
+}
+
+fn hive_list(parser: &mut Parser) -> Result<Expr, ParserError> {
+    (0..2).for_each(|_| parser.advance_token());
+    let elem = parser.parse_comma_separated0(Parser::parse_expr, Token::RParen)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::Array(Array { elem, named: true }))
 }
 
 /// True before `= ANY ([` and `= ANY (ARRAY`.

@@ -30,7 +30,7 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
         match rule.name() {
             "push_down_filter" => Arc::new(PushDownGuards(rule)),
             "common_sub_expression_eliminate" => Arc::new(ShareUnguarded(rule)),
-            _ => rule,
+            _ => corrections::rules::restrained(rule),
         }
     };
     let rules = corrections::stale_schemas::refreshing(Optimizer::new().rules.into_iter().map(wrap).collect());

@@ -9,6 +9,7 @@ pub(crate) mod failed_cast;
 pub(crate) mod fields;
 pub(crate) mod guards;
 pub(crate) mod hints;
+pub(crate) mod idioms;
 pub(crate) mod iox;
 pub(crate) mod meaning;
 pub(crate) mod newest_first;

@@ -2,10 +2,13 @@
 //!
 //! DataFusion leaves a key out of a sort if a filter makes it constant. Moving a projection into that filter afterwards
 //! can hide the constant, and its final check would then refuse the query.
-use crate::scan::objects::estimate::RemoveEstimates;
+use super::corrections::physical::AddFences;
+use super::corrections::physical::joins::HoldOtherSides;
+use crate::scan::objects::estimate::{EstimateGenerated, RemoveEstimates};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
+use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::join_selection::JoinSelection;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -23,11 +26,23 @@ pub(crate) fn rules() -> Vec<Rule> {
     let replace = |rule: Rule| -> Vec<Rule> {
         match rule.name() {
             name if name == SanityCheckPlan::new().name() => vec![Arc::new(CheckOrSort)],
-            name if name == JoinSelection::new().name() => vec![rule, Arc::new(RemoveEstimates)],
+            name if name == JoinSelection::new().name() => {
+                vec![Arc::new(EstimateGenerated), rule, Arc::new(RemoveEstimates)]
+            }
             _ => vec![rule],
         }
     };
-    PhysicalOptimizer::new().rules.into_iter().flat_map(replace).collect()
+    let mut rules: Vec<Rule> = vec![Arc::new(AddFences)];
+    rules.extend(PhysicalOptimizer::new().rules.into_iter().flat_map(replace));
+    rules
+}
+
+/// Makes a session choose the other side of each join without an equality, after the first choice did not fit.
+pub(crate) fn hold_other_sides(builder: &mut SessionStateBuilder) {
+    let rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
+    if let Some(at) = rules.iter().position(|rule| rule.name() == RemoveEstimates.name()) {
+        rules.insert(at, Arc::new(HoldOtherSides));
+    }
 }
 
 #[derive(Debug)]

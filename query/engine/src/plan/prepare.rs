@@ -1,13 +1,11 @@
 //! Turns SQL text into a plan that is allowed to run. Anything but a query is refused, both as a statement and again as
 //! a plan.
 use crate::error::{Error, ErrorKind, advice};
-use crate::plan::corrections::{self, cast_names, syntax};
-use crate::plan::{depth, dialect, expansion, hints};
+use crate::plan::corrections::{self, replanning, syntax};
+use crate::plan::{depth, dialect, expansion, hints, idioms};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::parser::Statement;
-use datafusion::sql::sqlparser::ast::Statement as Sql;
 
 /// Maximum query length.
 pub const SQL_BYTES_MAX: usize = 64 * 1024;
@@ -21,11 +19,12 @@ pub(crate) async fn plan(state: &SessionState, sql: &str) -> Result<LogicalPlan,
         return Err(Error::new(ErrorKind::Limit, format!("the query is longer than {SQL_BYTES_MAX} bytes")));
     }
     depth::check_text(sql)?;
-    let statement = dialect::statement(sql).map_err(|error| advice::if_promql(at_the_end(error, sql), sql))?;
-    let query = query_in(&statement).ok_or_else(refused)?;
+    let mut statement = dialect::statement(sql).map_err(|error| advice::if_promql(at_the_end(error, sql), sql))?;
+    let query = dialect::query_in(&mut statement).ok_or_else(refused)?;
+    idioms::translate(query)?;
     expansion::check(query)?;
-    syntax::check(query)?;
-    let plan = cast_names::plan(state, statement, sql).await.map_err(|error| hints::explained(error, sql, state))?;
+    syntax::check(query, state)?;
+    let plan = replanning::plan(state, statement, sql).await.map_err(|error| hints::explained(error, sql, state))?;
     depth::check_plan(&plan)?;
     let options = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     options.verify_plan(&plan).map_err(|_| refused())?;
@@ -44,26 +43,4 @@ fn at_the_end(error: Error, sql: &str) -> Error {
 
 fn refused() -> Error {
     Error::new(ErrorKind::ReadOnly, "only queries can be run: SELECT, EXPLAIN, DESCRIBE and SHOW")
-}
-
-/// The query, unwrapped from any `explain`; `None` for other statements.
-fn query_in(statement: &Statement) -> Option<&Sql> {
-    match statement {
-        Statement::Statement(sql) => query_of(sql),
-        Statement::Explain(explain) => query_in(&explain.statement),
-        Statement::CreateExternalTable(_) | Statement::CopyTo(_) | Statement::Reset(_) => None,
-    }
-}
-
-fn query_of(sql: &Sql) -> Option<&Sql> {
-    match sql {
-        Sql::Explain { statement, .. } => query_of(statement),
-        Sql::Query(_)
-        | Sql::ExplainTable { .. }
-        | Sql::ShowTables { .. }
-        | Sql::ShowColumns { .. }
-        | Sql::ShowFunctions { .. }
-        | Sql::ShowVariable { .. } => Some(sql),
-        _ => None,
-    }
 }

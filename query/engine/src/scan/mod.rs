@@ -59,6 +59,7 @@ pub(crate) mod rollups;
 pub(crate) mod series;
 pub(crate) mod snapshot;
 pub(crate) mod spans;
+pub(crate) mod started;
 pub(crate) mod status_tables;
 pub(crate) mod store;
 pub(crate) mod table;

@@ -1,4 +1,5 @@
-//! A cast whose name includes its type: see `plan::corrections::cast_names`. It is a call only until the plan is simplified.
+//! A cast whose name includes its type: see `plan::corrections::replanning`. It is a call only until the plan is
+//! simplified.
 use crate::error::message::sql_type;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::utils::take_function_args;
@@ -11,7 +12,7 @@ use datafusion::logical_expr::{
 /// Marks its left operand as such a cast. No SQL text can contain this operator.
 pub(crate) const OPERATOR: &str = "named cast";
 
-pub(super) fn of(cast: Expr) -> Expr {
+pub(crate) fn of(cast: Expr) -> Expr {
     ScalarUDF::new_from_impl(NamedCast { signature: Signature::any(1, Volatility::Immutable) }).call(vec![cast])
 }
 

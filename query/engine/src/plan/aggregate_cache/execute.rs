@@ -3,6 +3,7 @@ use super::Plan;
 use super::entries::Session;
 use super::source::Source;
 use crate::output::batch_bytes;
+use crate::scan::started::Started;
 use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
@@ -40,6 +41,7 @@ pub(crate) struct CachedAggregateExec {
     rest: Option<Plan>,
     tasks: Arc<[Task]>,
     next_task: Arc<AtomicUsize>,
+    started: Arc<Started>,
     session: Session,
     gaps: Gaps,
 }
@@ -47,7 +49,15 @@ pub(crate) struct CachedAggregateExec {
 impl CachedAggregateExec {
     pub(super) fn new(original: &Plan, rest: Option<Plan>, tasks: Vec<Task>, session: Session, gaps: Gaps) -> Self {
         let properties = Arc::clone(original.properties());
-        CachedAggregateExec { properties, rest, tasks: tasks.into(), next_task: Arc::default(), session, gaps }
+        CachedAggregateExec {
+            properties,
+            rest,
+            tasks: tasks.into(),
+            next_task: Arc::default(),
+            started: Arc::default(),
+            session,
+            gaps,
+        }
     }
 
     /// The number of objects that need not be read.
@@ -139,7 +149,13 @@ impl ExecutionPlan for CachedAggregateExec {
         let misses =
             tasks.iter_mut().filter_map(|task| if let Task::Miss { plan, .. } = task { Some(plan) } else { None });
         rest.iter_mut().chain(misses).zip(children).for_each(|(old, new)| *old = new);
-        Ok(Arc::new(Self { rest, tasks: tasks.into(), next_task: Arc::default(), ..Self::clone(&self) }))
+        Ok(Arc::new(Self {
+            rest,
+            tasks: tasks.into(),
+            next_task: Arc::default(),
+            started: Arc::default(),
+            ..Self::clone(&self)
+        }))
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
@@ -158,6 +174,7 @@ impl ExecutionPlan for CachedAggregateExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        self.started.enter(partition)?;
         let rest = self.rest.as_ref().filter(|rest| partition < rest.output_partitioning().partition_count());
         let rest = rest.map(|rest| rest.execute(partition, Arc::clone(&context))).transpose()?;
         // A union has more partitions than there are threads; more tasks at a time would only cost memory.

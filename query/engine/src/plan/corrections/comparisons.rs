@@ -2,54 +2,99 @@
 //!
 //! In `fields['took'] > 1` the text may have a fraction, and in `severity = 'error'` it is a name.
 use crate::error::{Error, ErrorKind};
+use crate::functions::operators::named_cast;
+use crate::functions::simple;
+use arrow::array::{AsArray, StringArray};
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, Operator, cast, lit};
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPlanBuilder, Operator, cast, lit};
 use metlog_model::wire::Severity;
+use std::borrow::Cow;
+use std::iter::once;
+use std::sync::Arc;
 
 /// Holds every 64-bit integer, and a fraction.
 const EXACT: DataType = DataType::Decimal128(38, 18);
 
-/// Corrects an expression as it was written. Once its types are coerced, these casts look like the user's own.
-///
-/// # Errors
-/// If a comparison with the name of a severity probably means the opposite of what was intended.
-pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    expr.transform_up(|mut node| {
-        let has_changed = match &mut node {
-            Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op.swap().filter(|_| is_comparison(*op)) {
-                Some(swapped) => {
-                    let has_default = with_default(left, schema) | with_default(right, schema);
-                    correct(left, *op, vec![right], schema)?
-                        || correct(right, swapped, vec![left], schema)?
-                        || has_default
+/// The magnitudes other than zero that [`EXACT`] holds. The largest exceeds every 64-bit integer.
+const EXACT_MIN: f64 = 1e-18;
+const EXACT_MAX: f64 = 9e19;
+
+/// Corrects the outermost operation of an expression as it was written, and returns whether that has changed anything.
+pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
+    let operator = match node {
+        Expr::InSubquery(InSubquery { expr: value, subquery, .. })
+        | Expr::SetComparison(SetComparison { expr: value, subquery, .. }) => {
+            let columns = subquery.subquery.schema();
+            if is_integer(value, schema) && columns.fields().len() == 1 {
+                let mut listed = Expr::from(columns.qualified_field(0));
+                if read_as_number(&mut listed, EXACT, columns) {
+                    let numbers =
+                        LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).project([listed.alias("number")])?;
+                    subquery.subquery = Arc::new(numbers.build()?);
+                    return Ok(true);
                 }
-                None => false,
-            },
-            Expr::Between(test) => {
-                // The lower bound is the worse severity, and the other way round nothing would be between them.
-                let is_reversed = severity_named(&test.low)
-                    .zip(severity_named(&test.high))
-                    .is_some_and(|(low, high)| low.number() > high.number());
-                let operator = if is_reversed { Operator::GtEq } else { Operator::LtEq };
-                with_default(&mut test.expr, schema)
-                    | correct(&mut test.expr, operator, vec![&mut test.low, &mut test.high], schema)?
             }
-            Expr::InList(test) => correct(&mut test.expr, Operator::Eq, test.list.iter_mut().collect(), schema)?,
-            Expr::Case(Case { expr: Some(value), when_then_expr: arms, .. }) => {
-                correct(value, Operator::Eq, arms.iter_mut().map(|(when, _)| &mut **when).collect(), schema)?
-            }
-            Expr::InSubquery(test) => {
-                let columns = test.subquery.subquery.schema();
-                let has_integers = columns.fields().first().is_some_and(|field| field.data_type().is_integer());
-                has_integers && read_as_number(&mut test.expr, EXACT, schema)
-            }
-            _ => false,
-        };
-        Ok(Transformed::new_transformed(node, has_changed))
-    })
+            let has_integers = columns.fields().first().is_some_and(|field| field.data_type().is_integer());
+            return Ok(has_integers && read_as_number(value, EXACT, schema));
+        }
+        Expr::BinaryExpr(binary) => binary.op,
+        Expr::Between(test) => {
+            // The lower bound is the worse severity, and the other way round nothing would be between them.
+            let bounds = severity_named(&test.low).zip(severity_named(&test.high));
+            let is_reversed = bounds.is_some_and(|(low, high)| low.number() > high.number());
+            if is_reversed { Operator::GtEq } else { Operator::LtEq }
+        }
+        _ => Operator::Eq,
+    };
+    let mut values = operands(node);
+    let mut has_changed = values.iter_mut().fold(false, |any, value| any | with_default(value, schema));
+    let integers: Vec<&Expr> = values.iter().map(|value| &**value).filter(|value| is_integer(value, schema)).collect();
+    if integers.is_empty() {
+        return Ok(has_changed);
+    }
+    // The column of an aggregate is named after it, as in `min(messages.severity)`.
+    let has_severity = integers.iter().flat_map(|it| it.column_refs()).any(|column| column.name.contains("severity"));
+    // Doubles are faster, and indexes have them.
+    let kind = if integers.iter().all(|it| fits_double(it, schema)) { DataType::Float64 } else { EXACT };
+    for (at, value) in values.into_iter().enumerate() {
+        let operator = operator.swap().filter(|_| at == 0).unwrap_or(operator);
+        has_changed |= has_severity && number_severity(operator, value)?;
+        has_changed |= read_as_number(value, kind.clone(), schema);
+    }
+    Ok(has_changed)
+}
+
+/// Makes `max(fields['took']) > 1000` take the maximum of numbers, and not of texts.
+pub(super) fn extreme_as_number(extreme: &mut Expr, other: &Expr, schema: &DFSchema) {
+    let arguments = match extreme {
+        Expr::AggregateFunction(call) if matches!(call.func.name(), "min" | "max") => &mut call.params.args,
+        Expr::WindowFunction(call) if matches!(call.fun.name(), "min" | "max") => &mut call.params.args,
+        _ => return,
+    };
+    let kind = if is_integer(other, schema) && !fits_double(other, schema) { EXACT } else { DataType::Float64 };
+    if let [value] = &mut arguments[..]
+        && other.get_type(schema).is_ok_and(|kind| kind.is_numeric())
+        && read_as_number(value, kind, schema)
+    {
+        // The query may also have the maximum of the texts.
+        *value = named_cast::of(std::mem::take(value));
+    }
+}
+
+/// The values that the outermost operation of an expression compares with each other.
+pub(super) fn operands(expr: &mut Expr) -> Vec<&mut Expr> {
+    match expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(*op) => vec![left, right],
+        Expr::Between(test) => vec![&mut test.expr, &mut test.low, &mut test.high],
+        Expr::InList(test) => once(&mut *test.expr).chain(&mut test.list).collect(),
+        Expr::Case(Case { expr: Some(operand), when_then_expr: arms, .. }) => {
+            once(&mut **operand).chain(arms.iter_mut().map(|(value, _)| &mut **value)).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 pub(super) fn is_comparison(operator: Operator) -> bool {
@@ -57,27 +102,15 @@ pub(super) fn is_comparison(operator: Operator) -> bool {
     matches!(operator, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom)
 }
 
-/// Corrects the comparison of a value with others, and returns whether that has changed anything.
-fn correct(value: &mut Expr, operator: Operator, others: Vec<&mut Expr>, schema: &DFSchema) -> Result<bool> {
-    let is_integer = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_integer());
-    if value.try_as_col().is_some_and(|column| column.name == "severity") && is_integer(value) {
-        return others.into_iter().try_fold(false, |any, other| Ok(number_severity(operator, other)? || any));
-    }
-    let integers: Vec<&Expr> = others.iter().map(|other| &**other).filter(|other| is_integer(other)).collect();
-    if integers.is_empty() {
-        return Ok(false);
-    }
-    // Doubles are faster, and indexes have them.
-    let kind = if integers.iter().all(|it| fits_double(it, schema)) { DataType::Float64 } else { EXACT };
-    Ok(read_as_number(value, kind, schema))
+fn is_integer(expr: &Expr, schema: &DFSchema) -> bool {
+    expr.get_type(schema).is_ok_and(|kind| kind.is_integer())
 }
 
 /// Corrects `coalesce(fields['took'], 0)` and its like, and returns whether that has changed anything.
 fn with_default(value: &mut Expr, schema: &DFSchema) -> bool {
     let Expr::ScalarFunction(call) = value else { return false };
-    let is_integer = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_integer());
-    matches!(call.name(), "coalesce" | "nvl" | "nullif")
-        && call.args.iter().any(is_integer)
+    matches!(call.name(), "coalesce" | "greatest" | "least" | "nvl" | "nullif")
+        && call.args.iter().any(|argument| is_integer(argument, schema))
         && call.args.iter_mut().map(|argument| usize::from(read_as_number(argument, EXACT, schema))).sum::<usize>() > 0
 }
 
@@ -85,9 +118,25 @@ fn with_default(value: &mut Expr, schema: &DFSchema) -> bool {
 fn read_as_number(value: &mut Expr, kind: DataType, schema: &DFSchema) -> bool {
     let is_text = value.as_literal().is_none() && value.get_type(schema).is_ok_and(|from| from.is_string());
     if is_text {
-        *value = cast(std::mem::take(value), kind);
+        let text = std::mem::take(value);
+        *value = cast(if kind == EXACT { in_digits(text) } else { text }, kind);
     }
     is_text
+}
+
+/// Rewrites the numbers that Arrow cannot cast to [`EXACT`], such as `5e-05`. They keep their place among the integers.
+fn in_digits(text: Expr) -> Expr {
+    let function = simple::function("in_digits", vec![DataType::Utf8], DataType::Utf8, |arguments| {
+        let texts = arguments[0].as_string::<i32>().iter();
+        Ok(Arc::new(texts.map(|text| text.map(digits)).collect::<StringArray>()))
+    });
+    function.call(vec![text])
+}
+
+fn digits(text: &str) -> Cow<'_, str> {
+    let Ok(number) = text.parse::<f64>() else { return text.into() };
+    let held = if number == 0.0 { number } else { number.abs().clamp(EXACT_MIN, EXACT_MAX).copysign(number) };
+    if held != number || text.contains(['e', 'E']) { held.to_string().into() } else { text.into() }
 }
 
 /// True if no other integer has the same double as one of its values.

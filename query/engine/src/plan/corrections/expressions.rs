@@ -1,5 +1,5 @@
 //! The operators and functions that DataFusion simplifies or evaluates wrongly.
-use super::{intervals, literals, refused, similar};
+use super::{calls, intervals, literals, refused, similar};
 use crate::functions::short_circuit::fallible::{can_fail, is_regex, is_widening};
 use crate::functions::short_circuit::sealed::{Seal, is_literal};
 use arrow::datatypes::DataType;
@@ -24,7 +24,15 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let seal = |seal: Seal, expr: Expr| seal.apply(expr, schema, &ExecutionProps::new());
     let is_integer = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_integer());
     let is_float = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_floating());
+    calls::check(&expr)?;
     let corrected = match expr {
+        // Each would become two comparisons, with a random number of its own (datafusion#26995).
+        Expr::Between(ref test) if test.expr.is_volatile() => seal(Seal::Operation, expr)?,
+        Expr::ScalarFunction(ref call) if call.name() == "floor" && expr.is_volatile() => seal(Seal::Hidden, expr)?,
+        // `x % 1` would become 0 (datafusion#25961).
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Modulo, ref left, .. }) if left.get_type(schema)?.is_decimal() => {
+            seal(Seal::Operation, expr)?
+        }
         Expr::SimilarTo(like) => similar::to_regex_match(like, schema)?,
         // Integers would wrap around. The simplifier also takes `-x` for `~x`, and `x ^ x` for 0 even if it is null.
         Expr::Negative(operand) if is_integer(&operand) => {
@@ -68,6 +76,7 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         }
         _ if is_lossy_cast(&expr, schema) => seal(Seal::Hidden, expr)?,
         Expr::AggregateFunction(mut call) => {
+            calls::correct_aggregate(&mut call);
             if call.params.distinct && call.func.name() == "count" {
                 for value in call.params.args.iter_mut().filter(|value| is_float(value)) {
                     let zero = ScalarValue::new_zero(&value.get_type(schema)?)?;
@@ -198,6 +207,12 @@ pub(crate) fn condition(condition: Expr, schema: &DFSchema) -> Result<Expr> {
             if is_rounding(&cast.expr.get_type(schema).unwrap_or(DataType::Null), cast.field.data_type()) =>
         {
             Ok(Transformed::yes(try_cast(*cast.expr, cast.field.data_type().clone())))
+        }
+        // It concludes the same from `pid / 3 = 1` (datafusion#25234).
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Divide, .. })
+            if expr.get_type(schema).is_ok_and(|it| it.is_integer()) =>
+        {
+            Seal::Operation.apply(expr, schema, &ExecutionProps::new()).map(Transformed::yes)
         }
         other => Ok(Transformed::no(other)),
     });

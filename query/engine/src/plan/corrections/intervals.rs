@@ -1,6 +1,6 @@
 //! Orders intervals by their length, with a month as 30 days. Arrow compares the months, then the days, then the rest,
 //! and the difference of two times has only the rest: it would always be less than a day.
-use super::comparisons::is_comparison;
+use super::comparisons::operands;
 use super::{map_expressions, refused};
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
@@ -9,23 +9,17 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, exec_datafusion_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan};
-use std::iter::once;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use std::sync::Arc;
 
-const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 const DAY_NANOS: i128 = 86_400_000_000_000;
 
 /// Corrects the outermost operation of an expression whose types are coerced.
 pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let is_extreme = |name: &str| matches!(name, "min" | "max");
     let compared: Vec<&mut Expr> = match &mut expr {
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(*op) => vec![left, right],
-        Expr::Between(test) => vec![&mut test.expr, &mut test.low, &mut test.high],
-        Expr::InList(test) => once(&mut *test.expr).chain(&mut test.list).collect(),
-        Expr::Case(Case { expr: Some(operand), when_then_expr: arms, .. }) => {
-            once(&mut **operand).chain(arms.iter_mut().map(|(value, _)| &mut **value)).collect()
-        }
+        Expr::BinaryExpr(_) | Expr::Between(_) | Expr::InList(_) | Expr::Case(_) => operands(&mut expr),
         Expr::AggregateFunction(call) => {
             let arguments = call.params.args.iter_mut().filter(|_| is_extreme(call.func.name()));
             arguments.chain(call.params.order_by.iter_mut().map(|key| &mut key.expr)).collect()
@@ -81,7 +75,7 @@ fn nanos(interval: IntervalMonthDayNano) -> i128 {
 }
 
 /// An interval's length as whole days and a rest, both with its sign. Arrow orders such intervals rightly.
-fn in_days(interval: Expr) -> Expr {
+pub(super) fn in_days(interval: Expr) -> Expr {
     let function = simple::function("in_days", vec![INTERVAL], INTERVAL, |arguments| {
         let intervals = arguments[0].as_primitive::<IntervalMonthDayNanoType>();
         let in_days: Result<IntervalMonthDayNanoArray> = intervals.try_unary(|interval| {

@@ -1,32 +1,76 @@
 //! Works around what DataFusion 55 gets wrong: each known case is rewritten, spared the faulty optimisation, or refused.
 //!
 //! `tests/corrections.rs` has the right result of each. After an upgrade, a workaround can go if its tests pass without it.
-pub(crate) mod cast_names;
+//! The cases in `tests/upstream.txt` also fail once DataFusion alone gets them right.
+mod calls;
 mod comparisons;
 mod correlation;
+pub(crate) mod dependencies;
 mod expressions;
+mod ignored;
 mod intervals;
 pub(crate) mod keys;
 mod literals;
+pub(crate) mod physical;
+pub(crate) mod replanning;
+pub(crate) mod rules;
+mod scalar_subqueries;
 mod similar;
 pub(crate) mod stale_schemas;
 mod subqueries;
 mod sums;
 pub(crate) mod syntax;
+mod times;
 
-pub(crate) use comparisons::before_coercion;
 pub(crate) use expressions::{condition, expression};
+pub(crate) use subqueries::check_optimized;
 pub(crate) use sums::WIDE;
 
 use crate::error::{Error, ErrorKind};
+use crate::functions::hive;
 use datafusion::common::DFSchema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
+use datafusion::sql::sqlparser::ast::BinaryOperator;
+
+/// The corrections that change the type of an operand, and so must be made while SQL is planned.
+#[derive(Debug)]
+pub(crate) struct OperandTypes;
+
+impl ExprPlanner for OperandTypes {
+    fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+        use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq, Plus};
+        let correct = match raw.op {
+            Plus | Minus => times::keep_hours,
+            Eq | NotEq | Lt | LtEq | Gt | GtEq => comparisons::extreme_as_number,
+            _ => return Ok(PlannerResult::Original(raw)),
+        };
+        correct(&mut raw.left, &raw.right, schema);
+        correct(&mut raw.right, &raw.left, schema);
+        Ok(PlannerResult::Original(raw))
+    }
+}
+
+/// Corrects an expression as it was written. Once its types are coerced, DataFusion's casts look like the user's own.
+///
+/// # Errors
+/// If a comparison with the name of a severity probably means the opposite of what was intended.
+pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    expr.transform_up(|mut node| {
+        let has_changed = match &mut node {
+            Expr::ScalarSubquery(subquery) => scalar_subqueries::correct(subquery)?,
+            Expr::ScalarFunction(call) if call.name() == "concat_ws" => hive::join_lists(&mut call.args, schema),
+            other => comparisons::correct(other, schema)? | times::correct(other, schema),
+        };
+        Ok(Transformed::new_transformed(node, has_changed))
+    })
+}
 
 /// Makes the corrections that must come before the types of a plan are coerced.
 ///
@@ -50,6 +94,7 @@ pub(crate) struct Corrections;
 impl AnalyzerRule for Corrections {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let corrected = plan.transform_up_with_subqueries(|node| {
+            calls::check_orders(&node)?;
             let node = map_expressions(node, expression)?.transform_data(intervals::sort)?;
             node.transform_data(subqueries::correct)?
                 .transform_data(correlation::compute_keys)?
@@ -65,9 +110,13 @@ impl AnalyzerRule for Corrections {
 
 /// Turns off the logical optimisation that is wrong for this plan.
 pub(crate) fn before_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) {
-    // Moving `fields['key']` down loses a computed column that is named like one of its input.
+    // Moving `fields['key']` down loses a computed column that is named like one of its input (datafusion#25445).
     options.optimizer.enable_leaf_expression_pushdown = !any_node(plan, |node| {
         let LogicalPlan::Projection(projection) = node else { return false };
+        // It also computes `random()` again for each use of its column (datafusion#24720).
+        if projection.expr.iter().any(Expr::is_volatile) {
+            return true;
+        }
         let shadows = |expr: &Expr| {
             matches!(expr, Expr::Alias(alias) if alias.expr.try_as_col().is_none_or(|column| column.name != alias.name)
                 && projection.input.schema().has_column_with_unqualified_name(&alias.name))
@@ -78,7 +127,8 @@ pub(crate) fn before_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions)
 
 /// Turns off the physical optimisations that are wrong for this optimised plan.
 pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) {
-    // The bounds that `min` and `max` pass to a scan are wrong after a batch of nulls, and ignore computed arguments.
+    // The bounds that `min` and `max` pass to a scan are wrong after a batch of nulls, and ignore computed arguments
+    // (datafusion#24817).
     options.optimizer.enable_aggregate_dynamic_filter_pushdown = !any_node(plan, |node| {
         let LogicalPlan::Aggregate(aggregate) = node else { return false };
         let is_plain =
@@ -89,7 +139,15 @@ pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) 
         };
         aggregate.group_expr.is_empty() && !aggregate.aggr_expr.iter().all(is_safe)
     });
-    // A limit below a window cuts off the rows that a negative `lag` or `IGNORE NULLS` looks ahead to.
+    // The bounds that one step of a recursion has found would also filter the next (datafusion#26056,
+    // datafusion#26670).
+    if any_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(_))) {
+        options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
+        options.optimizer.enable_topk_dynamic_filter_pushdown = false;
+        options.optimizer.enable_join_dynamic_filter_pushdown = false;
+    }
+    // A limit below a window cuts off the rows that a negative `lag` or `IGNORE NULLS` looks ahead to
+    // (datafusion#25472).
     options.optimizer.enable_window_limits = !any_node(plan, |node| {
         let shifts =
             |it: &Expr| Ok(matches!(it, Expr::WindowFunction(call) if matches!(call.fun.name(), "lag" | "lead")));

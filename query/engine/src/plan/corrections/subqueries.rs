@@ -1,5 +1,5 @@
-//! The `IN` and `EXISTS` subqueries that DataFusion turns into the wrong joins.
-use super::refused;
+//! The subqueries that DataFusion turns into the wrong joins.
+use super::{any_node, refused};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ExprSchema, ScalarValue};
 use datafusion::error::Result;
@@ -7,8 +7,8 @@ use datafusion::functions_aggregate::expr_fn::count;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::utils::disjunction;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, SkipType, Subquery, ident, lit,
-    scalar_subquery,
+    BinaryExpr, Distinct, Expr, ExprSchemable, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType, Subquery,
+    ident, lit, scalar_subquery,
 };
 use std::sync::Arc;
 
@@ -25,6 +25,9 @@ enum Place {
 
 /// Corrects the subqueries of a filter, which is the only node that can have them.
 pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if let LogicalPlan::Subquery(subquery) = &node {
+        check_above_correlation(&subquery.subquery)?;
+    }
     let is_test = |expr: &Expr| Ok(matches!(expr, Expr::InSubquery(_) | Expr::Exists(_)));
     let computes = matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_));
     if computes && node.expressions().iter().any(|expr| expr.exists(is_test).unwrap_or(false)) {
@@ -67,8 +70,51 @@ fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr
     expr.map_children(|child| visit(child, below, schema))
 }
 
+/// A lateral subquery within the plan refers only to its neighbours, so it is not searched.
 fn is_correlated(plan: &LogicalPlan) -> bool {
-    !plan.all_out_ref_exprs().is_empty()
+    !matches!(plan, LogicalPlan::Subquery(_))
+        && (plan.contains_outer_reference() || plan.inputs().into_iter().any(is_correlated))
+}
+
+/// Refuses a plan with a subquery that the optimiser could not turn into a join. Nothing could execute it.
+///
+/// # Errors
+/// [`crate::ErrorKind::Sql`], with what to write instead.
+pub(crate) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
+    if any_node(plan, |node| matches!(node, LogicalPlan::Subquery(it) if is_correlated(&it.subquery))) {
+        let instead = "refer to it only with = in the subquery's WHERE, or use a join or a window such as lag(x)";
+        return Err(refused("this reference from a subquery to the outer query", instead).into());
+    }
+    Ok(())
+}
+
+/// DataFusion applies a condition that refers to the outer query last. This refuses the subqueries in which that
+/// changes the result (datafusion#25764, datafusion#25838, datafusion#26544).
+fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
+    let is_total = |node: &LogicalPlan| {
+        Ok(matches!(node, LogicalPlan::Aggregate(it) if it.group_expr.is_empty()) && is_correlated(node))
+    };
+    let checked = subquery.apply(|node| {
+        use JoinType::{Full, Left, LeftAnti, Right, RightAnti};
+        let what = match node {
+            _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
+            LogicalPlan::Window(_) => "a window",
+            LogicalPlan::Distinct(Distinct::On(_)) => "DISTINCT ON",
+            LogicalPlan::Aggregate(it) if matches!(it.group_expr[..], [Expr::GroupingSet(_)]) => "a grouping set",
+            LogicalPlan::Aggregate(it) if it.input.exists(is_total)? => "an aggregate of an aggregate",
+            LogicalPlan::Join(_) if node.exists(is_total)? => "a join of an aggregate",
+            LogicalPlan::Join(it) if matches!(it.join_type, Left | LeftAnti | Full) && is_correlated(&it.right) => {
+                "an outer join"
+            }
+            LogicalPlan::Join(it) if matches!(it.join_type, Right | RightAnti | Full) && is_correlated(&it.left) => {
+                "an outer join"
+            }
+            _ => return Ok(TreeNodeRecursion::Continue),
+        };
+        let what = format!("{what} over rows that depend on the outer query");
+        Err(refused(&what, "compute it for all keys in a WITH step, and join that").into())
+    });
+    checked.map(|_| ())
 }
 
 /// Refuses the correlated subqueries of which DataFusion drops a part.
@@ -77,20 +123,19 @@ fn check(subquery: &LogicalPlan) -> Result<()> {
         return Ok(());
     }
     let has_limit = |plan: &LogicalPlan| plan.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_))));
+    let is_correlated_limit = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Limit(_)) && is_correlated(node));
     let checked = subquery.apply(|node| {
         let what = match node {
             LogicalPlan::Aggregate(it) if it.group_expr.is_empty() && is_correlated(node) => {
                 "an aggregate without GROUP BY"
             }
-            LogicalPlan::Aggregate(it)
-                if matches!(it.group_expr[..], [Expr::GroupingSet(_)]) && is_correlated(node) =>
-            {
-                "a grouping set"
-            }
             LogicalPlan::Limit(it) if is_correlated(node) && !matches!(it.get_skip_type()?, SkipType::Literal(0)) => {
                 "OFFSET"
             }
             LogicalPlan::Join(_) if is_correlated(node) && has_limit(node)? => "LIMIT below a join",
+            LogicalPlan::Filter(_) | LogicalPlan::Aggregate(_) if node.exists(is_correlated_limit)? => {
+                "LIMIT below a condition or an aggregate"
+            }
             _ => return Ok(TreeNodeRecursion::Continue),
         };
         let what = format!("{what} in an EXISTS or IN subquery that refers to the outer query");

@@ -1,9 +1,11 @@
 //! Refuses the clauses that DataFusion parses, and then ignores or plans as something else.
+use super::ignored::{self, Refusal};
 use super::refused;
 use crate::error::Error;
+use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArgumentClause, FunctionArguments, JoinConstraint, JoinOperator, ObjectName, Query, Select,
-    SelectItem, SetExpr, SetOperator, SetQuantifier, TableFactor, TableWithJoins, Visit, Visitor, visit_expressions,
+    Expr, JoinConstraint, JoinOperator, ObjectName, PipeOperator, Query, Select, SelectItem, SetExpr, SetOperator,
+    SetQuantifier, TableFactor, TableWithJoins, Visit, Visitor, visit_expressions,
 };
 use std::ops::ControlFlow;
 
@@ -11,24 +13,19 @@ use std::ops::ControlFlow;
 ///
 /// # Errors
 /// [`crate::ErrorKind::Sql`], with what to write instead.
-pub(crate) fn check(sql: &impl Visit) -> Result<(), Error> {
-    match sql.visit(&mut Clauses) {
+pub(crate) fn check(sql: &impl Visit, state: &SessionState) -> Result<(), Error> {
+    match sql.visit(&mut Clauses(state)) {
         ControlFlow::Continue(()) => Ok(()),
         ControlFlow::Break((what, instead)) => Err(refused(what, instead)),
     }
 }
 
-struct Clauses;
-
-/// A clause, and what to write instead.
-type Refusal = (&'static str, &'static str);
-
-const SAMPLE: Refusal = ("TABLESAMPLE", "use WHERE random() < 0.1");
+struct Clauses<'s>(&'s SessionState);
 
 const MERGED_KEY: Refusal =
     ("the merged key of a RIGHT or FULL JOIN with USING or NATURAL", "join with ON, and select coalesce(a.key, b.key)");
 
-impl Visitor for Clauses {
+impl Visitor for Clauses<'_> {
     type Break = Refusal;
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Refusal> {
@@ -43,6 +40,10 @@ impl Visitor for Clauses {
                 return ControlFlow::Break(MERGED_KEY);
             }
         }
+        if query.pipe_operators.iter().any(merges_padded_key) {
+            return ControlFlow::Break(MERGED_KEY);
+        }
+        stop_at(ignored::in_query(query))?;
         check_sets(&query.body)
     }
 
@@ -53,34 +54,23 @@ impl Visitor for Clauses {
                 || mentions(&select.group_by, key)
                 || [&select.selection, &select.having, &select.qualify].into_iter().any(|clause| mentions(clause, key))
         };
-        match select {
-            _ if merged_keys(select)?.iter().any(is_used) => ControlFlow::Break(MERGED_KEY),
-            Select { prewhere: Some(_), .. } => ControlFlow::Break(("PREWHERE", "use WHERE")),
-            _ if !select.connect_by.is_empty() => ControlFlow::Break(("CONNECT BY", "use WITH RECURSIVE")),
-            _ => ControlFlow::Continue(()),
+        if merged_keys(select)?.iter().any(is_used) {
+            return ControlFlow::Break(MERGED_KEY);
         }
+        stop_at(ignored::in_select(select))
     }
 
     fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<Refusal> {
-        ControlFlow::Break(match table {
-            TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => SAMPLE,
-            TableFactor::Table { with_ordinality: true, .. } => ("WITH ORDINALITY", "use row_number() OVER ()"),
-            TableFactor::Table { partitions, .. } if !partitions.is_empty() => {
-                ("PARTITION", "filter on `dt` and `hour`")
-            }
-            _ => return ControlFlow::Continue(()),
-        })
+        stop_at(ignored::in_table(table))
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Refusal> {
-        let Expr::Function(call) = expr else { return ControlFlow::Continue(()) };
-        let is_order = |clause: &FunctionArgumentClause| matches!(clause, FunctionArgumentClause::OrderBy(_));
-        let is_ordered = matches!(&call.args, FunctionArguments::List(list) if list.clauses.iter().any(is_order));
-        match call.over.is_some() && is_ordered {
-            true => ControlFlow::Break(("ORDER BY among the arguments of a window function", "put it inside OVER (…)")),
-            false => ControlFlow::Continue(()),
-        }
+        stop_at(ignored::in_expression(expr, self.0))
     }
+}
+
+fn stop_at(refusal: Option<Refusal>) -> ControlFlow<Refusal> {
+    refusal.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
 /// The `USING` columns of outer joins whose left side can be null. DataFusion takes such a key from that side alone.
@@ -113,6 +103,15 @@ fn merged_keys(select: &Select) -> ControlFlow<Refusal, Vec<&ObjectName>> {
     ControlFlow::Continue(keys)
 }
 
+fn merges_padded_key(operator: &PipeOperator) -> bool {
+    use JoinOperator::{FullOuter, Right, RightOuter};
+    let PipeOperator::Join(join) = operator else { return false };
+    let (Right(constraint) | RightOuter(constraint) | FullOuter(constraint)) = &join.join_operator else {
+        return false;
+    };
+    matches!(constraint, JoinConstraint::Natural | JoinConstraint::Using(_))
+}
+
 fn is_named(key: &ObjectName, name: &str) -> bool {
     key.to_string().trim_matches(['"', '`']).eq_ignore_ascii_case(name)
 }
@@ -137,6 +136,9 @@ fn check_sets(body: &SetExpr) -> ControlFlow<Refusal> {
                 "leave that out to get distinct rows",
             ));
         }
+    }
+    if [left, right].iter().any(|side| side.as_select().is_some_and(|select| select.into.is_some())) {
+        return ControlFlow::Break(("INTO", "leave it out, since a query cannot create a table"));
     }
     check_sets(left)?;
     check_sets(right)

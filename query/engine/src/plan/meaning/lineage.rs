@@ -2,11 +2,12 @@
 //!
 //! Recursion is bounded by the limits on the depth of plans and expressions.
 use super::measure::Measure;
+use super::mistakes;
 use crate::functions::operators::named_cast;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
-use datafusion::logical_expr::expr::{ScalarFunction, WindowFunction};
+use datafusion::logical_expr::expr::{Exists, InSubquery, ScalarFunction, SetComparison, WindowFunction};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, SortExpr, WindowFunctionDefinition,
@@ -62,6 +63,8 @@ impl Input<'_> {
 pub(super) struct Lineage {
     /// The SQL of the fields and JSON values that it has seen ordered as text.
     pub(super) in_text_order: BTreeSet<String>,
+    /// The notes on the [`mistakes`] that it has seen.
+    pub(super) mistakes: BTreeSet<&'static str>,
 }
 
 impl Lineage {
@@ -69,7 +72,17 @@ impl Lineage {
     pub(super) fn of_plan(&mut self, plan: &LogicalPlan) -> Vec<Origin> {
         let inputs = plan.inputs().into_iter().map(|it| Input { schema: it.schema(), columns: self.of_plan(it) });
         let inputs: Vec<Input> = inputs.collect();
+        if let (LogicalPlan::Join(join), [left, right]) = (plan, inputs.as_slice())
+            && let Some(condition) = &join.filter
+            && let Ok(schema) = left.schema.join(right.schema)
+        {
+            self.of_expr(condition, &Input { schema: &schema, columns: [&left.columns[..], &right.columns].concat() });
+        }
         match (plan, inputs.as_slice()) {
+            (LogicalPlan::Filter(filter), [input]) => {
+                self.of_expr(&filter.predicate, input);
+                input.columns.clone()
+            }
             (LogicalPlan::Projection(projection), [input]) => self.of_each(&projection.expr, input),
             (LogicalPlan::Aggregate(aggregate), [input]) => self.of_aggregate(aggregate, input),
             (LogicalPlan::Window(window), [input]) => {
@@ -145,6 +158,16 @@ impl Lineage {
             operands.push(self.of_expr(operand, input));
             Ok(TreeNodeRecursion::Continue)
         });
+        match expr {
+            Expr::Exists(Exists { subquery, .. })
+            | Expr::InSubquery(InSubquery { subquery, .. })
+            | Expr::SetComparison(SetComparison { subquery, .. }) => operands.extend(self.of_plan(&subquery.subquery)),
+            Expr::ScalarFunction(call) => self.mistakes.extend(mistakes::in_call(call)),
+            _ => (),
+        }
+        if operands.iter().any(|operand| operand.text_of.is_some()) && may_order_numbers_as_text(expr, input.schema) {
+            self.in_text_order.extend(operands.iter().filter_map(|operand| operand.text_of.clone()));
+        }
         let mut origin = Origin::of_all(&operands);
         origin.measure.adds_up &= keeps_sums(expr, &operands);
         origin.text_of = match expr {
@@ -152,7 +175,9 @@ impl Lineage {
                 self.in_text_order.extend(origin.text_of.clone());
                 origin.text_of
             }
-            Expr::ScalarFunction(call) if matches!(call.name(), "coalesce" | "nvl" | "nullif") => origin.text_of,
+            Expr::ScalarFunction(call) if matches!(call.name(), "coalesce" | "nvl" | "nullif" | "btrim") => {
+                origin.text_of
+            }
             Expr::ScalarFunction(call) => taken_text(call, input.schema),
             _ => None,
         };
@@ -201,6 +226,21 @@ impl Lineage {
     }
 }
 
+/// True if an operation asks which of some texts is larger, unless one is a constant such as `'2026-03'`.
+fn may_order_numbers_as_text(operation: &Expr, schema: &DFSchema) -> bool {
+    let orders = |operator| matches!(operator, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq);
+    let may_be_number = |value: &Expr| match value {
+        Expr::Literal(value, _) => value.try_as_str().flatten().is_some_and(|text| text.parse::<f64>().is_ok()),
+        other => other.get_type(schema).is_ok_and(|kind| kind.is_string()),
+    };
+    match operation {
+        Expr::BinaryExpr(test) => orders(test.op) && may_be_number(&test.left) && may_be_number(&test.right),
+        Expr::Between(test) => [&test.expr, &test.low, &test.high].into_iter().all(|value| may_be_number(value)),
+        Expr::SetComparison(test) => orders(test.op) && may_be_number(&test.expr),
+        _ => false,
+    }
+}
+
 /// True if an operation on sums and constants gives a sum.
 fn keeps_sums(operation: &Expr, operands: &[Origin]) -> bool {
     let is_constant = |at: usize| operands.get(at).is_some_and(|operand| operand.is_constant);
@@ -221,11 +261,12 @@ fn keeps_sums(operation: &Expr, operands: &[Origin]) -> bool {
 fn taken_text(call: &ScalarFunction, schema: &DFSchema) -> Option<String> {
     let (source, path) = call.args.split_first()?;
     let keys = || {
-        let key = |key: &Expr| key.as_literal()?.try_as_str().flatten().map(sql::string);
+        let key =
+            |key: &Expr| key.as_literal().map(|key| key.try_as_str().flatten().map_or(key.to_string(), sql::string));
         path.iter().map(key).collect::<Option<Vec<String>>>()
     };
     let name = || match source {
-        Expr::Column(column) => Some(column.name.clone()),
+        Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => Some(column.name.clone()),
         Expr::ScalarFunction(inner) => taken_text(inner, schema),
         _ => None,
     };

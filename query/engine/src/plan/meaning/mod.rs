@@ -4,6 +4,7 @@
 //! partial.
 mod lineage;
 mod measure;
+mod mistakes;
 #[cfg(test)]
 mod tests;
 
@@ -35,7 +36,8 @@ pub(crate) fn described(schema: &Schema, plan: &LogicalPlan) -> SchemaRef {
     let fields =
         schema.fields().iter().map(|field| columns.next().unwrap_or_default().measure.mark(Field::clone(field)));
     let mut metadata = schema.metadata().clone();
-    let notes: Vec<String> = lineage.in_text_order.iter().take(TEXT_ORDERS_MAX).map(|it| text_order(it)).collect();
+    let text_orders = lineage.in_text_order.iter().take(TEXT_ORDERS_MAX).map(|it| text_order(it));
+    let notes: Vec<String> = text_orders.chain(lineage.mistakes.into_iter().map(str::to_owned)).collect();
     if !notes.is_empty() {
         metadata.insert(NOTES.to_owned(), notes.join("\n"));
     }

@@ -61,6 +61,12 @@ async fn text_order_of_a_field_is_noted() {
         ("select min(a), max(a) from (select coalesce(fields ->> 'a', '0') as a from messages)", &["fields['a']"]),
         ("select arg_max(fields['a'], fields['b']) from messages", &["fields['b']"]),
         ("select rank() over (order by attributes['it''s']) from spans", &["attributes['it''s']"]),
+        ("select 1 from messages where fields['a'] > fields['b']", &["fields['a']", "fields['b']"]),
+        ("select 1 from messages where fields['a'] between '1' and '20'", &["fields['a']"]),
+        ("select 1 from messages a join messages b on a.fields['a'] < b.payload", &["fields['a']"]),
+        ("select 1 from spans where exists (select 1 from messages where fields['a'] > '5')", &["fields['a']"]),
+        ("select 1 from messages where fields['a'] > 5 and fields['b'] > '2026-03' and fields['c'] = '5'", &[]),
+        ("select pid from messages group by 1 having max(fields['a']) > 5", &[]),
         ("select max(payload ->> 'ms') from messages", &["json_get(payload, 'ms')"]),
         ("select fields['a'], count(*) from messages group by 1 order by 1", &["fields['a']"]),
         ("select fields['a'], count(*) from messages group by 1 order by 2, 1", &[]),
@@ -70,5 +76,20 @@ async fn text_order_of_a_field_is_noted() {
         let schema = schema(sql).await;
         let noted: Vec<&str> = notes(&schema).map(|note| note.split_once(" is ordered as text").unwrap().0).collect();
         assert_eq!(noted, expected, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn what_makes_sense_only_in_hive_is_noted() {
+    for (mistake, meant, advice) in [
+        ("tokens[0]", "tokens[1]", "list[1]"),
+        ("substr(payload, 0, 2)", "substr(payload, 0)", "n - 1"),
+        ("substr(payload, -2)", "substr(payload, 2)", "right(text, n)"),
+        ("json_get_str(payload, '$.a')", "json_get_str(payload, '$ref')", "get_json_object"),
+        (r"regexp_extract(payload, '(\\d+)', 1)", r"regexp_extract(payload, 'C:\\data\d')", "no escapes"),
+    ] {
+        let noted = schema(&format!("select 1 from messages where {mistake} = 'a'")).await;
+        assert!(notes(&noted).any(|note| note.contains(advice)), "{mistake}");
+        assert_eq!(notes(&*schema(&format!("select {meant} from messages")).await).count(), 0, "{meant}");
     }
 }

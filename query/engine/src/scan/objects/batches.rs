@@ -9,6 +9,7 @@ use super::search::ObjectSearch;
 use super::{Object, ObjectScan};
 use crate::error::{is_missing_object, predicate};
 use crate::scan::footers;
+use crate::scan::started::Started;
 use crate::scan::store::{Gaps, REQUESTS_MAX};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -57,6 +58,7 @@ fn last_time(scan: &ObjectScan, object: &Object, time: &str) -> Option<i64> {
 pub(super) struct Queue {
     pieces: Mutex<Box<dyn Iterator<Item = Piece> + Send>>,
     count: AtomicUsize,
+    pub(super) started: Started,
 }
 
 impl Queue {
@@ -87,7 +89,11 @@ impl Queue {
                 bytes: piece_bytes(&object, &(piece..piece + 1)),
             })
         });
-        Queue { pieces: Mutex::new(if is_reversed { Box::new(pieces.rev()) } else { Box::new(pieces) }), count }
+        Queue {
+            pieces: Mutex::new(if is_reversed { Box::new(pieces.rev()) } else { Box::new(pieces) }),
+            count,
+            started: Started::default(),
+        }
     }
 
     fn pop(&self) -> Option<Piece> {

@@ -9,6 +9,9 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::memory::LazyMemoryExec;
+use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
+use datafusion::physical_plan::unnest::UnnestExec;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -19,6 +22,10 @@ const NAME: &str = "Estimate";
 const STORED_ROW_BYTES: usize = 32;
 const BATCH_ROWS: usize = 1_000;
 const SEGMENT_ROWS: usize = 50_000;
+
+/// Usual values: the items of a list, and the rows of `generate_series`.
+const LIST_ITEMS: usize = 4;
+const SERIES_ROWS: usize = 1_000;
 
 /// A search for a value keeps about this fraction of the rows that DataFusion expects of any filter.
 const LOOKUP_FRACTION: usize = 20;
@@ -47,6 +54,37 @@ impl Extent<'_> {
 /// The plan, with statistics that say that it returns about this many rows.
 pub(crate) fn attach(plan: Plan, rows: usize) -> Plan {
     PassThrough::estimating(NAME, plan, rows)
+}
+
+/// Adds estimates for `unnest` and `generate_series`. Without any, the side that is written first would be held.
+#[derive(Debug)]
+pub(crate) struct EstimateGenerated;
+
+impl PhysicalOptimizerRule for EstimateGenerated {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let estimated = plan.transform_up(|plan| match generated_rows(&plan) {
+            Some(rows) => Ok(Transformed::yes(attach(plan, rows))),
+            None => Ok(Transformed::no(plan)),
+        });
+        Ok(estimated?.data)
+    }
+
+    fn name(&self) -> &str {
+        "EstimateGenerated"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+fn generated_rows(plan: &Plan) -> Option<usize> {
+    if plan.is::<LazyMemoryExec>() {
+        return Some(SERIES_ROWS);
+    }
+    let lists = plan.downcast_ref::<UnnestExec>()?.input();
+    let statistics = StatisticsContext::new().compute(lists.as_ref(), &StatisticsArgs::new()).ok()?;
+    Some(statistics.num_rows.get_value()?.saturating_mul(LIST_ITEMS))
 }
 
 /// Removes the estimates, since no filter, limit or projection moves through them.

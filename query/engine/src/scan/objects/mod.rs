@@ -253,6 +253,7 @@ impl DataSource for ObjectScan {
         let Some(queue) = args.sibling_state.and_then(|queue| queue.downcast::<Queue>().ok()) else {
             return self.open(args.partition, args.context);
         };
+        queue.started.enter(args.partition)?;
         let scan = self.clone();
         let context = Arc::clone(&args.context);
         // A join knows its keys only once it asks for the first row.

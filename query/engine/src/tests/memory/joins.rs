@@ -50,3 +50,57 @@ async fn the_small_side_is_held_and_its_keys_narrow_the_large_one() {
                on m.fields['group'] is not distinct from few.g";
     check(ask(&engine, sql).await, json!([{"n": 13_334 + 13_333 + 1}]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outer_joins_that_spill_keep_their_further_conditions() {
+    let pairs =
+        "select count(*) as n, count(b.payload) as found from messages a full join messages b on a.payload = b.payload";
+    let some = "(select * from messages where fields['group'] is not null)";
+    let later = format!("messages a left join {some} b on a.payload = b.payload and b.timestamp >= a.timestamp");
+    check_spilled(&[
+        (
+            format!("select count(*) as n, count(b.payload) as found from {later}"),
+            json!([{"n": ROWS, "found": 26_666}]),
+        ),
+        (format!("{pairs} and random() > 2"), json!([{"n": 2 * ROWS, "found": ROWS}])),
+    ])
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn join_without_an_equality_holds_whichever_side_fits() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = small(&store(ROWS, 300).await, spill(&folder));
+    let all = "(select payload from messages where length(payload) > 0) a";
+    for few in [
+        "(select unnest(['000%', '001%']) as pattern) b",
+        "(select '00' || value || '%' as pattern from generate_series(0, 1)) b",
+        // No estimate can tell this side from the other.
+        "(select '00' || fields['n'] || '%' as pattern from messages where left(payload, 6) < '000002') b",
+    ] {
+        for (from, expected) in [
+            (format!("{all} join {few} on payload like pattern"), 2_000),
+            (format!("{few} join {all} on payload like pattern"), 2_000),
+            (format!("{all} left join {few} on payload like pattern"), ROWS),
+            (format!("{all} where not exists (select 1 from {few} where payload like pattern)"), ROWS - 2_000),
+        ] {
+            assert_eq!(
+                ask(&engine, &format!("select count(*) as n from {from}")).await,
+                Ok(json!([{"n": expected}])),
+                "{from}"
+            );
+        }
+    }
+    let error =
+        ask(&engine, "select count(*) from messages a join messages b on a.payload < b.payload").await.unwrap_err();
+    assert!(error.kind == ErrorKind::Limit && error.message.contains("`query.memory`"), "{error}");
+}
+
+#[tokio::test]
+async fn second_execution_of_a_scan_fails() {
+    let result = small(&store(10, 10).await, None).query("select payload from messages").await.unwrap();
+    let plan = result.current_plan().get().unwrap();
+    result.collect().await.unwrap();
+    let error = datafusion::physical_plan::collect(plan, Arc::default()).await.unwrap_err();
+    assert!(error.to_string().contains("executed twice"), "{error}");
+}

@@ -1,0 +1,116 @@
+//! Hive's `datediff`, `date_add`, `date_sub` and `unix_timestamp`. Each takes dates, times and texts.
+use arrow::array::{ArrayRef, AsArray, Date32Array, Int32Array, Int64Array};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Date32Type, Int64Type, TimeUnit, TimestampMicrosecondType};
+use chrono::format::{Parsed, StrftimeItems, parse};
+use datafusion::common::{exec_datafusion_err, exec_err};
+use datafusion::error::Result;
+use metlog_model::time::SECOND;
+use std::sync::Arc;
+
+pub(super) fn difference(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let ends = days(&arguments[0])?;
+    let starts = days(&arguments[1])?;
+    Ok(Arc::new(ends.iter().zip(&starts).map(|(end, start)| end?.checked_sub(start?)).collect::<Int32Array>()))
+}
+
+pub(super) fn shift(arguments: &[ArrayRef], apply: fn(i64, i64) -> Option<i64>) -> Result<ArrayRef> {
+    if !arguments[1].data_type().is_integer() && !arguments[1].data_type().is_null() {
+        return exec_err!("date_add and date_sub take a number of days: for an interval, use + or -");
+    }
+    let counts = cast(&arguments[1], &DataType::Int64)?;
+    let dates = days(&arguments[0])?;
+    let shifted = dates.iter().zip(counts.as_primitive::<Int64Type>()).map(|(date, count)| {
+        let Some((date, count)) = date.zip(count) else { return Ok(None) };
+        let day = apply(date.into(), count).and_then(|day| i32::try_from(day).ok());
+        day.map(Some).ok_or_else(|| exec_datafusion_err!("a date is out of range after a shift by {count} days"))
+    });
+    Ok(Arc::new(shifted.collect::<Result<Date32Array>>()?))
+}
+
+pub(super) fn unix_timestamp(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let Some(patterns) = arguments.get(1).filter(|_| arguments[0].data_type().is_string()) else {
+        let times = convert(&arguments[0], &DataType::Timestamp(TimeUnit::Microsecond, None))?;
+        let seconds: Int64Array =
+            times.as_primitive::<TimestampMicrosecondType>().unary(|time| time.div_euclid(SECOND));
+        return Ok(Arc::new(seconds));
+    };
+    let texts = cast(&arguments[0], &DataType::Utf8)?;
+    let patterns = cast(patterns, &DataType::Utf8)?;
+    let seconds = texts.as_string::<i32>().iter().zip(patterns.as_string::<i32>()).map(|row| match row {
+        (Some(text), Some(pattern)) => Ok(parse_seconds(text, &strftime_format(pattern)?)),
+        _ => Ok(None),
+    });
+    Ok(Arc::new(seconds.collect::<Result<Int64Array>>()?))
+}
+
+fn days(values: &ArrayRef) -> Result<Date32Array> {
+    Ok(convert(values, &DataType::Date32)?.as_primitive::<Date32Type>().clone())
+}
+
+/// Arrow would also take a number, for days or microseconds.
+fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
+    let from = values.data_type();
+    match from.is_string() || matches!(from, DataType::Date32 | DataType::Timestamp(..) | DataType::Null) {
+        true => Ok(cast(values, to)?),
+        false => exec_err!("expected a date, a time or a text: from_unixtime(seconds) makes a time of a number"),
+    }
+}
+
+fn parse_seconds(text: &str, format: &str) -> Option<i64> {
+    let mut parts = Parsed::new();
+    parse(&mut parts, text, StrftimeItems::new(format)).ok()?;
+    // These defaults are rejected for the parts that the text has.
+    _ = parts.set_month(1);
+    _ = parts.set_day(1);
+    _ = parts.set_ampm(false);
+    _ = parts.set_hour12(12);
+    _ = parts.set_minute(0);
+    _ = parts.set_offset(0);
+    Some(parts.to_datetime().ok()?.timestamp())
+}
+
+/// Translates one of Java's patterns, such as `yyyy-MM-dd'T'HH:mm`.
+fn strftime_format(pattern: &str) -> Result<String> {
+    let mut format = String::new();
+    let mut is_quoted = false;
+    let mut rest = pattern;
+    while let Some(letter) = rest.chars().next() {
+        let run;
+        (run, rest) = rest.split_at(rest.find(|other| other != letter).unwrap_or(rest.len()));
+        if letter == '\'' {
+            // Two quotes stand for one.
+            format.push_str(&run[..run.len() / 2]);
+            is_quoted ^= run.len() % 2 == 1;
+        } else if is_quoted || !letter.is_ascii_alphabetic() {
+            format.push_str(&run.replace('%', "%%"));
+        } else {
+            format.push_str(specifier(run)?);
+        }
+    }
+    Ok(format)
+}
+
+fn specifier(letters: &str) -> Result<&'static str> {
+    Ok(match letters {
+        "yyyy" | "uuuu" => "%Y",
+        "yy" => "%y",
+        "M" | "MM" => "%m",
+        "MMM" | "MMMM" => "%B",
+        "d" | "dd" => "%d",
+        "E" | "EEE" | "EEEE" => "%A",
+        "H" | "HH" => "%H",
+        "h" | "hh" => "%I",
+        "a" => "%p",
+        "m" | "mm" => "%M",
+        "s" | "ss" => "%S",
+        "SSS" => "%3f",
+        "SSSSSS" => "%6f",
+        "Z" | "X" | "XX" | "XXX" => "%#z",
+        _ => {
+            return exec_err!(
+                "unix_timestamp: '{letters}' is not supported in a pattern such as 'yyyy-MM-dd HH:mm:ss'"
+            );
+        }
+    })
+}

@@ -1,0 +1,64 @@
+//! Hive's scalar functions whose names have no other meaning here. As in Hive, a text that cannot be read gives null.
+mod dates;
+mod texts;
+
+use super::listed::Growth;
+use super::{growth, simple};
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array};
+use arrow::datatypes::DataType;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{DFSchema, exec_err};
+use datafusion::error::Result;
+use datafusion::functions::expr_fn::nullif;
+use datafusion::functions_nested::string::array_to_string_udf;
+use datafusion::logical_expr::TypeSignature::{Any, Exact};
+use datafusion::logical_expr::{Expr, ExprSchemable, ScalarUDF, lit};
+use std::sync::Arc;
+
+pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
+    use DataType::{Date32, Int32, Int64, Utf8};
+    let texts = |count: usize| Exact(vec![Utf8; count]);
+    let fixed = [
+        simple::with_forms("size", vec![Any(1)], Int32, size),
+        simple::with_forms("datediff", vec![Any(2)], Int32, dates::difference),
+        simple::with_forms("date_add", vec![Any(2)], Date32, |arguments| dates::shift(arguments, i64::checked_add)),
+        simple::with_forms("date_sub", vec![Any(2)], Date32, |arguments| dates::shift(arguments, i64::checked_sub)),
+        simple::with_forms("unix_timestamp", vec![Any(1), Any(2)], Int64, dates::unix_timestamp),
+    ];
+    let growing = [
+        simple::with_forms("split", vec![texts(2)], DataType::new_list(Utf8, true), texts::split),
+        simple::with_forms("parse_url", vec![texts(2), texts(3)], Utf8, texts::parse_url),
+    ];
+    let guarded = growing.map(|function| growth::guarded(Arc::new(function), Growth::Text));
+    fixed.map(Arc::new).into_iter().chain(guarded).collect()
+}
+
+/// Makes `concat_ws` join the items of the lists among its arguments, and returns whether there are any.
+pub(crate) fn join_lists(arguments: &mut [Expr], schema: &DFSchema) -> bool {
+    let [separator, values @ ..] = arguments else { return false };
+    // Copies of separators that hold copies themselves would grow exponentially.
+    let is_nested = |part: &Expr| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == "concat_ws"));
+    if separator.exists(is_nested).unwrap_or(true) {
+        return false;
+    }
+    let mut has_lists = false;
+    for list in values.iter_mut().filter(|value| matches!(value.get_type(schema), Ok(DataType::List(_)))) {
+        let join = growth::guarded(array_to_string_udf(), Growth::Text);
+        // An empty list adds no separator.
+        *list = nullif(join.call(vec![std::mem::take(list), separator.clone()]), lit(""));
+        has_lists = true;
+    }
+    has_lists
+}
+
+fn size(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let values = &arguments[0];
+    let offsets = match values.data_type() {
+        DataType::List(_) => values.as_list::<i32>().value_offsets(),
+        DataType::Map(..) => values.as_map().value_offsets(),
+        DataType::Null => return Ok(Arc::new(Int32Array::from_value(-1, values.len()))),
+        _ => return exec_err!("size takes a list or a map: for a text, use length(text)"),
+    };
+    let size = |row: usize| if values.is_null(row) { -1 } else { offsets[row + 1] - offsets[row] };
+    Ok(Arc::new(Int32Array::from_iter_values((0..values.len()).map(size))))
+}

@@ -1,0 +1,79 @@
+//! Hive's `split` and `parse_url`.
+use crate::functions::regex::compile;
+use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringArray, StringBuilder};
+use datafusion::common::exec_err;
+use datafusion::error::Result;
+use regex::Regex;
+use std::sync::Arc;
+
+pub(super) fn split(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let mut lists = ListBuilder::new(StringBuilder::new());
+    // The pattern is nearly always the same for every row.
+    let mut compiled: Option<Regex> = None;
+    for (text, pattern) in arguments[0].as_string::<i32>().iter().zip(arguments[1].as_string::<i32>()) {
+        let Some((text, pattern)) = text.zip(pattern) else {
+            lists.append_null();
+            continue;
+        };
+        let regex = match compiled.take() {
+            Some(regex) if regex.as_str() == pattern => regex,
+            _ => compile("split", pattern)?,
+        };
+        // In Java, an empty match at the very start separates nothing.
+        let skipped = usize::from(regex.find(text).is_some_and(|first| first.end() == 0));
+        lists.append_value(regex.split(text).skip(skipped).map(Some));
+        compiled = Some(regex);
+    }
+    Ok(Arc::new(lists.finish()))
+}
+
+pub(super) fn parse_url(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let text = |at: usize, row: usize| arguments[at].is_valid(row).then(|| arguments[at].as_string::<i32>().value(row));
+    let parts = (0..arguments[0].len()).map(|row| {
+        let Some((url, part)) = text(0, row).zip(text(1, row)) else { return Ok(None) };
+        let found = url_part(url, part)?;
+        if arguments.len() == 2 {
+            return Ok(found);
+        }
+        let query = found.filter(|_| part == "QUERY");
+        Ok(query.zip(text(2, row)).and_then(|(query, key)| parameter(query, key)))
+    });
+    Ok(Arc::new(parts.collect::<Result<StringArray>>()?))
+}
+
+fn parameter<'u>(query: &'u str, key: &str) -> Option<&'u str> {
+    query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
+}
+
+/// A part as it is written. The crate `url` would change its case and its escapes, and drop a default port.
+fn url_part<'u>(url: &'u str, part: &str) -> Result<Option<&'u str>> {
+    let is_scheme =
+        |name: &str| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || "+-.".contains(it));
+    let Some((scheme, rest)) = url.trim().split_once("://").filter(|(scheme, _)| is_scheme(scheme)) else {
+        return Ok(None);
+    };
+    let (rest, fragment) = cut(rest, '#');
+    let (authority, file) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (path, query) = cut(file, '?');
+    let (user, address) = authority.rsplit_once('@').map_or((None, authority), |(user, address)| (Some(user), address));
+    Ok(match part {
+        "PROTOCOL" => Some(scheme),
+        "AUTHORITY" => Some(authority),
+        "USERINFO" => user,
+        "HOST" if address.starts_with('[') => address.split_inclusive(']').next(),
+        "HOST" => Some(cut(address, ':').0),
+        "FILE" => Some(file),
+        "PATH" => Some(path),
+        "QUERY" => query,
+        "REF" => fragment,
+        _ => {
+            return exec_err!(
+                "parse_url: '{part}' is not HOST, PATH, QUERY, REF, PROTOCOL, FILE, AUTHORITY or USERINFO"
+            );
+        }
+    })
+}
+
+fn cut(text: &str, separator: char) -> (&str, Option<&str>) {
+    text.split_once(separator).map_or((text, None), |(before, after)| (before, Some(after)))
+}

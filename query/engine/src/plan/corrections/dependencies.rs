@@ -1,0 +1,90 @@
+//! Hides DataFusion's functional dependencies: its belief that the keys of a grouped subquery determine other columns.
+//!
+//! It keeps that belief after a join and another `GROUP BY`, after `unnest` (datafusion#25892), and for a cast of a
+//! key. It then adds keys to `GROUP BY`, and drops keys, joins and `DISTINCT`. No table has keys, so little is lost.
+use super::any_node;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, FunctionalDependencies};
+use datafusion::error::Result;
+use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::sql::sqlparser::ast::{TableFactor, TableSample, TableSampleKind, TableSampleModifier};
+use std::sync::Arc;
+
+/// Hides them while SQL is planned, for each table and subquery after `FROM`.
+#[derive(Debug)]
+pub(crate) struct WithoutKeys;
+
+impl RelationPlanner for WithoutKeys {
+    fn plan_relation(
+        &self,
+        mut table: TableFactor,
+        context: &mut dyn RelationPlannerContext,
+    ) -> Result<RelationPlanning> {
+        let (TableFactor::Table { sample: mark @ None, .. } | TableFactor::Derived { sample: mark @ None, .. }) =
+            &mut table
+        else {
+            return Ok(RelationPlanning::Original(Box::new(table)));
+        };
+        // Planning the table leads here again, so it needs a mark. DataFusion ignores samples, and no query may have
+        // one.
+        *mark = Some(TableSampleKind::AfterTableAlias(Box::new(TableSample {
+            modifier: TableSampleModifier::Sample,
+            name: None,
+            quantity: None,
+            seed: None,
+            bucket: None,
+            offset: None,
+        })));
+        let plan = hide(context.plan(table)?)?.data;
+        Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))
+    }
+}
+
+/// Hides them from the chosen nodes of a plan. They return whenever a schema is computed again.
+pub(super) fn hide_from(plan: LogicalPlan, is_chosen: fn(&LogicalPlan) -> bool) -> Result<LogicalPlan> {
+    if !any_node(&plan, |node| is_chosen(node) && sees_any(node)) {
+        return Ok(plan);
+    }
+    let hide_inputs =
+        |node: LogicalPlan| if is_chosen(&node) { node.map_children(hide) } else { Ok(Transformed::no(node)) };
+    Ok(plan.transform_up_with_subqueries(hide_inputs)?.data)
+}
+
+/// True if a plan that was made with them has relied on none that may be false.
+pub(super) fn are_sound(plan: &LogicalPlan) -> bool {
+    let distorts =
+        |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Unnest(_)) && sees_any(node);
+    let is_cast = |key: &Expr| matches!(key, Expr::Cast(_) | Expr::TryCast(_) | Expr::GroupingSet(_));
+    !any_node(plan, |node| match node {
+        _ if !sees_any(node) => false,
+        LogicalPlan::Aggregate(groups) => groups.group_expr.iter().any(is_cast) || any_node(&groups.input, distorts),
+        LogicalPlan::Window(window) => any_node(&window.input, distorts),
+        _ => false,
+    })
+}
+
+fn sees_any(node: &LogicalPlan) -> bool {
+    node.inputs().iter().any(|input| !input.schema().functional_dependencies().is_empty())
+}
+
+/// Takes them out of the schema of a plan's result.
+fn hide(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if plan.schema().functional_dependencies().is_empty() {
+        return Ok(Transformed::no(plan));
+    }
+    let schema = match &mut plan {
+        LogicalPlan::Aggregate(node) => &mut node.schema,
+        LogicalPlan::Join(node) => &mut node.schema,
+        LogicalPlan::Projection(node) => &mut node.schema,
+        LogicalPlan::RecursiveQuery(node) => &mut node.schema,
+        LogicalPlan::SubqueryAlias(node) => &mut node.schema,
+        LogicalPlan::Union(node) => &mut node.schema,
+        LogicalPlan::Unnest(node) => &mut node.schema,
+        LogicalPlan::Window(node) => &mut node.schema,
+        // The others have the schema of their input.
+        _ => return plan.map_children(hide),
+    };
+    *schema = Arc::new(DFSchema::clone(schema).with_functional_dependencies(FunctionalDependencies::empty())?);
+    Ok(Transformed::yes(plan))
+}

@@ -1,0 +1,98 @@
+//! A plan node that passes its rows on unchanged, and through which no optimisation moves anything.
+use crate::scan::started::Started;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Statistics, resources_err};
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
+use datafusion::physical_plan::execution_plan::ChildrenPropertiesMode;
+use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions};
+use std::fmt;
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// What a fence is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fence {
+    /// It hides what DataFusion believes about the rows: their order, their partitions, and which columns are constant.
+    Opaque,
+    /// It answers a second execution with a lack of memory, which is what makes a join attempt one.
+    Once,
+}
+
+impl Fence {
+    pub(super) fn above(self, input: Plan) -> Plan {
+        let mut properties = Arc::clone(input.properties());
+        if self == Fence::Opaque {
+            let partitions = Partitioning::UnknownPartitioning(properties.partitioning.partition_count());
+            let nothing = EquivalenceProperties::new(input.schema());
+            properties =
+                Arc::new(PlanProperties::new(nothing, partitions, properties.emission_type, properties.boundedness));
+        }
+        Arc::new(FenceExec { fence: self, input, properties, started: Started::default() })
+    }
+}
+
+#[derive(Debug)]
+struct FenceExec {
+    fence: Fence,
+    input: Plan,
+    properties: Arc<PlanProperties>,
+    started: Started,
+}
+
+impl DisplayAs for FenceExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(f, "{}: {:?}", self.name(), self.fence)
+    }
+}
+
+impl ExecutionPlan for FenceExec {
+    fn name(&self) -> &str {
+        "FenceExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
+        vec![false]
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn replace_children(self: Arc<Self>, mut children: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
+        Ok(self.fence.above(children.swap_remove(0)))
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
+        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
+    }
+
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        vec![ChildStats::At(partition)]
+    }
+
+    fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        Ok(Arc::new(Statistics::clone(&inputs[0]).to_inexact()))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        if self.fence == Fence::Once && self.started.enter(partition).is_err() {
+            return resources_err!("one side of a join without an equality must fit into memory");
+        }
+        self.input.execute(partition, context)
+    }
+}

@@ -1,0 +1,78 @@
+//! Keeps joins right when memory is short.
+//!
+//! A join without an equality holds its left side in memory. If that does not fit, DataFusion executes it again in
+//! order to spill it, and loses rows (datafusion#24675, datafusion#24677, datafusion#24746). Here the join fails
+//! instead, and the query starts again with the other side in memory.
+use super::Plan;
+use super::fence::Fence;
+use arrow::datatypes::{Field, Schema};
+use datafusion::common::JoinSide;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::Result;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
+use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
+use datafusion::physical_plan::joins::{CrossJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
+use std::sync::Arc;
+
+/// Keeps the joins of an optimised plan from executing their left side twice.
+///
+/// # Errors
+/// Only if DataFusion rejects a rebuilt node, which would be a defect.
+pub(crate) fn without_second_execution(plan: Plan) -> Result<Plan> {
+    let guarded = plan.transform_up(|plan| {
+        let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() else { return Ok(Transformed::no(plan)) };
+        let inputs = vec![Fence::Once.above(Arc::clone(join.left())), Arc::clone(join.right())];
+        replace_children_if_necessary(plan, inputs).map(Transformed::yes)
+    });
+    Ok(guarded?.data)
+}
+
+/// Swaps the sides of each join without an equality, if the size of its left one was only estimated.
+#[derive(Debug)]
+pub(crate) struct HoldOtherSides;
+
+impl PhysicalOptimizerRule for HoldOtherSides {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let is_estimated = |side: &Plan| {
+            let statistics = StatisticsContext::new().compute(side.as_ref(), &StatisticsArgs::new());
+            !statistics.is_ok_and(|it| it.num_rows.is_exact() == Some(true))
+        };
+        let swapped = plan.transform_up(|plan| {
+            if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>().filter(|join| is_estimated(join.left())) {
+                return join.swap_inputs().map(Transformed::yes);
+            }
+            match plan.downcast_ref::<CrossJoinExec>().filter(|join| is_estimated(join.left())) {
+                Some(join) => join.swap_inputs().map(Transformed::yes),
+                None => Ok(Transformed::no(plan)),
+            }
+        });
+        Ok(swapped?.data)
+    }
+
+    fn name(&self) -> &str {
+        "HoldOtherSides"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// A sort-merge join also gives its filter the nulls of rows without a match (datafusion#26027), and ignores a filter
+/// that has no columns (datafusion#26010).
+pub(super) fn with_sound_filter(join: &SortMergeJoinExec) -> Result<Plan> {
+    let Some(filter) = &join.filter else { return Ok(Arc::new(join.clone())) };
+    let mut columns = filter.column_indices().to_vec();
+    let mut fields = filter.schema().fields().to_vec();
+    if let Some(first) = join.left.schema().fields().first().filter(|_| columns.is_empty()) {
+        columns.push(ColumnIndex { index: 0, side: JoinSide::Left });
+        fields.push(Arc::clone(first));
+    }
+    let nullable: Vec<Field> = fields.iter().map(|field| Field::clone(field).with_nullable(true)).collect();
+    let mut corrected = join.clone();
+    corrected.filter = Some(JoinFilter::new(Arc::clone(filter.expression()), columns, Arc::new(Schema::new(nullable))));
+    Ok(Arc::new(corrected))
+}

@@ -1,0 +1,147 @@
+//! Hides what DataFusion wrongly believes about the order of rows and their constant columns. It would skip sorts, or
+//! move them to where they choose other rows.
+mod fence;
+pub(crate) mod joins;
+
+use datafusion::common::JoinType;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::Result;
+use datafusion::logical_expr::{ReversedUDAF, SetMonotonicity};
+use datafusion::physical_expr::AcrossPartitions;
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use datafusion::physical_expr::window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, InputOrderMode, WindowExpr};
+use fence::Fence;
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// The first of the physical rules.
+#[derive(Debug)]
+pub(crate) struct AddFences;
+
+impl PhysicalOptimizerRule for AddFences {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        Ok(add_fences(plan, None)?.data)
+    }
+
+    fn name(&self) -> &str {
+        "AddFences"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// A node that acts on what is known about the order of its input.
+#[derive(Clone, Copy, PartialEq)]
+enum Consumer {
+    Grouping,
+    Sorting,
+}
+
+/// `consumer` is the nearest one above the plan. Recursion is bounded by the limit on the depth of plans.
+fn add_fences(plan: Plan, consumer: Option<Consumer>) -> Result<Transformed<Plan>> {
+    let nearest = if plan.is::<AggregateExec>() {
+        Some(Consumer::Grouping)
+    } else if plan.is::<SortExec>() || !windows(&plan).is_empty() || plan.is::<SortMergeJoinExec>() {
+        Some(Consumer::Sorting)
+    } else if plan.is::<GlobalLimitExec>() {
+        // A limit must see the sort below it. Its own fence hides the rest.
+        None
+    } else {
+        consumer
+    };
+    let hides_input = misuses_order(&plan);
+    let fenced = |plan| Ok(Transformed::yes(Fence::Opaque.above(plan)));
+    let rebuilt = plan.map_children(|input| {
+        let input = add_fences(input, nearest)?;
+        if hides_input { fenced(input.data) } else { Ok(input) }
+    })?;
+    match rebuilt.data.downcast_ref::<SortMergeJoinExec>() {
+        // It loses the order that it claims (datafusion#24573). A projection that moves into it also gives its filter
+        // the wrong columns (datafusion#24593).
+        Some(join) => fenced(joins::with_sound_filter(join)?),
+        None if consumer.is_some_and(|consumer| misleads(&rebuilt.data, consumer)) => fenced(rebuilt.data),
+        None => Ok(rebuilt),
+    }
+}
+
+/// True if a node goes wrong once it knows the order of its input.
+fn misuses_order(plan: &Plan) -> bool {
+    if let Some(aggregate) = grouping_sets(plan) {
+        // It would finish groups early (datafusion#24422).
+        return *aggregate.input_order_mode() != InputOrderMode::Linear || may_be_ordered(aggregate.input());
+    }
+    // To save a sort, a window runs backwards. `array_agg` then collects its values backwards too.
+    let mut ordered = windows(plan).iter().filter(|window| !window.order_by().is_empty()).filter_map(aggregate_in);
+    ordered.any(|function| matches!(function.fun().reverse_udf(), ReversedUDAF::Reversed(_)))
+}
+
+/// True if what a node says about its output may be false.
+fn misleads(plan: &Plan, consumer: Consumer) -> bool {
+    let known = plan.equivalence_properties();
+    if let Some(kind) = join_type(plan) {
+        // A constant is no longer one after nulls are added. Nor does one side's order break the ties of the other's.
+        let adds_nulls = matches!(kind, JoinType::Left | JoinType::Right | JoinType::Full);
+        return (adds_nulls && !known.eq_group().is_empty()) || plan.children().into_iter().all(may_be_ordered);
+    }
+    if plan.is::<GlobalLimitExec>() {
+        // A sort would move below the offset (datafusion#24958).
+        return true;
+    }
+    if plan.is::<UnionExec>() {
+        // A key that is constant within each input is left out of the bound that they share (datafusion#26455).
+        let varies = known.constants().iter().any(|it| it.across_partitions == AcrossPartitions::Heterogeneous);
+        return varies && consumer == Consumer::Sorting;
+    }
+    if plan.is::<SortExec>() {
+        // Too many expressions are taken to keep the order of their operands (datafusion#24206, datafusion#25409).
+        // A subquery's sort without a limit is of no use here, and DataFusion removes it from below a fence.
+        return plan.fetch().is_none() || consumer == Consumer::Sorting;
+    }
+    // Grouping sets add nulls too, and `unnest` confuses the columns of two tables if they have the same name.
+    grouping_sets(plan).is_some() || plan.is::<UnnestExec>() || windows(plan).iter().any(claims_to_rise_or_fall)
+}
+
+/// A running `min`, `max` or `count` is taken to be sorted, even if it begins with nulls or its frame slides.
+fn claims_to_rise_or_fall(window: &Arc<dyn WindowExpr>) -> bool {
+    let frame = window.get_window_frame();
+    let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
+    !is_whole && aggregate_in(window).is_some_and(|it| it.set_monotonicity() != SetMonotonicity::NotMonotonic)
+}
+
+/// The sorts that windows need are not in the plan yet.
+fn may_be_ordered(plan: &Plan) -> bool {
+    plan.exists(|node| Ok(node.output_ordering().is_some() || !windows(node).is_empty())).unwrap_or(true)
+}
+
+fn grouping_sets(plan: &Plan) -> Option<&AggregateExec> {
+    let aggregate = plan.downcast_ref::<AggregateExec>()?;
+    (*aggregate.mode() == AggregateMode::Partial && aggregate.group_expr().has_grouping_set()).then_some(aggregate)
+}
+
+fn join_type(plan: &Plan) -> Option<&JoinType> {
+    let hashed = plan.downcast_ref::<HashJoinExec>().map(HashJoinExec::join_type);
+    hashed.or_else(|| plan.downcast_ref::<NestedLoopJoinExec>().map(NestedLoopJoinExec::join_type))
+}
+
+fn windows(plan: &Plan) -> &[Arc<dyn WindowExpr>] {
+    let bounded = plan.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
+    bounded.or_else(|| plan.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr)).unwrap_or_default()
+}
+
+fn aggregate_in(window: &Arc<dyn WindowExpr>) -> Option<&AggregateFunctionExpr> {
+    let plain = window.as_any().downcast_ref().map(PlainAggregateWindowExpr::get_aggregate_expr);
+    plain.or_else(|| window.as_any().downcast_ref().map(SlidingAggregateWindowExpr::get_aggregate_expr))
+}

@@ -1,0 +1,69 @@
+//! Keeps DataFusion's logical rules away from the plans that they would get wrong.
+use super::{any_node, dependencies};
+use datafusion::common::NullEquality;
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result;
+use datafusion::logical_expr::{Join, JoinType, LogicalPlan};
+use datafusion::optimizer::optimizer::ApplyOrder;
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use std::sync::Arc;
+
+type Rule = Arc<dyn OptimizerRule + Send + Sync>;
+
+#[derive(Debug)]
+enum Restraint {
+    /// The rule leaves these plans alone.
+    Skips(fn(&LogicalPlan) -> bool),
+    /// The rule sees no [`dependencies`] in the inputs of these nodes.
+    SeesNoKeys(fn(&LogicalPlan) -> bool),
+}
+
+/// The rule, with its restraint if it needs one.
+pub(crate) fn restrained(rule: Rule) -> Rule {
+    use Restraint::{SeesNoKeys, Skips};
+    let restraint = match rule.name() {
+        "eliminate_join" => SeesNoKeys(|node| matches!(node, LogicalPlan::Join(_))),
+        "optimize_projections" => SeesNoKeys(|node| matches!(node, LogicalPlan::Aggregate(_))),
+        "replace_distinct_aggregate" => SeesNoKeys(|node| matches!(node, LogicalPlan::Distinct(_))),
+        "eliminate_duplicated_expr" => SeesNoKeys(|node| matches!(node, LogicalPlan::Sort(_))),
+        // A join has one rule for the nulls of all its keys. These two would mix `=` with `IS NOT DISTINCT FROM`.
+        "extract_equijoin_predicate" => Skips(|node| null_safe_join(node).is_some()),
+        "eliminate_cross_join" => {
+            Skips(|plan| any_node(plan, |node| null_safe_join(node).is_some_and(|it| it.join_type == JoinType::Inner)))
+        }
+        _ => return rule,
+    };
+    Arc::new(Restrained { rule, restraint })
+}
+
+fn null_safe_join(node: &LogicalPlan) -> Option<&Join> {
+    let LogicalPlan::Join(join) = node else { return None };
+    (join.null_equality == NullEquality::NullEqualsNull).then_some(join)
+}
+
+#[derive(Debug)]
+struct Restrained {
+    rule: Rule,
+    restraint: Restraint,
+}
+
+impl OptimizerRule for Restrained {
+    fn name(&self) -> &str {
+        self.rule.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.rule.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        match self.restraint {
+            Restraint::Skips(is_skipped) if is_skipped(&plan) => Ok(Transformed::no(plan)),
+            // A rule without an order is given the whole plan at once, and any other each node in turn.
+            Restraint::SeesNoKeys(is_chosen) if self.apply_order().is_none() || is_chosen(&plan) => {
+                self.rule.rewrite(dependencies::hide_from(plan, is_chosen)?, config)
+            }
+            _ => self.rule.rewrite(plan, config),
+        }
+    }
+}

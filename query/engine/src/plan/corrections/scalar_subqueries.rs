@@ -1,0 +1,57 @@
+//! Subqueries that give one value: the first row for each outer row, and null if there is none.
+use datafusion::error::Result;
+use datafusion::functions_aggregate::expr_fn::first_value;
+use datafusion::logical_expr::{
+    Expr, FetchType, LogicalPlan, LogicalPlanBuilder, SkipType, SortExpr, Subquery, try_cast,
+};
+use std::sync::Arc;
+
+/// Corrects a subquery as it was written, and returns whether that has changed anything.
+pub(super) fn correct(subquery: &mut Subquery) -> Result<bool> {
+    let plan = &subquery.subquery;
+    let [field] = &plan.schema().fields()[..] else { return Ok(false) };
+    let value = Expr::from(plan.schema().qualified_field(0));
+    let is_correlated = !subquery.outer_ref_columns.is_empty();
+    let corrected = if let Some((rows, order)) = first_row(plan).filter(|_| is_correlated) {
+        // DataFusion can make a join of an aggregate, but not of a limit.
+        let first =
+            LogicalPlanBuilder::from(Arc::clone(rows)).aggregate(Vec::<Expr>::new(), [first_value(value, order)])?;
+        let value = Expr::from(first.schema().qualified_field(0));
+        first.project([value.alias(field.name())])?
+    } else if !field.is_nullable() && !always_has_a_row(plan) {
+        // DataFusion forgets that it can be null (datafusion#24516). It knows that of any `try_cast`.
+        let nullable = try_cast(value, field.data_type().clone()).alias(field.name());
+        LogicalPlanBuilder::from(Arc::clone(plan)).project([nullable])?
+    } else {
+        return Ok(false);
+    };
+    subquery.subquery = Arc::new(corrected.build()?);
+    Ok(true)
+}
+
+/// The rows and the order of a query that ends with `LIMIT 1`.
+fn first_row(plan: &LogicalPlan) -> Option<(&Arc<LogicalPlan>, Vec<SortExpr>)> {
+    let LogicalPlan::Limit(limit) = plan else { return None };
+    let (Ok(SkipType::Literal(0)), Ok(FetchType::Literal(Some(1)))) = (limit.get_skip_type(), limit.get_fetch_type())
+    else {
+        return None;
+    };
+    // A projection drops the columns that were needed only for sorting.
+    let sorted = match limit.input.as_ref() {
+        LogicalPlan::Projection(kept) if matches!(kept.expr[..], [Expr::Column(_)]) => kept.input.as_ref(),
+        other => other,
+    };
+    Some(match sorted {
+        LogicalPlan::Sort(sort) => (&sort.input, sort.expr.clone()),
+        _ => (&limit.input, Vec::new()),
+    })
+}
+
+fn always_has_a_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(projection) => always_has_a_row(&projection.input),
+        LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
+        LogicalPlan::EmptyRelation(empty) => empty.produce_one_row,
+        _ => false,
+    }
+}

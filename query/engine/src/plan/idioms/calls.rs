@@ -1,0 +1,173 @@
+//! Hive's operators and functions that are other ways to write ours. The rest are in `functions::hive`.
+use crate::error::{Error, ErrorKind};
+use datafusion::sql::sqlparser::ast::{
+    Array, BinaryOperator, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr,
+    FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, Value, Visit, visit_expressions,
+};
+use std::ops::ControlFlow;
+
+/// An expression with more parts is not copied, since copies of copies would let a short query grow exponentially.
+const COPIED_PARTS_MAX: usize = 200;
+
+/// Translates the outermost operation of an expression.
+pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
+    match expr {
+        Expr::RLike { negated, expr: text, pattern, .. } => {
+            unescape(pattern);
+            let op = if *negated { BinaryOperator::PGRegexNotMatch } else { BinaryOperator::PGRegexMatch };
+            *expr = Expr::BinaryOp { left: text.clone(), op, right: pattern.clone() };
+        }
+        Expr::Function(call) => match name(call).as_str() {
+            "collect_list" => *expr = collected(call.clone(), None),
+            "collect_set" => *expr = collected(call.clone(), Some(DuplicateTreatment::Distinct)),
+            "explode" => call.name = object_name("unnest"),
+            "get_json_object" => *expr = json_object(call)?,
+            "percentile_approx" => *expr = percentiles(call)?,
+            "split" => arguments(call).into_iter().skip(1).for_each(unescape),
+            "unix_timestamp" if arguments(call).is_empty() => call.args = list(vec![plain_call("now", Vec::new())]),
+            _ => (),
+        },
+        _ => (),
+    }
+    Ok(())
+}
+
+/// Hive's strings have escapes, so its users write the pattern `\d` as `'\\d'`.
+fn unescape(pattern: &mut Expr) {
+    if let Some(text) = text_in(pattern) {
+        *text = text.replace(r"\\", r"\");
+    }
+}
+
+/// Unlike `array_agg`, Hive leaves out nulls, and gives an empty list if nothing is left.
+fn collected(mut call: Function, duplicates: Option<DuplicateTreatment>) -> Expr {
+    call.name = object_name("array_agg");
+    call.null_treatment = Some(NullTreatment::IgnoreNulls);
+    if let FunctionArguments::List(list) = &mut call.args {
+        list.duplicate_treatment = duplicates.or(list.duplicate_treatment);
+    }
+    plain_call("coalesce", vec![Expr::Function(call), Expr::Array(Array { elem: Vec::new(), named: false })])
+}
+
+/// Hive's third argument, the size of its histogram, is left out.
+fn percentiles(call: &mut Function) -> Result<Expr, Error> {
+    let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
+    let ([value, fractions] | [value, fractions, _]) = &given[..] else {
+        return Err(invalid("wrong arguments; usage: percentile_approx(x, fraction)"));
+    };
+    let percentile = |fraction: &Expr| {
+        let expr = Box::new(value.clone());
+        let number =
+            Expr::Cast { kind: CastKind::Cast, expr, data_type: DataType::DoublePrecision, array: false, format: None };
+        renamed(call, "approx_percentile_cont", vec![number, fraction.clone()])
+    };
+    Ok(match fractions {
+        Expr::Array(list) if may_be_copied(&*call) => {
+            Expr::Array(Array { elem: list.elem.iter().map(percentile).collect(), named: false })
+        }
+        one => percentile(one),
+    })
+}
+
+fn json_object(call: &mut Function) -> Result<Expr, Error> {
+    let usage = || invalid("get_json_object takes a text and a constant path without *, such as '$.items[0].sku'");
+    let [json, path] = <[&mut Expr; 2]>::try_from(arguments(call)).map_err(|_| usage())?;
+    let steps = text_in(path).and_then(|path| json_steps(path)).ok_or_else(usage)?;
+    let given = std::iter::once(json.clone()).chain(steps.into_iter().map(Expr::value)).collect();
+    Ok(renamed(call, "json_get", given))
+}
+
+/// The keys and indices of a path such as `$.items[0]['a.b']`.
+fn json_steps(path: &str) -> Option<Vec<Value>> {
+    let mut rest = path.strip_prefix('$')?;
+    let mut steps = Vec::new();
+    while !rest.is_empty() {
+        let step;
+        if let Some(quoted) = rest.strip_prefix("['") {
+            (step, rest) = quoted.split_once("']")?;
+            steps.push(Value::SingleQuotedString(step.to_owned()));
+        } else if let Some(index) = rest.strip_prefix('[').or_else(|| rest.strip_prefix(".[")) {
+            (step, rest) = index.split_once(']')?;
+            steps.push(Value::Number(step.parse::<u32>().ok()?.to_string(), false));
+        } else {
+            let keys = rest.strip_prefix('.')?;
+            (step, rest) = keys.split_at(keys.find(['.', '[']).unwrap_or(keys.len()));
+            if matches!(step, "" | "*") {
+                return None;
+            }
+            steps.push(Value::SingleQuotedString(step.to_owned()));
+        }
+    }
+    Some(steps)
+}
+
+pub(super) fn invalid(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Sql, message)
+}
+
+pub(super) fn may_be_copied(sql: &impl Visit) -> bool {
+    let mut parts = 0;
+    let count = |_: &Expr| {
+        parts += 1;
+        if parts > COPIED_PARTS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    visit_expressions(sql, count).is_continue()
+}
+
+pub(super) fn name(call: &Function) -> String {
+    call.name.to_string().to_ascii_lowercase()
+}
+
+/// The arguments of a call; none unless all are plain expressions.
+pub(super) fn arguments(call: &mut Function) -> Vec<&mut Expr> {
+    let FunctionArguments::List(list) = &mut call.args else { return Vec::new() };
+    let plain = list.args.iter_mut().map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    });
+    plain.collect::<Option<_>>().unwrap_or_default()
+}
+
+fn text_in(literal: &mut Expr) -> Option<&mut String> {
+    let Expr::Value(value) = literal else { return None };
+    let Value::SingleQuotedString(text) = &mut value.value else { return None };
+    Some(text)
+}
+
+fn object_name(name: &str) -> ObjectName {
+    ObjectName::from(vec![Ident::new(name)])
+}
+
+fn unnamed(arguments: Vec<Expr>) -> Vec<FunctionArg> {
+    arguments.into_iter().map(|expr| FunctionArg::Unnamed(FunctionArgExpr::Expr(expr))).collect()
+}
+
+fn list(arguments: Vec<Expr>) -> FunctionArguments {
+    FunctionArguments::List(FunctionArgumentList {
+        duplicate_treatment: None,
+        args: unnamed(arguments),
+        clauses: Vec::new(),
+    })
+}
+
+/// A call of another function, with the same clauses.
+fn renamed(call: &Function, name: &str, arguments: Vec<Expr>) -> Expr {
+    let mut call = Function { name: object_name(name), ..call.clone() };
+    if let FunctionArguments::List(list) = &mut call.args {
+        list.args = unnamed(arguments);
+    }
+    Expr::Function(call)
+}
+
+fn plain_call(name: &str, arguments: Vec<Expr>) -> Expr {
+    Expr::Function(Function {
+        name: object_name(name),
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: list(arguments),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}

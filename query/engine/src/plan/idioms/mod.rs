@@ -1,0 +1,124 @@
+//! Translates the syntax of Hive and PostgreSQL that DataFusion lacks or ignores into what it can plan.
+//!
+//! A clause that has no translation is left as it is, for `corrections::syntax` to refuse.
+mod calls;
+pub(crate) mod lateral;
+
+use crate::error::Error;
+use datafusion::sql::sqlparser::ast::{
+    Distinct, Expr, GroupByExpr, GroupByWithModifier, NamedWindowDefinition, NamedWindowExpr, Select, SelectFlavor,
+    SelectItem, Value, VisitMut, VisitorMut, WindowSpec, WindowType, visit_expressions_mut,
+};
+use std::mem::take;
+use std::ops::ControlFlow;
+
+/// Translates a statement or an expression.
+///
+/// # Errors
+/// [`crate::ErrorKind::Sql`] if one of Hive's functions has the wrong arguments.
+pub(crate) fn translate(sql: &mut impl VisitMut) -> Result<(), Error> {
+    sql.visit(&mut Idioms).break_value().map_or(Ok(()), Err)
+}
+
+/// The index of the column that a number stands for, as in `ORDER BY 2`.
+pub(crate) fn position(key: &Expr) -> Option<usize> {
+    let Expr::Value(value) = key else { return None };
+    let Value::Number(number, _) = &value.value else { return None };
+    number.parse::<usize>().ok()?.checked_sub(1)
+}
+
+struct Idioms;
+
+impl VisitorMut for Idioms {
+    type Break = Error;
+
+    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        if select.flavor == SelectFlavor::FromFirstNoSelect {
+            select.projection = vec![SelectItem::Wildcard(Default::default())];
+        }
+        lateral::translate(select);
+        translate_totals(&mut select.group_by);
+        extend_windows(select);
+        resolve_positions(select).err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        calls::translate(expr).err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
+    }
+}
+
+/// `GROUP BY a, b WITH ROLLUP`, `WITH CUBE`, and `GROUP BY a, b GROUPING SETS (…)`.
+fn translate_totals(group_by: &mut GroupByExpr) {
+    let GroupByExpr::Expressions(keys, modifiers) = group_by else { return };
+    let mut each_key = || take(keys).into_iter().map(|key| vec![key]).collect();
+    let sets = match &modifiers[..] {
+        [GroupByWithModifier::Rollup] => Expr::Rollup(each_key()),
+        [GroupByWithModifier::Cube] => Expr::Cube(each_key()),
+        [GroupByWithModifier::GroupingSets(sets)] => sets.clone(),
+        _ => return,
+    };
+    *group_by = GroupByExpr::Expressions(vec![sets], Vec::new());
+}
+
+/// DataFusion takes the numbers in `ROLLUP (1, 2)` and `DISTINCT ON (1)` for constants.
+fn resolve_positions(select: &mut Select) -> Result<(), Error> {
+    let mut keys: Vec<&mut Expr> = Vec::new();
+    if let Some(Distinct::On(on)) = &mut select.distinct {
+        keys.extend(on);
+    }
+    if let GroupByExpr::Expressions(groups, _) = &mut select.group_by {
+        for group in groups {
+            if let Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets) = group {
+                keys.extend(sets.iter_mut().flatten());
+            }
+        }
+    }
+    for key in keys {
+        let Some(at) = position(key) else { continue };
+        // The columns of a `*` are not known yet.
+        let mut columns = select.projection.iter().map_while(|item| match item {
+            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+            _ => None,
+        });
+        let column = columns.nth(at).filter(|column| calls::may_be_copied(*column));
+        *key = column
+            .ok_or_else(|| calls::invalid(format!("the position {key} cannot be used here: name the column")))?
+            .clone();
+    }
+    Ok(())
+}
+
+/// Copies the keys of `w` into each `(w ORDER BY …)`.
+fn extend_windows(select: &mut Select) {
+    if select.named_window.is_empty() {
+        return;
+    }
+    for at in 0..select.named_window.len() {
+        let (earlier, rest) = select.named_window.split_at_mut(at);
+        if let NamedWindowExpr::WindowSpec(window) = &mut rest[0].1 {
+            extend_window(window, earlier);
+        }
+    }
+    let extend = |expr: &mut Expr| {
+        if let Expr::Function(call) = expr
+            && let Some(WindowType::WindowSpec(window)) = &mut call.over
+        {
+            extend_window(window, &select.named_window);
+        }
+        ControlFlow::<()>::Continue(())
+    };
+    _ = visit_expressions_mut(&mut select.projection, extend);
+    _ = visit_expressions_mut(&mut select.qualify, extend);
+}
+
+fn extend_window(window: &mut WindowSpec, named: &[NamedWindowDefinition]) {
+    let Some(name) = &window.window_name else { return };
+    let definition = named.iter().find(|definition| definition.0.value.eq_ignore_ascii_case(&name.value));
+    let Some(NamedWindowDefinition(_, NamedWindowExpr::WindowSpec(base))) = definition else { return };
+    let overrides = !window.partition_by.is_empty() || (!window.order_by.is_empty() && !base.order_by.is_empty());
+    if !overrides && calls::may_be_copied(base) {
+        let order_by = [base.order_by.clone(), take(&mut window.order_by)].concat();
+        let window_frame = window.window_frame.take().or_else(|| base.window_frame.clone());
+        *window = WindowSpec { order_by, window_frame, ..base.clone() };
+    }
+}
