@@ -9,12 +9,14 @@ import json
 import os
 import re
 import socket
+import subprocess
 import urllib.request
 
 import duckdb
 import pytest
 import random_sql
 from metlog_process import all_stored, free_port
+from random_chains import Chains
 
 SEED = int(os.environ.get("METLOG_SQL_SEED", "1"))
 COLUMNS = {
@@ -28,10 +30,10 @@ COLUMNS = {
 
 
 @pytest.fixture
-def load(start_metlog, tmp_path):
+def load(binary, start_metlog, tmp_path):
     """Returns metlog and DuckDB with the same messages. metlog has stored most of them, and holds the others."""
 
-    def start(count, payload_bytes, settings=""):
+    def start(count, payload_bytes, settings="", is_merged=False):
         lines = [json.dumps(message) for message in random_sql.messages(SEED, count, payload_bytes)]
         port = free_port(socket.SOCK_STREAM)
         metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', roll="1h", extra=f'time_max = "5m"\n{settings}')
@@ -42,8 +44,13 @@ def load(start_metlog, tmp_path):
                 with urllib.request.urlopen(f"http://127.0.0.1:{port}/api/messages", body) as response:
                     assert not json.load(response)["rejected"]
 
-        send(lines[100:])
+        send(lines[200 if is_merged else 100 :])
         metlog.stop()
+        if is_merged:
+            metlog.start()
+            send(lines[100:200])
+            metlog.stop()
+            subprocess.run([binary, "compact", "--config", metlog.config], check=True)
         metlog.start()
         all_stored(metlog)
         send(lines[:100])
@@ -86,6 +93,20 @@ def check(metlog, reference, statements):
 def generated(count, is_large):
     queries = random_sql.Queries(SEED)
     return [queries.query(is_large) for _ in range(int(os.environ.get("METLOG_SQL_QUERIES", count)))]
+
+
+def chains(count, is_large, seed=SEED):
+    generator = Chains(seed, is_large)
+    return [generator.query() for _ in range(int(os.environ.get("METLOG_SQL_QUERIES", count)))]
+
+
+@pytest.mark.parametrize("is_merged", [False, True], ids=["fresh", "merged"])
+def test_chains_of_steps_agree_with_duckdb(load, is_merged):
+    check(*load(300, payload_bytes=16, is_merged=is_merged), chains(100, is_large=False, seed=2 * SEED + is_merged))
+
+
+def test_chains_that_spill_agree_with_duckdb(load):
+    check(*load(6_000, payload_bytes=4_000, settings='memory = "16MiB"\n'), chains(12, is_large=True))
 
 
 def test_generated_queries_agree_with_duckdb(load):

@@ -1,0 +1,200 @@
+"""Seeded chains of `with` steps over the messages of `random_sql`, which mean the same in metlog and in DuckDB.
+
+Every step has the same columns, so any can follow any other: the texts `k` and `s`, the integers `n` and `m`, and the
+time `t`. Wherever the order of rows matters, all of them are sort keys, so a query has only one right result.
+"""
+
+import random
+
+from random_sql import COMPARISONS, ZONES
+
+COLUMNS = ["k", "s", "n", "m", "t"]
+JOINS = ["join", "left join", "right join", "full join"]
+
+
+def select(table: str = "", **changed: str) -> str:
+    """The list of all columns, in which some are computed."""
+    return ", ".join(f"{changed.get(column, table + column)} as {column}" for column in COLUMNS)
+
+
+class Chains:
+    """Each method for a step takes the name of the step that it reads. Large chains carry whole payloads in `s`."""
+
+    def __init__(self, seed: int, is_large: bool) -> None:
+        self.source = random.Random(seed)
+        self.is_large = is_large
+        self.steps: list[str] = []
+
+    def pick(self, *choices: str) -> str:
+        return self.source.choice(choices)
+
+    def add(self, sql: str) -> str:
+        name = f"step{len(self.steps)}"
+        self.steps.append(f"{name} as ({sql})")
+        return name
+
+    def order(self, first: str = "", table: str = "") -> str:
+        columns = sorted(self.source.sample(COLUMNS, len(COLUMNS)), key=lambda column: column != first)
+        return ", ".join(f"{table}{it} {self.pick('asc', 'desc')} nulls {self.pick('first', 'last')}" for it in columns)
+
+    def condition(self, table: str = "") -> str:
+        sign = self.pick(*COMPARISONS)
+        return table + self.pick(
+            f"n {sign} 3", f"m {sign} {table}n", "k = 'ann'", "k is not null", "m = 1", "n % 2 = 0"
+        )
+
+    def messages(self, condition: str) -> str:
+        columns = select(
+            k=self.pick("fields['user']", "fields['user']", "logger"),
+            s="payload" if self.is_large else self.pick("fields['mixed']", "fields['user']"),
+            n=self.pick("fields['n']::bigint", "pid % 7"),
+            m=self.pick("severity::bigint", "try_cast(fields['mixed'] as bigint)", "1"),
+            t="timestamp",
+        )
+        return self.add(f"select {columns} from messages where {condition}")
+
+    def few(self) -> str:
+        rows = self.messages("logger = 'few'")
+        return self.source.choice([self.group, self.group, self.distinct, self.compute, self.window, str])(rows)
+
+    def filter(self, rows: str) -> str:
+        return self.add(f"select * from {rows} where {self.condition()}")
+
+    def compute(self, rows: str) -> str:
+        columns = select(
+            n=self.pick("r.m", "coalesce(r.n, 0)", "r.n % 3"), m=self.pick("1", "coalesce(r.m, 0)", "-r.n")
+        )
+        return self.add(f"select {columns} from {rows} r")
+
+    def times(self, rows: str) -> str:
+        local = f"(t at time zone '{self.pick(*ZONES)}')"
+        since = "t - timestamptz '2026-03-20 01:02:03.25+00'"
+        number = self.pick(
+            f"round(extract(epoch from {since}) * 4)",
+            f"extract({self.pick('day', 'hour', 'minute', 'millisecond')} from {since})",
+            f"extract(hour from t::date + interval '{self.source.randrange(40)} hours')",
+            f"(date_trunc('day', {local}) {self.pick(*COMPARISONS)} date '2026-03-29')",
+            f"({local} < date '2026-03-29' + interval '5 hours')",
+            f"({local}::date - date '2026-03-01')",
+        )
+        time = self.pick("t", "date_trunc('hour', t)", "t + interval '90 minutes'")
+        return self.add(f"select {select(n=f'{number}::bigint', t=time)} from {rows}")
+
+    def group(self, rows: str) -> str:
+        keys = self.pick("k", "k", "n", "k n", "k m", "k s", "s m", "k n m").split()
+        values = {
+            "k": "min(r.k)",
+            "s": "max(r.s)",
+            "n": self.pick("count(*)", "count(distinct r.s)", "sum(r.n)::bigint"),
+            "m": self.pick("1", "max(r.m)", "count(r.m)", "count(distinct r.n)"),
+            "t": "min(r.t)",
+        }
+        listed = ", ".join(f"r.{key}" for key in keys)
+        sets = self.pick(f"rollup ({listed})", f"cube ({listed})", f"grouping sets (({listed}), (r.{keys[0]}))")
+        # The sets of distinct values cannot spill beside grouping sets.
+        groups = listed if self.is_large and "distinct" in values["n"] else self.pick(listed, listed, sets)
+        columns = select("r.", **{column: value for column, value in values.items() if column not in keys})
+        return self.add(f"select {columns} from {rows} r group by {groups}")
+
+    def distinct(self, rows: str) -> str:
+        columns = select(t="date_trunc('day', t)", n=self.pick("n", "n % 2"))
+        return self.add(f"select distinct {self.pick('*', columns)} from {rows}")
+
+    def join(self, rows: str) -> str:
+        equal = self.pick("=", "=", "is not distinct from")
+        other = self.few()
+        condition = self.pick(
+            f"(a.k {equal} b.k)", f"(a.k {equal} b.k)", f"(a.n {equal} b.n)", "a.n between b.n and b.n + 1"
+        )
+        if self.is_large and self.source.random() < 0.5:
+            other = self.messages("pid % 9 > 0")
+            condition = f"(a.s {equal} b.s)"
+        condition += self.pick("", "", " and b.t >= a.t", f" and {self.condition('b.')}")
+        sides = self.source.sample([f"{rows} a", f"{other} b"], 2)
+        columns = select("a.", k=self.pick("a.k", "b.k"), m=self.pick("a.m", "b.m", "coalesce(b.m, 0)"))
+        return self.add(f"select {columns} from {sides[0]} {self.pick(*JOINS)} {sides[1]} on {condition}")
+
+    def by_key(self, rows: str) -> str:
+        """One row for each `k`."""
+        return self.add(f"select {select(s='max(s)', n='count(*)', m='1', t='min(t)')} from {rows} group by k")
+
+    def cohorts(self, rows: str) -> str:
+        """Joins groups back to their rows, and groups those by the same key and another."""
+        joined = f"{self.by_key(rows)} a join {rows} b on (a.k {self.pick('=', 'is not distinct from')} b.k)"
+        joined += self.pick("", f" join (select distinct n from {rows}) c on c.n = b.n")
+        columns = select(k="a.k", s="min(b.s)", n="b.n", m="count(distinct b.m)", t="max(b.t)")
+        return self.add(f"select {columns} from {joined} group by a.k, b.n")
+
+    def ranking(self, rows: str) -> str:
+        """Sorts a page of groups again, by more keys."""
+        page = self.add(f"select * from {self.by_key(rows)} order by n desc, k limit 3 offset {self.pick('1', '2')}")
+        return self.add(f"select * from {page} order by n desc, k, s {self.pick('limit 5', 'offset 1')}")
+
+    def window(self, rows: str) -> str:
+        partition = self.pick("", "partition by r.k", "partition by r.m")
+        frame = self.pick(
+            "unbounded preceding and current row", "2 preceding and current row", "1 preceding and 1 following"
+        )
+        order = self.order(table="r.")
+        function = self.pick("count(r.n)", "sum(r.n)", "min(r.n)", "max(r.n)")
+        number = self.pick(
+            f"{self.pick('row_number()', 'lag(r.n)', 'lead(r.n)')} over ({partition} order by {order})",
+            f"{function} over ({partition} order by {order} rows between {frame})",
+            f"{self.pick(function, 'rank()')} over ({partition} order by r.{self.pick('k', 'n', 't')} nulls last)",
+            f"{function} over ({partition})",
+        )
+        return self.add(f"select {select(m=f'({number})::bigint')} from {rows} r")
+
+    def path(self, rows: str) -> str:
+        """The last row of each key, with the values that have led to it."""
+        distinct = self.add(
+            f"select k, coalesce(n, 0) % 9 as n, min(s) as s, max(m) as m, min(t) as t from {rows} group by 1, 2"
+        )
+        path = "array_to_string(array_agg(n) over (partition by k order by n nulls last), '>')"
+        last = "row_number() over (partition by k order by n desc nulls first) = 1"
+        return self.add(f"select {select(s=path)} from {distinct} qualify {last}")
+
+    def unnest(self, rows: str) -> str:
+        joined = f"select {select(m='item')} from {rows} cross join unnest([n, m]) as items (item)"
+        return self.add(self.pick(joined, f"select {select(m='unnest([n, 1])')} from {rows}"))
+
+    def page(self, rows: str) -> str:
+        count = self.source.randrange(1, 9000 if self.is_large else 30)
+        limit = self.pick(f"limit {count}", f"limit {count} offset 2", "offset 3")
+        return self.add(f"select * from {rows} order by {self.order()} {limit}")
+
+    def subquery(self, rows: str) -> str:
+        other = self.few()
+        matching = f"from {other} b where b.k = a.k"
+        negation = self.pick("", "not ")
+        condition = self.pick(
+            f"{negation}exists (select 1 {matching} and b.n <> a.n)",
+            f"{negation}exists (select 1 from {other} b where a.n between b.n and b.n + 1)",
+            f"a.n {negation}in (select b.n {matching})",
+            f"a.n < (select max(b.n) from {other} b)",
+        )
+        first = f"b.n {matching} order by {self.order(table='b.')} limit 1"
+        value = self.pick(f"count(*) {matching}", f"max(b.n) {matching}", first)
+        computed = select("a.", m=f"(select {value})")
+        return self.add(self.pick(f"select * from {rows} a where {condition}", f"select {computed} from {rows} a"))
+
+    def combine(self, rows: str) -> str:
+        other = self.source.choice([self.filter, self.compute])(rows)
+        operator = self.pick("union all", "union all", "union", "except", "intersect")
+        return self.add(f"select * from {rows} {operator} select * from {other}")
+
+    def query(self) -> str:
+        """It ends with `limit`, and its rows have one order."""
+        self.steps = []
+        rows = self.messages(self.pick("true", "pid % 5 > 0", "logger <> 'few'"))
+        kinds = [self.filter, self.compute, self.times, self.distinct, self.unnest, self.page, self.subquery, self.path]
+        kinds += [self.cohorts, self.ranking]
+        kinds += [self.combine, self.window, self.window, self.group, self.group, self.join, self.join, self.join]
+        for step in self.source.sample(
+            kinds, self.source.randint(1, 2) if self.is_large else self.source.randint(2, 4)
+        ):
+            rows = step(rows)
+        columns = "k, right(s, 12) as ending, n, m, round(extract(epoch from t))::bigint as seconds"
+        order = self.order(first=self.pick("k", "m", ""))
+        result = f"select {columns} from {rows} order by {order} limit {self.pick('7', '100000')}"
+        return f"with {', '.join(self.steps)} {result}"
