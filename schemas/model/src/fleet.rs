@@ -117,6 +117,7 @@ impl ListenerRow {
         match self.state {
             State::Down => Some(format!("{name} is down, and had {unstored}: {problem}")),
             State::Gone if held > 0 => Some(format!("{name} is gone, and had {unstored}")),
+            State::Gone => Some(format!("{name} is gone without having stopped, so its last messages may be lost")),
             _ => None,
         }
     }

@@ -8,6 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::fleet::ANNOUNCEMENTS;
 use metlog_store::Store;
 use object_store::ObjectMeta;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,7 +22,10 @@ pub(crate) const USABLE_TIME_ALONE: Duration = Duration::from_secs(5);
 const USABLE_TIME_LARGE: Duration = Duration::from_secs(10);
 /// A fleet with more peers is large. A local directory with up to this many is listed for every request.
 const CHEAP_LISTING_MAX: usize = 100;
-const LISTENERS_MAX: usize = 10_000;
+/// Those that have stopped or are gone do not count.
+pub(crate) const LISTENERS_MAX: usize = 10_000;
+/// That limit is checked whenever this many announcements have been read.
+const READS_BETWEEN_CHECKS: usize = 1_024;
 const READS_AT_ONCE: usize = 64;
 
 pub(crate) struct Directory {
@@ -134,10 +138,7 @@ impl Directory {
                 .filter(|name| is_current && self.own.as_ref().is_none_or(|own| own.name() != *name))
                 .map(|name| (name, Some(object)))))
         });
-        let mut listed: BTreeMap<String, Option<ObjectMeta>> = listed.take(LISTENERS_MAX + 1).try_collect().await?;
-        if listed.len() > LISTENERS_MAX {
-            return Err(std::io::Error::other(format!("there are more than {LISTENERS_MAX}")));
-        }
+        let mut listed: BTreeMap<String, Option<ObjectMeta>> = listed.try_collect().await?;
         for (name, peer) in &self.known().peers {
             // Some file systems omit a file that is replaced during the listing, so a missing one is read to be sure.
             let object = listed.entry(name.clone()).or_default();
@@ -145,7 +146,17 @@ impl Directory {
                 listed.remove(name);
             }
         }
-        stream::iter(listed).for_each_concurrent(READS_AT_ONCE, |(name, object)| self.read(name, object)).await;
+        // Running listeners announce themselves often. They come first, in case a query cannot wait for all.
+        let mut changed = Vec::from_iter(listed);
+        changed.sort_by_key(|(_, object)| Reverse(object.as_ref().map_or(i64::MAX, announcement::written_at)));
+        for some in changed.chunks(READS_BETWEEN_CHECKS) {
+            let reads = stream::iter(some.to_vec());
+            reads.for_each_concurrent(READS_AT_ONCE, |(name, object)| self.read(name, object)).await;
+            let active = self.known().peers.values().filter(|peer| peer.is_active(&self.dialer.config)).count();
+            if active > LISTENERS_MAX {
+                return Err(std::io::Error::other(format!("more than {LISTENERS_MAX} are running")));
+            }
+        }
         Ok(())
     }
 

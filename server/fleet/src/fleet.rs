@@ -79,7 +79,7 @@ impl Fleet {
 
     async fn take_snapshot(&self, latest: i64, permissions: Permissions) -> PeerSnapshot {
         let (peers, discovery_error) = self.directory.peers().await;
-        let (wanted, mut others): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| peer.may_hold(latest));
+        let (wanted, mut others): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| !peer.has_stopped() && peer.may_hold(latest));
         let mut coverage = Coverage { discovery_error, ..Coverage::default() };
         let mut of_peers = vec![];
         let mut open = vec![];
@@ -129,6 +129,13 @@ impl Peers for Fleet {
 
     fn status(&self) -> BoxFuture<'_, Result<FleetStatus, ArrowError>> {
         self.collect_status().boxed()
+    }
+
+    fn stored_until(&self) -> BoxFuture<'_, Option<i64>> {
+        Box::pin(async {
+            let (peers, _) = self.directory.peers().await;
+            peers.iter().filter_map(|peer| peer.stored_until(self.config())).min()
+        })
     }
 }
 

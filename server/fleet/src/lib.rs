@@ -19,6 +19,7 @@ mod directory;
 mod fleet;
 mod member;
 mod peer;
+mod progress;
 mod protocol;
 mod scan;
 mod service;

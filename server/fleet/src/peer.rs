@@ -2,6 +2,7 @@
 use crate::announcement::{Announcement, ReadError, now};
 use crate::client::{Client, Dialer, describe};
 use crate::config::Config;
+use crate::progress::{self, Progress};
 use crate::protocol::{Call, Summary};
 use crate::trust::Trust;
 use arrow_flight::FlightData;
@@ -27,6 +28,7 @@ pub(crate) struct Peer {
     pub(crate) announced_at: i64,
     announcement: Option<Announcement>,
     route: Route,
+    progress: Progress,
 }
 
 #[derive(Clone)]
@@ -96,7 +98,11 @@ impl Peer {
         {
             link.client.set_in_doubt(false);
         }
-        Peer { name, object: Some(object), announced_at, announcement: Some(announcement), route }
+        let mut progress = previous.map(|previous| previous.progress.clone()).unwrap_or_default();
+        if announcement.overdue_seconds.is_some() {
+            progress.advance(announced_at, &announcement.report);
+        }
+        Peer { name, object: Some(object), announced_at, announcement: Some(announcement), route, progress }
     }
 
     /// A listener of which only the name is known.
@@ -104,12 +110,35 @@ impl Peer {
         let route = Route::Blocked(format!("its announcement cannot be read: {error}"));
         let announced_at = crate::announcement::written_at(&object);
         let object = (!matches!(error, ReadError::Store(_))).then_some(object);
-        Peer { name, object, announced_at, announcement: None, route }
+        Peer { name, object, announced_at, announcement: None, route, progress: Progress::default() }
     }
 
     /// False if all its unstored rows are from after this time.
     pub(crate) fn may_hold(&self, latest: i64) -> bool {
         self.announcement.as_ref().is_none_or(|announcement| announcement.oldest <= latest)
+    }
+
+    /// True if it stopped after storing everything.
+    pub(crate) fn has_stopped(&self) -> bool {
+        matches!(self.route, Route::Stopped)
+    }
+
+    /// True unless it has stopped or is gone.
+    pub(crate) fn is_active(&self, config: &Config) -> bool {
+        !self.has_stopped() && !self.is_silent(config)
+    }
+
+    /// See [`metlog_read::peers::Peers::stored_until`]. One that is down makes results partial instead.
+    pub(crate) fn stored_until(&self, config: &Config) -> Option<i64> {
+        if !matches!(self.route, Route::Isolated) || self.is_silent(config) {
+            return None;
+        }
+        let report = &self.announcement.as_ref()?.report;
+        match self.behind() {
+            Some((seconds, allowed)) => self.progress.stored_until.filter(|_| seconds <= allowed),
+            // One that writes to the store itself announces only changes, so its silence says nothing.
+            None => (report.ledger.held > 0).then(|| progress::estimate(now(), report)),
+        }
     }
 
     pub(crate) fn stored_segment(&self) -> Option<u64> {

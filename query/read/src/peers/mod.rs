@@ -22,6 +22,11 @@ pub trait Peers: Send + Sync + 'static {
     fn snapshot(&self, latest: i64, permissions: Permissions) -> BoxFuture<'_, Result<PeerSnapshot, ArrowError>>;
     /// The state of every listener, including this one.
     fn status(&self) -> BoxFuture<'_, Result<FleetStatus, ArrowError>>;
+    /// Some listeners' rows are seen only once they are stored. This is the time, in µs since 1970, up to which all
+    /// of those have stored what they received; `None` if none is behind.
+    fn stored_until(&self) -> BoxFuture<'_, Option<i64>> {
+        Box::pin(async { None })
+    }
 }
 
 /// The peers' snapshots, which they keep until this is dropped.

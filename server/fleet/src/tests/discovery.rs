@@ -1,6 +1,6 @@
 //! Discovery in a remote store, where a listing is reused: its requests, and what happens while it is out of date.
 use super::*;
-use crate::directory::{USABLE_TIME, USABLE_TIME_ALONE};
+use crate::directory::{LISTENERS_MAX, USABLE_TIME, USABLE_TIME_ALONE};
 use futures::TryStreamExt;
 use object_store::memory::InMemory;
 use std::time::Instant;
@@ -82,6 +82,22 @@ async fn week_old_announcements_are_ignored_and_deleted() {
     assert_eq!(states(&warehouse.fleet(config())).await, []);
     warehouse.listener("new", &[]).await;
     until(async || !file.exists()).await;
+}
+
+#[tokio::test]
+async fn stopped_listeners_count_against_no_limit() {
+    let warehouse = remote();
+    let mut stopped = warehouse.start(Warehouse::fake("pod", &[]), Options::default()).await;
+    stopped.announcer.take().unwrap().stop().await;
+    let (mut announcement, _) = crate::announcement::Announcement::read(&warehouse.store, "pod").await.unwrap();
+    for number in 0..=LISTENERS_MAX {
+        announcement.name = format!("pod{number}");
+        announcement.write(&warehouse.store).await.unwrap();
+    }
+    warehouse.listener("web", &["w1"]).await;
+    let fleet = warehouse.fleet(config());
+    fleet.refresh().await;
+    assert_eq!(complete(&warehouse.engine(fleet, None), ALL).await, ["w1"]);
 }
 
 /// Prints what discovery and fan-out cost, with `--nocapture`. `METLOG_FLEET_LISTENERS` sets the size.

@@ -55,7 +55,7 @@ fn in_fleet(what: String) -> Wrong {
     Wrong { what, since: None, read: ("#listeners".to_owned(), "Listeners") }
 }
 
-/// Listeners that are down or gone with unstored messages, and why there may be unknown ones.
+/// Listeners that are down or gone, and why there may be unknown ones.
 fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
     let mut warnings = fleet.warnings();
     let more = warnings.len().saturating_sub(LISTENERS_MAX);
@@ -233,10 +233,11 @@ mod tests {
     async fn it_is_not_good_while_a_peer_misses_messages() {
         let held = Ledger { held: 2, ..Ledger::default() };
         assert!(with_peer(Peer::Up, held.clone()).await.contains("Good"));
-        assert!(with_peer(Peer::Gone, Ledger::default()).await.contains("Good"));
+        assert!(with_peer(Peer::Stopped, Ledger::default()).await.contains("Good"));
         for (state, ledger, expected) in [
             (Peer::Down, held.clone(), "&lt;b&gt; is down, and had 2 unstored messages"),
             (Peer::Gone, held, "&lt;b&gt; is gone, and had 2 unstored messages"),
+            (Peer::Gone, Ledger::default(), "&lt;b&gt; is gone without having stopped"),
             (Peer::Up, Ledger { dropped: 3, ..Ledger::default() }, "across all listeners, 3 messages dropped"),
         ] {
             let shown = with_peer(state, ledger).await;
