@@ -3,6 +3,7 @@ use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{Html, IntoResponse, Response};
+use metlog_engine::api::partial::allow_on_request;
 use metlog_engine::{Permissions, Pool};
 use metlog_fleet::Fleet;
 use metlog_http::access::{LoginForm, protect};
@@ -58,7 +59,8 @@ impl Server {
         let open = bound.iter().find(is_open);
         let Some(address) = open.or(bound.first()) else { return };
         let access = Arc::clone(self.ports.access());
-        let routes = protect(&access, metlog_traces::zipkin::router(Arc::clone(pool)), *address, false);
+        let routes = metlog_traces::zipkin::router(Arc::clone(pool)).layer(from_fn(allow_on_request));
+        let routes = protect(&access, routes, *address, false);
         if open.is_none() {
             return listener.serve_zipkin_reads(routes);
         }
@@ -94,7 +96,7 @@ impl Server {
         let flight = pool.map(|pool| {
             let access = Arc::clone(self.ports.access());
             let start_session = Arc::new(move |permissions: &Permissions| access.start_session(permissions.clone()).0);
-            metlog_engine::api::flight::flight_router(pool, start_session)
+            metlog_engine::api::flight::flight_router(pool, start_session).layer(from_fn(allow_on_request))
         });
         self.ports.serve(&routes, flight.as_ref())
     }

@@ -40,7 +40,7 @@ pub(super) async fn count(rows: &dyn MetricSource, from: i64, until: i64, tags: 
         matching(from, until, tags, false)
     );
     let mut values = vec![None; (until - from).max(0) as usize];
-    for batch in &rows.rows(sql).await?.complete()? {
+    for batch in &rows.rows(sql).await?.complete_unless_allowed()? {
         for (at, count) in Columns(batch).numbers("t")?.into_iter().zip(Columns(batch).doubles("n")?) {
             if let Some(value) = usize::try_from(at - from).ok().and_then(|nth| values.get_mut(nth)) {
                 *value = count;
@@ -83,7 +83,8 @@ pub(super) async fn get_data(
         return Err(ApiError::request(format!("more than {TAGS_MAX} tags")));
     }
     let is_union = parameters.get("set") == Some("union");
-    let found = graphite.rows(permissions).rows(query(from, until, &tags, is_union)).await?.complete()?;
+    let found =
+        graphite.rows(permissions).rows(query(from, until, &tags, is_union)).await?.complete_unless_allowed()?;
     let mut events: Vec<Value> = Vec::new();
     for batch in &found {
         let column = |name: &str| batch.column_by_name(name);

@@ -156,7 +156,7 @@ pub async fn fetch(
     names_hosts: bool,
 ) -> Result<HashMap<String, Points>, Error> {
     let Some(plan) = Plan::new(leaves, span)? else { return Ok(HashMap::new()) };
-    let found = rows.rows(plan.sql()).await?.complete()?;
+    let found = rows.rows(plan.sql()).await?.complete_unless_allowed()?;
     let mut gathered: HashMap<&str, Gathered> =
         leaves.iter().map(|leaf| (leaf.series.key.as_str(), Gathered::default())).collect();
     for batch in &found {

@@ -8,7 +8,7 @@
 //!
 //! **Invariants.** Everything that a request can inflate is bounded: targets, depth, names, points and refetched
 //! ranges. Anything unsupported is an explicit error, never an empty result. So is a partial read, which Graphite's
-//! clients would draw, and alert on, as if it were complete.
+//! clients would draw, and alert on, as if it were complete, unless the request allows it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod aggregate;

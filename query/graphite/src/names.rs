@@ -116,8 +116,11 @@ impl Names {
             let mut newest = last;
             let mut hours = HOURS_AT_FIRST;
             while let Some((begin, end)) = self.missing(rows.reader(), first, newest, now, hours) {
-                let found = rows.rows(query(begin, end)).await?.complete()?;
-                self.keep(rows, begin, end, &found, now)?;
+                let found = rows.rows(query(begin, end)).await?;
+                // A partial read is out of date at once, so that no other request relies on it.
+                let read_at = if found.reason().is_some() { 0 } else { now };
+                let found = found.complete_unless_allowed()?;
+                self.keep(rows, begin, end, &found, read_at)?;
                 newest = begin - 1;
                 hours = rows_per_hour(&found).map_or(hours, |rows| (ROWS_AT_ONCE / rows).clamp(1, FIND_HOURS));
             }

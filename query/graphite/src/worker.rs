@@ -12,6 +12,7 @@ use axum::extract::State;
 use axum::response::Response;
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_engine::api::responses::explained;
+use metlog_engine::output::{MaybePartial, is_partial_allowed};
 use metlog_engine::{Engine, Query, Scanned, Task};
 use metlog_model::carbon::Naming;
 use metlog_read::error::{Error, ErrorKind};
@@ -36,6 +37,7 @@ struct Request {
     idle_after: i64,
     prefix: String,
     legacy_namespace: bool,
+    allows_partial: bool,
 }
 
 pub(super) async fn render(
@@ -46,11 +48,13 @@ pub(super) async fn render(
     let now = super::seconds_now();
     let media_type = RenderRequest::read(&parameters, now)?.media_type();
     let Naming { prefix, legacy_namespace } = graphite.names.naming().clone();
-    let request = Request { parameters, now, idle_after: graphite.idle_after, prefix, legacy_namespace };
+    let allows_partial = is_partial_allowed();
+    let request =
+        Request { parameters, now, idle_after: graphite.idle_after, prefix, legacy_namespace, allows_partial };
     let request = serde_json::to_string(&request).map_err(internal)?;
     let query = Query::streamed(request, &permissions).for_named_evaluator(EVALUATOR);
     let progress = tokio::sync::watch::Sender::new(Scanned::default());
-    let mut pieces = graphite.pool.query_stream(query, progress).await?.complete()?;
+    let mut pieces = graphite.pool.query_stream(query, progress).await?.complete_unless_allowed()?;
     // Until the first bytes are sent, a failure can still have its status.
     let first = pieces.next().await?;
     let rest = stream::try_unfold(pieces, async |mut pieces| Ok(pieces.next().await?.map(|next| (next, pieces))));
@@ -66,9 +70,9 @@ fn joined(pieces: &RecordBatch) -> Vec<u8> {
 /// The [`metlog_engine::Evaluator`] for Graphite. It blocks, and needs a runtime that other threads drive.
 ///
 /// # Errors
-/// Any kind. Partial data is an error.
+/// Any kind. Partial data is an error, unless the request allows it.
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
-    let Request { parameters, now, idle_after, prefix, legacy_namespace } =
+    let Request { parameters, now, idle_after, prefix, legacy_namespace, allows_partial } =
         serde_json::from_str(&task.request).map_err(internal)?;
     let request =
         RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| Error::new(ErrorKind::Request, why))?;
@@ -76,13 +80,21 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let names = names(Naming { prefix, legacy_namespace });
     let rows = OfEngine::new(engine, task.permissions, task.deadline);
     let evaluator = Evaluator::new(&rows, &names, idle_after, parameters.templates());
-    let series = tokio::runtime::Handle::current().block_on(evaluator.targets(&request.context, request.targets()))?;
+    let mut gap = None;
+    let series = tokio::runtime::Handle::current().block_on(async {
+        let series = evaluator.targets(&request.context, request.targets());
+        match allows_partial {
+            true => MaybePartial::allowing(series).await.report(|reason| gap = Some(reason.to_owned())),
+            false => series.await,
+        }
+    })?;
     // It holds a copy of everything that was fetched.
     drop(evaluator);
     let body = request.write(series).into_bytes();
     let piece_bytes = PIECE_BYTES.max(body.len().div_ceil(rows_max.max(1)));
     let pieces: ArrayRef = Arc::new(BinaryArray::from_iter_values(body.chunks(piece_bytes)));
-    RecordBatch::try_from_iter([("body", pieces)]).map_err(internal)
+    let body = RecordBatch::try_from_iter([("body", pieces)]).map_err(internal)?;
+    Ok(MaybePartial::new(body, gap).into_marked())
 }
 
 fn names(naming: Naming) -> Arc<Names> {

@@ -4,7 +4,7 @@
 //! a `tree`, has `eval` evaluate that over `storage`, and returns the result as `json` or `rows`.
 //!
 //! **Invariants.** Only workers parse or evaluate what a user wrote. Whatever is unsupported fails with an error that
-//! names it, and so does partial data.
+//! names it. A result from partial data has a warning.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod api;
@@ -14,6 +14,7 @@ mod eval;
 mod functions;
 mod json;
 mod labels;
+mod missing_samples;
 mod number;
 mod pattern;
 mod request;

@@ -2,9 +2,9 @@
 use crate::eval::{self, LOOKBACK, Limits, Notes, QueryResult, SERIES_MAX};
 use crate::request::{Evaluation, Limit, Lookup, Request};
 use crate::storage::{Metadata, Selection, Storage};
-use crate::{json, rows, syntax};
+use crate::{json, missing_samples, rows, syntax};
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
-use metlog_engine::{Config, Error, ErrorKind};
+use metlog_engine::{Bound, Config, Error, ErrorKind};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,27 +24,39 @@ pub(crate) fn respond(
 ) -> Result<RecordBatch, Error> {
     let limits = Limits::new(deadline, config.memory_bytes);
     let body = match request {
-        Request::Rows(evaluation) => return rows::of_result(&evaluate(evaluation, storage, &limits)?, config),
-        Request::Query(evaluation) => {
-            json::of_result(&evaluate(evaluation, storage, &limits)?, evaluation.timing.start)?
+        Request::Rows(evaluation) => {
+            let (result, bound) = evaluate(evaluation, storage, &limits)?;
+            return rows::of_result(&result, bound, config);
         }
-        Request::Series(lookup) => look_up(lookup, |selection| storage.series(selection))?,
-        Request::LabelNames(lookup) => look_up(lookup, |selection| storage.label_names(selection))?,
-        Request::LabelValues(name, lookup) => look_up(lookup, |selection| storage.label_values(name, selection))?,
+        Request::Query(evaluation) => {
+            let (mut result, _) = evaluate(evaluation, storage, &limits)?;
+            result.notes.warnings.extend(notes_on_gap(storage).warnings);
+            json::of_result(&result, evaluation.timing.start)?
+        }
+        Request::Series(lookup) => look_up(lookup, storage, |selection| storage.series(selection))?,
+        Request::LabelNames(lookup) => look_up(lookup, storage, |selection| storage.label_names(selection))?,
+        Request::LabelValues(name, lookup) => {
+            look_up(lookup, storage, |selection| storage.label_values(name, selection))?
+        }
         Request::Metadata { metric, limit, limit_per_metric } => {
-            metadata(storage.metadata(metric.as_deref())?, *limit, *limit_per_metric)?
+            metadata(storage.metadata(metric.as_deref())?, *limit, *limit_per_metric, &notes_on_gap(storage))?
         }
     };
     RecordBatch::try_from_iter([("body", Arc::new(StringArray::from(vec![body])) as ArrayRef)])
         .map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
 }
 
-fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> Result<QueryResult, Error> {
+fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> Result<(QueryResult, Bound), Error> {
     let Evaluation { expression, timing, lookback, limit } = evaluation;
     let parsed = syntax::parse(expression, *timing)?;
     let mut outcome = eval::evaluate(&parsed, *timing, lookback.unwrap_or(LOOKBACK), storage, limits)?;
     truncate(&mut outcome.series, *limit, &mut outcome.notes);
-    Ok(outcome)
+    Ok((outcome, missing_samples::bound(&parsed.expression)))
+}
+
+fn notes_on_gap(storage: &dyn Storage) -> Notes {
+    let warning = storage.gap().map(|reason| format!("partial result: {reason}"));
+    Notes { warnings: warning.into_iter().collect(), ..Notes::default() }
 }
 
 fn truncate<T>(items: &mut Vec<T>, limit: Limit, notes: &mut Notes) {
@@ -57,6 +69,7 @@ fn truncate<T>(items: &mut Vec<T>, limit: Limit, notes: &mut Notes) {
 /// What `find` returns for any of the selectors, sorted.
 fn look_up<T: Ord + Serialize>(
     lookup: &Lookup,
+    storage: &dyn Storage,
     find: impl Fn(&Selection<'_>) -> Result<Vec<T>, Error>,
 ) -> Result<String, Error> {
     let mut selectors =
@@ -73,12 +86,12 @@ fn look_up<T: Ord + Serialize>(
         }
     }
     let mut found = Vec::from_iter(found);
-    let mut notes = Notes::default();
+    let mut notes = notes_on_gap(storage);
     truncate(&mut found, lookup.limit, &mut notes);
     json::of_data(&found, &notes)
 }
 
-fn metadata(found: Vec<Metadata>, limit: Limit, limit_per_metric: Limit) -> Result<String, Error> {
+fn metadata(found: Vec<Metadata>, limit: Limit, limit_per_metric: Limit, notes: &Notes) -> Result<String, Error> {
     let mut by_name = BTreeMap::<String, Vec<Value>>::new();
     for Metadata { name, kind, help, unit } in BTreeSet::from_iter(found) {
         let entries = by_name.entry(name).or_default();
@@ -87,5 +100,5 @@ fn metadata(found: Vec<Metadata>, limit: Limit, limit_per_metric: Limit) -> Resu
         }
     }
     let shown: BTreeMap<_, _> = by_name.into_iter().take(limit.unwrap_or(usize::MAX)).collect();
-    json::of_data(&shown, &Notes::default())
+    json::of_data(&shown, notes)
 }

@@ -2,7 +2,7 @@
 use crate::eval::{QueryResult, Series, Shape};
 use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::datatypes::{Field, Schema};
-use metlog_engine::{Config, Error, ErrorKind, NOTES};
+use metlog_engine::{Bound, Config, Error, ErrorKind, NOTES};
 use std::collections::{BTreeSet, HashMap};
 use std::iter::repeat_n;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ const VALUE: &str = "value";
 
 /// # Errors
 /// If the table would exceed the limits of a query.
-pub(crate) fn of_result(outcome: &QueryResult, limits: &Config) -> Result<RecordBatch, Error> {
+pub(crate) fn of_result(outcome: &QueryResult, bound: Bound, limits: &Config) -> Result<RecordBatch, Error> {
     let values: ArrayRef = match &outcome.shape {
         Shape::Text(text) => Arc::new(StringArray::from(vec![text.as_str()])),
         _ => Arc::new(Float64Array::from_iter_values(outcome.series.iter().flat_map(|series| &series.values).copied())),
@@ -31,9 +31,10 @@ pub(crate) fn of_result(outcome: &QueryResult, limits: &Config) -> Result<Record
         Shape::Matrix => over_time(&outcome.series, check)?,
         _ => by_label(&outcome.series, check)?,
     };
-    columns.push((VALUE.to_owned(), values));
-    let fields: Vec<Field> =
+    let mut fields: Vec<Field> =
         columns.iter().map(|(name, column)| Field::new(name, column.data_type().clone(), true)).collect();
+    fields.push(bound.mark(Field::new(VALUE, values.data_type().clone(), true)));
+    columns.push((VALUE.to_owned(), values));
     let notes: Vec<&str> = outcome.notes.warnings.iter().chain(&outcome.notes.infos).map(String::as_str).collect();
     let schema = Schema::new(fields).with_metadata(HashMap::from([(NOTES.to_owned(), notes.join("\n"))]));
     RecordBatch::try_new(Arc::new(schema), columns.into_iter().map(|(_, column)| column).collect())

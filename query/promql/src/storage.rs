@@ -74,7 +74,7 @@ pub(crate) struct Metadata {
     pub(crate) unit: String,
 }
 
-/// The series that one reader may see. Methods block, and fail rather than return partial data.
+/// The series that one reader may see. Methods block.
 pub(crate) trait Storage {
     /// Visits each selected series once, in any order.
     fn select(&self, selection: &Selection<'_>, visit: VisitSamples<'_>) -> Result<(), Error>;
@@ -96,6 +96,11 @@ pub(crate) trait Storage {
 
     /// Of one metric, or of all.
     fn metadata(&self, name: Option<&str>) -> Result<Vec<Metadata>, Error>;
+
+    /// Why rows are missing from what was read so far.
+    fn gap(&self) -> Option<String> {
+        None
+    }
 
     /// What the user should know about the series that were selected so far.
     fn warnings(&self) -> Vec<String> {

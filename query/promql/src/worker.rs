@@ -1,22 +1,24 @@
 //! The entry point in a query worker.
 use crate::respond::respond;
 use crate::source::Source;
+use crate::storage::Storage;
 use arrow::array::RecordBatch;
+use metlog_engine::output::MaybePartial;
 use metlog_engine::{Engine, Error, ErrorKind, Task};
 
 /// The [`metlog_engine::Evaluator`] for PromQL. It blocks, and needs a runtime that other threads drive.
 ///
 /// # Errors
-/// Any kind. Partial data is an error.
+/// Any kind. A partial result is no error: see [`MaybePartial::from_marked`].
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
     let config = engine.config().clone();
     let source = Source::new(engine, task.permissions, task.deadline);
-    let response = respond(&request, &source, &config, task.deadline);
-    if !source.needs_another_evaluation() {
-        return response;
+    let mut response = respond(&request, &source, &config, task.deadline);
+    if source.needs_another_evaluation() {
+        drop(response);
+        response = respond(&request, &source, &config, task.deadline);
     }
-    drop(response);
-    respond(&request, &source, &config, task.deadline)
+    Ok(MaybePartial::new(response?, source.gap()).into_marked())
 }

@@ -79,7 +79,8 @@ impl Fleet {
 
     async fn take_snapshot(&self, latest: i64, permissions: Permissions) -> PeerSnapshot {
         let (peers, discovery_error) = self.directory.peers().await;
-        let (wanted, mut others): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| !peer.has_stopped() && peer.may_hold(latest));
+        let (wanted, mut others): (Vec<_>, Vec<_>) =
+            peers.into_iter().partition(|peer| !peer.has_stopped() && peer.may_hold(latest));
         let mut coverage = Coverage { discovery_error, ..Coverage::default() };
         let mut of_peers = vec![];
         let mut open = vec![];

@@ -4,7 +4,7 @@ use crate::arguments::PromqlOptions;
 use crate::client::TextOffset;
 use crate::failure::Failure;
 use arrow::array::RecordBatch;
-use metlog_engine::output::Format;
+use metlog_engine::output::{Format, MaybePartial};
 use metlog_engine::{Engine, Permissions, Task};
 use metlog_promql::Timing;
 use metlog_reports::range::{Range, moment};
@@ -27,8 +27,8 @@ pub fn run(source: &Source, expression: &str, options: &PromqlOptions, take: &mu
     });
     let timing = steps.map_or_else(|| Timing::instant(end), |(start, step)| Timing::range(start, end, step));
     let timing = timing.map_err(|error| Failure::usage(error.message))?;
-    let server = match source {
-        Source::ApiClient(server, _) => server,
+    let (server, is_strict) = match source {
+        Source::ApiClient(server, is_strict) => (server, is_strict),
         Source::Warehouse(engine) => {
             let rows = locally(engine, metlog_promql::rows_request(expression, timing))?;
             take.begin(&rows.schema())?;
@@ -43,6 +43,7 @@ pub fn run(source: &Source, expression: &str, options: &PromqlOptions, take: &mu
         None => ("query", vec![("time", seconds(end))]),
     };
     form.push(("query", expression.to_owned()));
+    form.push(("strict", is_strict.to_string()));
     crate::client::runtime()?.block_on(async {
         let response =
             server.post_form(&format!("/prometheus/api/v1/{route}"), &form, Format::Arrow.media_type()).await?;
@@ -57,5 +58,6 @@ fn locally(engine: &Engine, request: String) -> Result<RecordBatch, Failure> {
         Task { request, permissions: Permissions::everything(), deadline: Instant::now() + engine.config().time_max };
     let engine = engine.clone();
     let rows = runtime.block_on(runtime.spawn_blocking(move || metlog_promql::evaluate(engine, task)));
-    rows.map_err(Failure::failed)?.map_err(|error| refused(&error, TextOffset::default()))
+    let rows = rows.map_err(Failure::failed)?.and_then(|rows| MaybePartial::from_marked(rows).complete());
+    rows.map_err(|error| refused(&error, TextOffset::default()))
 }

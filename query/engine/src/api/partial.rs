@@ -1,9 +1,11 @@
 //! Marks a response as partial, over HTTP and gRPC.
 //!
 //! A response is marked where its readers lose nothing by overlooking that (lists of names) or are shown the reason (SQL,
-//! Jaeger's envelope). Every other endpoint fails with 503 instead.
+//! PromQL, Jaeger's envelope). Every other endpoint fails with 503 instead, unless the request allows partial results.
 use crate::output::{MaybePartial, harmless};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tonic::metadata::MetadataMap;
 
@@ -30,4 +32,13 @@ pub fn grpc_response<T>(message: MaybePartial<T>) -> tonic::Response<T> {
     let mut headers = HeaderMap::new();
     let message = message.report(|reason| mark(&mut headers, reason));
     tonic::Response::from_parts(MetadataMap::from_headers(headers), message, tonic::Extensions::new())
+}
+
+/// Middleware that allows a partial response if the URL has `partial=true`, or the request `metlog-partial: true`.
+pub async fn allow_on_request(request: Request, next: Next) -> Response {
+    let is_in_url = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "partial=true"));
+    if is_in_url || request.headers().get(PARTIAL).is_some_and(|value| value == "true") {
+        return MaybePartial::allowing(next.run(request)).await.into_response();
+    }
+    next.run(request).await
 }

@@ -68,11 +68,13 @@ impl ResultRows {
 
     /// A result that was computed without a plan.
     pub(crate) fn of_batch(batch: RecordBatch, config: &Config, until: Instant) -> ResultRows {
+        let gaps = Gaps::new(true);
+        let batch = MaybePartial::from_marked(batch).report(|reason| gaps.adopt(reason));
         let schema = batch.schema();
         let pool = Arc::new(QueryMemory::new(config.memory_bytes, 1, false));
         let bounds = Bounds { rows_max: config.rows_max, until, time_max: config.time_max, pool };
         let stream = RecordBatchStreamAdapter::new(schema, futures::stream::iter([Ok(batch)]));
-        ResultRows::new(Box::pin(stream), bounds, Gaps::new(true), CurrentPlan::default())
+        ResultRows::new(Box::pin(stream), bounds, gaps, CurrentPlan::default())
     }
 
     /// The plan, whose metrics show how much has been read.

@@ -1,6 +1,7 @@
 //! Runs scans of series, for an evaluator that gathers all their rows before it uses any.
 use super::{Engine, RESTARTS_MAX};
 use crate::error::{Error, too_late};
+use crate::output::MaybePartial;
 use crate::permissions::Permissions;
 use crate::scan::series::SeriesScan;
 use crate::scan::snapshot::Sources;
@@ -33,7 +34,22 @@ impl Engine {
         new: impl Fn() -> G,
         add: impl Fn(&mut G, Table, &RecordBatch) -> Result<(), Error>,
     ) -> Result<G, Error> {
-        let gaps = Gaps::new(true);
+        self.gather_series_at_hand(scans, permissions, deadline, new, add).await?.complete()
+    }
+
+    /// Like [`Engine::gather_series`], but goes on without the rows that cannot be read.
+    ///
+    /// # Errors
+    /// Those of `add`, and of a query.
+    pub async fn gather_series_at_hand<G>(
+        &self,
+        scans: &[SeriesScan],
+        permissions: &Permissions,
+        deadline: Instant,
+        new: impl Fn() -> G,
+        add: impl Fn(&mut G, Table, &RecordBatch) -> Result<(), Error>,
+    ) -> Result<MaybePartial<G>, Error> {
+        let gaps = Gaps::new(false);
         let mut restarts = RESTARTS_MAX;
         let gather = async {
             loop {
@@ -42,7 +58,7 @@ impl Engine {
                 loop {
                     match rows.try_next().await {
                         Ok(Some((table, rows))) => add(&mut gathered, table, &rows)?,
-                        Ok(None) => return Ok(gathered),
+                        Ok(None) => return Ok(MaybePartial::new(gathered, gaps.reason())),
                         Err(error) => break self.prepare_restart(error, &gaps, &mut restarts)?,
                     }
                 }

@@ -16,7 +16,7 @@ mod text;
 pub use batches::Batches;
 pub(crate) use metlog_store::size::{batch_bytes, slice_bytes};
 pub(crate) use nested::json_text;
-pub use partial::MaybePartial;
+pub use partial::{MaybePartial, is_partial_allowed};
 pub use text::harmless;
 
 use arrow::array::RecordBatch;

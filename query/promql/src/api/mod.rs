@@ -13,7 +13,7 @@ use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Path};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use metlog_engine::output::{Format, Writer};
+use metlog_engine::output::{Format, MaybePartial, Writer};
 use metlog_engine::{Batches, Error, ErrorKind, Permissions, Pool, Query, SQL_BYTES_MAX};
 use metlog_runtime::openapi::Description;
 use parameters::Parameters;
@@ -81,14 +81,23 @@ impl FromRequest<Arc<Pool>> for Call {
 }
 
 impl Call {
+    /// The result, which is partial only if the request is not strict.
     async fn run(&self, request: Request) -> Result<Batches, Error> {
         let running = self.pool.query(Query::batches(request.encode(), &self.permissions).for_evaluator());
-        let Some(timeout) = self.parameters.duration("timeout")?.filter(|timeout| *timeout > 0) else {
-            return running.await?.complete();
+        let result = match self.parameters.duration("timeout")?.filter(|timeout| *timeout > 0) {
+            Some(timeout) => {
+                let timeout = Duration::from_millis(timeout.unsigned_abs());
+                let late = |_| Error::new(ErrorKind::Timeout, format!("the query timed out after {timeout:?}"));
+                tokio::time::timeout(timeout, running).await.map_err(late)??
+            }
+            None => running.await?,
         };
-        let timeout = Duration::from_millis(timeout.unsigned_abs());
-        let late = |_| Error::new(ErrorKind::Timeout, format!("the query timed out after {timeout:?}"));
-        tokio::time::timeout(timeout, running).await.map_err(late)??.complete()
+        match self.parameters.get("strict") {
+            Some("true") => result.complete(),
+            // The reason stays in `Batches::partial`.
+            None | Some("false") => Ok(result.report(|_| ())),
+            Some(_) => Err(Error::new(ErrorKind::Request, "invalid parameter \"strict\": must be true or false")),
+        }
     }
 
     async fn json(&self, request: Request) -> Result<Response, ApiError> {
@@ -96,20 +105,21 @@ impl Call {
         let body =
             result.batches.first().and_then(|batch| batch.columns().first()?.as_string_opt::<i32>()?.iter().next()?);
         let body = body.ok_or_else(|| Error::new(ErrorKind::Internal, "the worker sent no response"))?;
-        Ok(([(header::CONTENT_TYPE, "application/json")], body.to_owned()).into_response())
+        let response = ([(header::CONTENT_TYPE, "application/json")], body.to_owned());
+        Ok(MaybePartial::new(response, result.partial).into_response())
     }
 
     async fn evaluate(&self, evaluation: Evaluation) -> Result<Response, ApiError> {
         if !self.wants_rows {
             return self.json(Request::Query(evaluation)).await;
         }
-        let Batches { schema, batches, .. } = self.run(Request::Rows(evaluation)).await?;
+        let Batches { schema, batches, partial } = self.run(Request::Rows(evaluation)).await?;
         let body = Writer::new(Format::Arrow, &schema, Vec::new()).and_then(|mut writer| {
             batches.iter().try_for_each(|batch| writer.write(batch))?;
             writer.finish()
         });
         let body = body.map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
-        Ok(([(header::CONTENT_TYPE, Format::Arrow.media_type())], body).into_response())
+        Ok(MaybePartial::new(([(header::CONTENT_TYPE, Format::Arrow.media_type())], body), partial).into_response())
     }
 }
 

@@ -15,13 +15,14 @@ use crate::settings::Settings;
 use crate::storage::{Metadata, Selection, SeriesSamples, Storage, VisitSamples};
 use arrow::array::{AsArray, Int32DictionaryArray, RecordBatch, StringArray};
 use hashbrown::HashSet;
+use metlog_engine::output::MaybePartial;
 use metlog_engine::{Engine, Error, ErrorKind, Permissions, SeriesScan};
 use metlog_model::table::Table;
 use metlog_model::time::rfc3339;
 use metrics::warnings::MIXED_BUCKETS;
 use metrics::{Metrics, Reading, SharedSteps};
 use samples::{Samples, Wanted};
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -38,6 +39,8 @@ pub(crate) struct Source {
     settings: Settings,
     steps: RefCell<SharedSteps>,
     warnings: RefCell<BTreeSet<String>>,
+    /// Why the first partial read was so.
+    gap: OnceCell<String>,
 }
 
 /// The labels that a selection has given so far; `None` if all its series are from `samples`, and so differ.
@@ -68,7 +71,16 @@ impl Source {
         let now = chrono::Utc::now().timestamp_millis();
         let steps = Default::default();
         let warnings = Default::default();
-        Source { engine, permissions, deadline, now, settings: Settings::installed(), steps, warnings }
+        Source {
+            engine,
+            permissions,
+            deadline,
+            now,
+            settings: Settings::installed(),
+            steps,
+            warnings,
+            gap: OnceCell::new(),
+        }
     }
 
     /// True, once, if the selectors so far got different buckets. From then on they get the same.
@@ -94,7 +106,13 @@ impl Source {
             );
             Err(Error::new(ErrorKind::Limit, message))
         };
-        block_on(self.engine.gather_series(&Vec::from_iter(scans), &self.permissions, self.deadline, new, add))
+        let scans = Vec::from_iter(scans);
+        let gathered = block_on(self.engine.gather_series_at_hand(&scans, &self.permissions, self.deadline, new, add))?;
+        Ok(self.accept(gathered))
+    }
+
+    fn accept<T>(&self, read: MaybePartial<T>) -> T {
+        read.report(|reason| _ = self.gap.set(reason.to_owned()))
     }
 
     fn reading<'s>(&self, selection: &Selection<'s>, has_values: bool) -> Reading<'s> {
@@ -164,7 +182,8 @@ impl Source {
         let sql =
             format!("select distinct name, type, help, unit from sample_metadata where timestamp >= '{since}'{named}");
         let time = self.deadline.saturating_duration_since(Instant::now());
-        block_on(async { self.engine.query_within(&sql, &self.permissions, time, true).await?.collect().await })
+        let rows = block_on(self.engine.query_within(&sql, &self.permissions, time, false))?;
+        Ok(self.accept(block_on(rows.collect_maybe_partial())?))
     }
 }
 
@@ -237,6 +256,10 @@ impl Storage for Source {
             }
         }
         Ok(found.into_iter().collect())
+    }
+
+    fn gap(&self) -> Option<String> {
+        self.gap.get().cloned()
     }
 
     fn warnings(&self) -> Vec<String> {

@@ -26,8 +26,9 @@ impl Flight {
         query.is_for_influxdb = true;
         let found = self.pool.query(query).await;
         // The columns do not depend on the store.
-        let found =
-            found.and_then(|it| if is_only_planned { Ok(it.report(|_| ())) } else { MaybePartial::complete(it) });
+        let found = found.and_then(|it| {
+            if is_only_planned { Ok(it.report(|_| ())) } else { MaybePartial::complete_unless_allowed(it) }
+        });
         let Batches { schema, batches, .. } = found.map_err(|error| status(&error))?;
         let field = |field: &FieldRef| Field::new(field.name(), readable(field.data_type()), true);
         let schema = Arc::new(Schema::new(schema.fields().iter().map(field).collect::<Vec<_>>()));

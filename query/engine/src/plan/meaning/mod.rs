@@ -2,12 +2,15 @@
 //!
 //! Both travel in the metadata of the result's schema, so they reach everyone who reads Arrow. Neither makes a result
 //! partial.
+mod bound;
 mod lineage;
 mod measure;
+mod missing_rows;
 mod mistakes;
 #[cfg(test)]
 mod tests;
 
+pub use bound::Bound;
 pub use measure::Measure;
 
 use crate::output::harmless;
@@ -35,6 +38,8 @@ pub(crate) fn described(schema: &Schema, plan: &LogicalPlan) -> SchemaRef {
     let mut columns = lineage.of_plan(plan).into_iter();
     let fields =
         schema.fields().iter().map(|field| columns.next().unwrap_or_default().measure.mark(Field::clone(field)));
+    let mut bounds = missing_rows::bounds(plan).unwrap_or_default().into_iter();
+    let fields = fields.map(|field| bounds.next().unwrap_or(Bound::Doubtful).mark(field));
     let mut metadata = schema.metadata().clone();
     let text_orders = lineage.in_text_order.iter().take(TEXT_ORDERS_MAX).map(|it| text_order(it));
     let notes: Vec<String> = text_orders.chain(lineage.mistakes.into_iter().map(str::to_owned)).collect();

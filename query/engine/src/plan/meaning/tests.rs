@@ -1,5 +1,5 @@
 //! What results say about themselves, however their SQL is spelt.
-use super::{Measure, notes};
+use super::{Bound, Measure, notes};
 use crate::{Config, Engine};
 use arrow::datatypes::SchemaRef;
 use object_store::memory::InMemory;
@@ -50,6 +50,45 @@ async fn the_last_column_is_measured_by_its_plan() {
     ] {
         assert_eq!(Measure::of(schema(&sql).await.fields().last().unwrap()), expected, "{sql}");
     }
+}
+
+#[tokio::test]
+async fn the_last_column_says_what_missing_rows_could_do_to_it() {
+    let by_logger = |value: &str, rest: &str| format!("select logger, {value} as n from messages group by 1 {rest}");
+    let counts = by_logger("count(*)", "");
+    let mut wrong = Vec::new();
+    for (sql, expected) in [
+        ("select pid from messages where severity < 3 limit 9".to_owned(), Bound::Exact),
+        (by_logger("count(*) filter (where severity <= 3)", "having count(*) > 5"), Bound::Lower),
+        (by_logger("count(distinct pid)", "order by 2 desc limit 5"), Bound::Lower),
+        (by_logger("round(coalesce(sum(pid), 0)::double * 8 / 60.0, 1)", ""), Bound::Lower),
+        (by_logger("count(*) / 60 + sum(case when severity = 3 then 1 else 0 end)", ""), Bound::Lower),
+        (by_logger("case when max(pid) > 5 then 1 else 0 end", ""), Bound::Lower),
+        (by_logger("sum(count(*)) over ()", ""), Bound::Lower),
+        (format!("with c as ({counts} union all {counts}) select max(n) from c"), Bound::Lower),
+        ("select count(*) from messages where logger in (select service from spans)".to_owned(), Bound::Lower),
+        (by_logger("min(pid)", ""), Bound::Upper),
+        (by_logger("10 - count(*)", ""), Bound::Upper),
+        (by_logger("now() - max(timestamp)", ""), Bound::Upper),
+        (by_logger("avg(pid)", ""), Bound::Unknown),
+        (by_logger("coalesce(max(pid), 999)", ""), Bound::Unknown),
+        (by_logger("count(*) filter (where severity <= 3) / count(*)", ""), Bound::Unknown),
+        (by_logger("sum(case when type = 'start' then 1 else -1 end)", ""), Bound::Unknown),
+        ("select pid from messages order by timestamp desc limit 1".to_owned(), Bound::Unknown),
+        (by_logger("1", "having count(*) < 5"), Bound::Doubtful),
+        ("select 1 where not exists (select 1 from messages)".to_owned(), Bound::Doubtful),
+        ("select logger from messages except select service from spans".to_owned(), Bound::Doubtful),
+        (
+            "select count(*) from messages left join spans on logger = service where name is null".to_owned(),
+            Bound::Doubtful,
+        ),
+    ] {
+        let found = Bound::from_column(schema(&sql).await.fields().last().unwrap());
+        if found != expected {
+            wrong.push((sql, found));
+        }
+    }
+    assert_eq!(wrong, []);
 }
 
 #[tokio::test]

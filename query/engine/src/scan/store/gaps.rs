@@ -37,6 +37,8 @@ struct State {
     listeners: BTreeMap<String, String>,
     /// Why discovery failed, so that further listeners may be missing.
     discovery_error: Option<String>,
+    /// The whole reason, from an evaluator that ran its own scans.
+    of_evaluator: Option<String>,
 }
 
 impl State {
@@ -105,6 +107,11 @@ impl Gaps {
         self.state().missing.get_or_insert_with(|| what.to_owned());
     }
 
+    /// Records why an evaluator's result is partial.
+    pub(crate) fn adopt(&self, reason: &str) {
+        self.state().of_evaluator = Some(reason.to_owned());
+    }
+
     /// Records why something is missing; the first cause wins.
     pub(crate) fn note_cause(&self, cause: &dyn Display) {
         self.state().fail(cause);
@@ -138,6 +145,7 @@ impl Gaps {
         let state = self.state();
         let cause = state.failure.as_deref().unwrap_or("the store failed");
         let stored = state.missing.as_ref().map(|missing| format!("{missing}: {cause}"));
+        let stored = stored.or_else(|| state.of_evaluator.clone());
         stored.into_iter().chain(state.missing_listeners()).reduce(|stored, unstored| format!("{stored}; {unstored}"))
     }
 

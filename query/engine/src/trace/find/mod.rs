@@ -147,7 +147,7 @@ impl Traces {
         let rows = MaybePartial::new(rows, reason);
         match &self.reporter {
             Some(reporter) => Ok(rows.report(|reason| reporter(reason))),
-            None => rows.complete(),
+            None => rows.complete_unless_allowed(),
         }
     }
 }

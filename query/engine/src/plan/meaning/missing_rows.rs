@@ -1,0 +1,237 @@
+//! Works out each column's [`Bound`] from a plan. Whatever is not known to be safe is taken to be unsafe.
+//!
+//! Stored numbers are assumed not to be negative, so that a sum of durations or sizes can only rise. Recursion is
+//! bounded by the limits on the depth of plans and expressions.
+use super::bound::Bound;
+use crate::functions::operators::named_cast;
+use arrow::datatypes::DataType;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, Case, Distinct, Expr, ExprSchemable, Join, JoinType, Limit, LogicalPlan, Operator, Subquery,
+};
+
+/// The functions whose result never falls when an argument rises.
+const RISING: [&str; 8] = ["round", "floor", "ceil", "trunc", "sqrt", "greatest", "least", named_cast::OPERATOR];
+
+/// What is known of a column or an expression.
+#[derive(Debug, Clone, Copy)]
+struct Value {
+    bound: Bound,
+    /// True if the query itself may have made it negative.
+    is_signed: bool,
+}
+
+const STORED: Value = Value { bound: Bound::Exact, is_signed: false };
+const UNKNOWN: Value = Value { bound: Bound::Unknown, is_signed: true };
+
+impl Value {
+    fn and(self, other: Value) -> Value {
+        Value { bound: self.bound.and(other.bound), is_signed: self.is_signed || other.is_signed }
+    }
+}
+
+/// The bound of each column; `None` if all are [`Bound::Doubtful`].
+pub(super) fn bounds(plan: &LogicalPlan) -> Option<Vec<Bound>> {
+    Some(columns(plan)?.iter().map(|column| column.bound).collect())
+}
+
+/// `None` if further input could remove one of its rows.
+fn columns(plan: &LogicalPlan) -> Option<Vec<Value>> {
+    let inputs = plan.inputs().into_iter().map(|input| Some((input.schema().as_ref(), columns(input)?)));
+    let scope = Scope { inputs: inputs.collect::<Option<_>>()? };
+    let width = plan.schema().fields().len();
+    match plan {
+        _ if scope.inputs.is_empty() => Some(vec![STORED; width]),
+        LogicalPlan::Projection(projection) => Some(scope.values(&projection.expr)),
+        LogicalPlan::Filter(filter) => scope.bound(&filter.predicate).cannot_fall().then(|| scope.all()),
+        LogicalPlan::Aggregate(aggregate) => scope.grouped(aggregate),
+        LogicalPlan::Window(window) => Some([scope.all(), scope.values(&window.window_expr)].concat()),
+        LogicalPlan::Join(join) => scope.joined(join),
+        LogicalPlan::Limit(limit) => Some(scope.limited(limit)),
+        LogicalPlan::Distinct(Distinct::On(_)) => Some(vec![UNKNOWN; width]),
+        LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Distinct(_) => Some(scope.all()),
+        LogicalPlan::Union(_) => {
+            let nth = |at: usize| scope.inputs.iter().filter_map(move |(_, columns)| columns.get(at).copied());
+            Some((0..width).map(|at| nth(at).fold(STORED, Value::and)).collect())
+        }
+        LogicalPlan::Unnest(_) => scope.all().iter().all(|it| it.bound == Bound::Exact).then(|| vec![STORED; width]),
+        _ => None,
+    }
+}
+
+/// The columns that the expressions of a node refer to.
+struct Scope<'p> {
+    inputs: Vec<(&'p DFSchema, Vec<Value>)>,
+}
+
+impl Scope<'_> {
+    fn all(&self) -> Vec<Value> {
+        self.inputs.iter().flat_map(|(_, columns)| columns.iter().copied()).collect()
+    }
+
+    fn column(&self, column: &Column) -> Option<Value> {
+        self.inputs.iter().find_map(|(schema, columns)| columns.get(schema.maybe_index_of_column(column)?).copied())
+    }
+
+    fn grouped(&self, aggregate: &Aggregate) -> Option<Vec<Value>> {
+        let keys = grouping_set_to_exprlist(&aggregate.group_expr).ok()?;
+        let mut columns: Vec<Value> = keys.into_iter().map(|key| self.value(key)).collect();
+        if columns.iter().any(|key| key.bound != Bound::Exact) {
+            return None;
+        }
+        // Grouping sets have one more column, which tells them apart.
+        columns.resize(aggregate.schema.fields().len() - aggregate.aggr_expr.len(), STORED);
+        Some([columns, self.values(&aggregate.aggr_expr)].concat())
+    }
+
+    fn joined(&self, join: &Join) -> Option<Vec<Value>> {
+        let [(_, left), (_, right)] = self.inputs.as_slice() else { return None };
+        let mut keys = join.on.iter().flat_map(|(left, right)| [left, right]);
+        if keys.any(|key| self.bound(key) != Bound::Exact) || join.filter.iter().any(|it| !self.bound(it).cannot_fall())
+        {
+            return None;
+        }
+        match join.join_type {
+            JoinType::Inner => Some(self.all()),
+            JoinType::LeftSemi => Some(left.clone()),
+            // A row without a partner may still get one.
+            JoinType::Left => Some([left.clone(), vec![UNKNOWN; right.len()]].concat()),
+            JoinType::Right => Some([vec![UNKNOWN; left.len()], right.clone()].concat()),
+            _ => None,
+        }
+    }
+
+    /// Other rows may take the first places. Of those, only the sort key is known: it is at least as extreme.
+    fn limited(&self, limit: &Limit) -> Vec<Value> {
+        let mut columns = vec![UNKNOWN; limit.input.schema().fields().len()];
+        match limit.input.as_ref() {
+            LogicalPlan::Sort(sort) => {
+                if let Some(key) = sort.expr.first()
+                    && let Some(at) = key.expr.try_as_col().and_then(|it| sort.input.schema().maybe_index_of_column(it))
+                {
+                    let bound = if key.asc { Bound::Upper } else { Bound::Lower };
+                    columns[at] = self.value(&key.expr).and(Value { bound, ..STORED });
+                }
+                columns
+            }
+            other if other.exists(|node| Ok(matches!(node, LogicalPlan::Sort(_)))).unwrap_or(true) => columns,
+            _ => self.all(),
+        }
+    }
+
+    fn values(&self, expressions: &[Expr]) -> Vec<Value> {
+        expressions.iter().map(|expr| self.value(expr)).collect()
+    }
+
+    fn bound(&self, expr: &Expr) -> Bound {
+        self.value(expr).bound
+    }
+
+    fn value(&self, expr: &Expr) -> Value {
+        match expr {
+            Expr::Column(column) => self.column(column).unwrap_or(UNKNOWN),
+            Expr::Literal(..) => Value { is_signed: number(expr).is_some_and(|it| it < 0.0), ..STORED },
+            Expr::BinaryExpr(binary) => self.binary(binary),
+            Expr::Case(case) => self.case(case),
+            Expr::AggregateFunction(call) => {
+                self.aggregate(call.func.name(), &call.params.args, call.params.filter.as_deref())
+            }
+            Expr::WindowFunction(call) if call.params.window_frame.start_bound.is_unbounded() => {
+                self.aggregate(call.fun.name(), &call.params.args, call.params.filter.as_deref())
+            }
+            Expr::WindowFunction(_) | Expr::SetComparison(_) => UNKNOWN,
+            Expr::ScalarSubquery(query) => first_column(query).unwrap_or(UNKNOWN),
+            Expr::Exists(it) => first_column(&it.subquery).map_or(UNKNOWN, |_| membership(it.negated)),
+            Expr::InSubquery(it) => match first_column(&it.subquery).map(|all| all.bound.and(self.bound(&it.expr))) {
+                Some(Bound::Exact) => membership(it.negated),
+                _ => UNKNOWN,
+            },
+            _ => self.function(expr),
+        }
+    }
+
+    fn function(&self, expr: &Expr) -> Value {
+        let mut operands = STORED;
+        // The closure cannot fail.
+        _ = expr.apply_children(|operand| {
+            operands = operands.and(self.value(operand));
+            Ok(TreeNodeRecursion::Continue)
+        });
+        let is_null_as_zero = |name: &str, arguments: &[Expr]| {
+            matches!(name, "coalesce" | "nvl") && arguments.get(1).and_then(number) == Some(0.0)
+        };
+        match expr {
+            Expr::Alias(_) | Expr::Cast(_) | Expr::TryCast(_) => operands,
+            Expr::Not(_) => Value { bound: operands.bound.reversed(), ..STORED },
+            Expr::Negative(_) => Value { bound: operands.bound.reversed(), is_signed: true },
+            Expr::ScalarFunction(call) if RISING.contains(&call.name()) => operands,
+            Expr::ScalarFunction(call)
+                if operands.bound == Bound::Lower && is_null_as_zero(call.name(), &call.args) =>
+            {
+                operands
+            }
+            _ => Value { bound: operands.bound.either_way(), ..operands },
+        }
+    }
+
+    fn binary(&self, binary: &BinaryExpr) -> Value {
+        let left = self.value(&binary.left);
+        let right = self.value(&binary.right);
+        let both = left.and(right);
+        let difference = left.bound.and(right.bound.reversed());
+        match binary.op {
+            Operator::Plus | Operator::And | Operator::Or => both,
+            Operator::Minus => {
+                let is_time = |schema: &DFSchema| binary.right.get_type(schema).is_ok_and(|kind| kind.is_temporal());
+                Value { bound: difference, is_signed: !self.inputs.iter().any(|(schema, _)| is_time(schema)) }
+            }
+            Operator::Multiply if !both.is_signed => both,
+            Operator::Divide if !both.is_signed => Value { bound: difference, ..STORED },
+            Operator::Gt | Operator::GtEq => Value { bound: difference, ..STORED },
+            Operator::Lt | Operator::LtEq => Value { bound: difference.reversed(), ..STORED },
+            _ => Value { bound: both.bound.either_way(), ..both },
+        }
+    }
+
+    fn case(&self, case: &Case) -> Value {
+        let results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
+        let results = results.map(|result| self.value(result)).fold(STORED, Value::and);
+        let conditions = case.when_then_expr.iter().map(|(when, _)| when).chain(&case.expr);
+        let conditions = conditions.map(|condition| self.bound(condition)).fold(Bound::Exact, Bound::and);
+        // `case when … then 1 else 0 end` rises with its condition.
+        let is_flag = match (&case.expr, case.when_then_expr.as_slice(), &case.else_expr) {
+            (None, [(_, then)], Some(other)) => number(then).zip(number(other)).is_some_and(|(high, low)| high > low),
+            _ => false,
+        };
+        Value { bound: results.bound.and(if is_flag { conditions } else { conditions.either_way() }), ..results }
+    }
+
+    fn aggregate(&self, name: &str, arguments: &[Expr], filter: Option<&Expr>) -> Value {
+        let arguments = self.values(arguments).into_iter().fold(STORED, Value::and);
+        let rising = Value { bound: Bound::Lower, ..STORED };
+        match name {
+            _ if filter.is_some_and(|filter| !self.bound(filter).cannot_fall()) => UNKNOWN,
+            "count" | "approx_distinct" if arguments.bound == Bound::Exact => rising,
+            "sum" if !arguments.is_signed => arguments.and(rising),
+            "max" | "bool_or" => arguments.and(rising),
+            "min" | "bool_and" => arguments.and(Value { bound: Bound::Upper, ..STORED }),
+            _ => UNKNOWN,
+        }
+    }
+}
+
+fn first_column(query: &Subquery) -> Option<Value> {
+    columns(&query.subquery)?.first().copied()
+}
+
+/// What is found in a subquery stays found.
+fn membership(is_negated: bool) -> Value {
+    Value { bound: if is_negated { Bound::Upper } else { Bound::Lower }, ..STORED }
+}
+
+fn number(expr: &Expr) -> Option<f64> {
+    let literal = expr.as_literal().filter(|literal| literal.data_type().is_numeric())?;
+    if let Ok(ScalarValue::Float64(number)) = literal.cast_to(&DataType::Float64) { number } else { None }
+}

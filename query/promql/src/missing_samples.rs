@@ -1,0 +1,147 @@
+//! Works out what missing samples could do to an expression's result: see [`Bound`].
+//!
+//! A series that is there is taken at its word, as it is between two scrapes, and its values are assumed not to be
+//! negative. What changes with missing samples is whatever counts them, combines series or looks for an absence.
+use crate::tree::{Aggregation, Expression, Operation, Operator, Order, Range, Reduction, Samples, Scalar};
+use crate::tree::{SetOperator, Vector};
+use metlog_engine::Bound;
+
+pub(crate) fn bound(expression: &Expression) -> Bound {
+    match expression {
+        Expression::Scalar(scalar) => of_scalar(scalar),
+        Expression::Vector(vector) => of_vector(vector),
+        Expression::Range(range) => of_range(range),
+        Expression::Text(_) => Bound::Exact,
+    }
+}
+
+fn of_scalar(scalar: &Scalar) -> Bound {
+    match scalar {
+        Scalar::Number(_) => Bound::Exact,
+        // The clock runs on while samples stop, so an age such as `time() - last_success` seems too high.
+        Scalar::Time => Bound::Upper,
+        Scalar::Only(_) => Bound::Unknown,
+        Scalar::Binary(_, left, right) => of_scalar(left).and(of_scalar(right)).either_way(),
+    }
+}
+
+fn constant(scalar: &Scalar) -> Option<f64> {
+    match scalar {
+        Scalar::Number(number) => Some(*number),
+        Scalar::Binary(operator, left, right) => Some(operator.apply(constant(left)?, constant(right)?)),
+        Scalar::Time | Scalar::Only(_) => None,
+    }
+}
+
+fn of_range(range: &Range) -> Bound {
+    match &range.samples {
+        Samples::Stored(_) => Bound::Exact,
+        Samples::Subquery(inner, _) => of_vector(inner),
+    }
+}
+
+fn of_vector(vector: &Vector) -> Bound {
+    match vector {
+        Vector::Select(..) | Vector::Constant(Scalar::Time) => Bound::Exact,
+        Vector::Constant(scalar) => of_scalar(scalar),
+        Vector::Absent(..) | Vector::Aggregate(Aggregation::CountValues(_), ..) => Bound::Doubtful,
+        Vector::Relabel(inner, ..) | Vector::Sort(inner, _) => of_vector(inner),
+        Vector::Timestamp(inner) => of_vector(inner).and(Bound::Lower),
+        Vector::Map(_, inner, scalars) => scalars.iter().map(of_scalar).fold(of_vector(inner), Bound::and).either_way(),
+        Vector::Histogram(_, inner) | Vector::OfNativeHistograms(_, _, inner) => of_vector(inner).either_way(),
+        Vector::OverRange(function, range, _) => over_time(function.name, of_range(range)),
+        Vector::Aggregate(aggregation, _, inner) => across_series(aggregation, of_vector(inner)),
+        Vector::Set { operator, left, right, .. } => of_set(*operator, left, right),
+        Vector::WithScalar { operation, vector, scalar, is_scalar_left } => {
+            let own = of_vector(vector);
+            let sides = if *is_scalar_left { [of_scalar(scalar), own] } else { [own, of_scalar(scalar)] };
+            let bound = of_operation(*operation, sides, own);
+            let scales = matches!(operation.operator, Operator::Multiply | Operator::Divide);
+            if scales && constant(scalar).is_some_and(|factor| factor < 0.0) { bound.reversed() } else { bound }
+        }
+        Vector::Join(join) => {
+            let sides =
+                if join.is_many_left { [&join.many, &join.one] } else { [&join.one, &join.many] }.map(of_vector);
+            of_operation(join.operation, sides, sides[0])
+        }
+    }
+}
+
+fn over_time(function: &str, samples: Bound) -> Bound {
+    match function {
+        "rate" | "irate" | "increase" | "changes" | "resets" => samples.either_way().and(Bound::Lower),
+        "count_over_time" | "sum_over_time" | "max_over_time" => samples.and(Bound::Lower),
+        "min_over_time" => samples.and(Bound::Upper),
+        "avg_over_time" | "last_over_time" | "quantile_over_time" => samples,
+        _ => samples.either_way(),
+    }
+}
+
+fn across_series(aggregation: &Aggregation, series: Bound) -> Bound {
+    match aggregation {
+        _ if series == Bound::Doubtful => series,
+        Aggregation::Reduce(Reduction::Group) => Bound::Exact,
+        Aggregation::Reduce(Reduction::Count) => Bound::Lower,
+        Aggregation::Reduce(Reduction::Sum | Reduction::Max) | Aggregation::First(_, Order::Descending) => {
+            series.and(Bound::Lower)
+        }
+        Aggregation::Reduce(Reduction::Min) | Aggregation::First(_, Order::Ascending) => series.and(Bound::Upper),
+        _ => Bound::Unknown,
+    }
+}
+
+fn of_set(operator: SetOperator, left: &Vector, right: &Vector) -> Bound {
+    match (operator, right) {
+        (SetOperator::And, _) if of_vector(right) != Bound::Doubtful => of_vector(left),
+        (SetOperator::And | SetOperator::Unless, _) => Bound::Doubtful,
+        // A default stands in for the very series that may be missing.
+        (SetOperator::Or, Vector::Constant(default)) => {
+            of_vector(left).and(if constant(default) == Some(0.0) { Bound::Lower } else { Bound::Unknown })
+        }
+        (SetOperator::Or, _) => of_vector(left).and(of_vector(right)),
+    }
+}
+
+/// `kept` is the bound of the values that a filter passes on.
+fn of_operation(operation: Operation, [left, right]: [Bound; 2], kept: Bound) -> Bound {
+    let result = match operation.operator {
+        Operator::Add | Operator::Multiply => left.and(right),
+        Operator::Subtract | Operator::Divide | Operator::Greater | Operator::AtLeast => left.and(right.reversed()),
+        Operator::Less | Operator::AtMost => left.reversed().and(right),
+        _ => left.and(right).either_way(),
+    };
+    match operation.is_filter() {
+        true if result.cannot_fall() => kept,
+        true => Bound::Doubtful,
+        false => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::timing::Timing;
+
+    #[test]
+    fn a_condition_is_doubtful_if_missing_samples_could_make_it_hold() {
+        let is_doubtful = |text| {
+            bound(&crate::syntax::parse(text, Timing::instant(0).unwrap()).unwrap().expression) == Bound::Doubtful
+        };
+        for text in ["up == 0", "free / size < 0.1", "5 < sum(rate(a[5m])) * 60", "min(a) < 1", "count(up == 0) > 2"] {
+            assert!(!is_doubtful(text), "{text}");
+        }
+        for text in [
+            "absent(up)",
+            "absent_over_time(up[5m])",
+            "a unless b",
+            "sum(up) < 3",
+            "sum(up) * -1 > -3",
+            "rate(a[5m]) == 0",
+            "sum(rate(a[5m])) / sum(rate(b[5m])) > 0.1",
+            "time() - last_success > 60",
+            "(up or vector(0)) == 0",
+        ] {
+            assert!(is_doubtful(text), "{text}");
+        }
+    }
+}
