@@ -5,12 +5,14 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::response::Response;
 use metlog_engine::Pool;
+use metlog_engine::api::partial::allow_on_request;
 use metlog_engine::api::responses::within_budget;
 use metlog_fleet::Fleet;
 use metlog_http::{Process, error, openapi};
 use metlog_listener::Listener;
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_reports::alert::Alerts;
 use metlog_web::{Site, Watch};
 use std::sync::Arc;
 
@@ -23,7 +25,8 @@ pub fn router(
 ) -> Router {
     // A host without SQL shows only its own messages.
     let peers = fleet.clone().filter(|_| site.pool.is_some());
-    let process = Arc::new(Monitored { pool: site.pool.clone(), watch: Arc::clone(&site.watch) });
+    let process =
+        Arc::new(Monitored { pool: site.pool.clone(), alerts: site.alerts.clone(), watch: Arc::clone(&site.watch) });
     let mut api = metlog_http::router(listener, fleet, peers, process);
     api = api.merge(openapi::routes(openapi_document)).merge(alerts::routes(site.alerts.clone()));
     if let Some(pool) = &site.pool {
@@ -31,6 +34,7 @@ pub fn router(
             .merge(metlog_traces::router(Arc::clone(pool)))
             .merge(metlog_graphite::router(Arc::clone(pool), graphite));
         api = api.merge(metlog_promql::router(Arc::clone(pool)));
+        api = api.layer(axum::middleware::from_fn(allow_on_request));
     }
     let api = api.fallback(not_found).layer(axum::middleware::map_response(metlog_web::headers::of_api));
     let results = site.pool.as_ref().map(|pool| pool.results().clone()).unwrap_or_default();
@@ -39,6 +43,7 @@ pub fn router(
 
 struct Monitored {
     pool: Option<Arc<Pool>>,
+    alerts: Option<Arc<Alerts>>,
     watch: Arc<Watch>,
 }
 
@@ -48,7 +53,8 @@ impl Process for Monitored {
     }
 
     fn metrics_text(&self) -> Option<String> {
-        self.pool.as_ref().map(|pool| pool.metrics_text())
+        let of_rules = self.alerts.as_ref().map(|alerts| alerts.metrics_text()).unwrap_or_default();
+        self.pool.as_ref().map(|pool| pool.metrics_text() + &of_rules)
     }
 }
 

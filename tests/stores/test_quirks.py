@@ -81,7 +81,7 @@ def test_rewrites_wait_out_the_limit_of_one_a_second(start):
         return (429, {}, b"SlowDown") if is_rewrite and time.time() < found.written + 1 else None
 
     def is_recorded():
-        return any(json.loads(store.objects[key].content)["told"] for key in store.keys("warehouse/alerts/"))
+        return any(json.loads(store.objects[key].content).get("told") for key in store.keys("warehouse/alerts/"))
 
     with StubStore("gs", throttle) as store, Stub() as webhook, start(store, webhook=webhook) as metlog:
         until("the notification is recorded for other servers", is_recorded)

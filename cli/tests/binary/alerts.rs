@@ -10,14 +10,14 @@ every = "1s"
 "#;
 
 #[test]
-fn store_outage_keeps_an_alert_firing_and_reports_the_rule() {
+fn store_outage_keeps_an_alert_firing_and_is_an_alert_itself() {
     let reports = tempfile::tempdir().unwrap();
     std::fs::write(reports.path().join("errors.toml"), RULE).unwrap();
     let web = format!("[web]\nreports = {:?}\n", reports.path());
     // Each alert's phase and labels.
     let alerts = |metlog: &Running| -> Vec<Value> {
         let response: Value = serde_json::from_str(&metlog.get("/api/alerts").1).unwrap();
-        let alerts = response["rules"][0]["alerts"].as_array().into_iter().flatten();
+        let alerts = response["rules"].as_array().unwrap().iter().flat_map(|rule| rule["alerts"].as_array().unwrap());
         alerts.map(|alert| json!([alert["phase"], alert["labels"]])).collect()
     };
     let firing = json!(["firing", {"logger": "shop"}]);
@@ -34,7 +34,7 @@ fn store_outage_keeps_an_alert_firing_and_reports_the_rule() {
          access_key_id = \"k\"\nsecret_access_key = \"s\"\nallow_http = \"true\"\n{web}[query]\nstore_wait = \"200ms\"\n"
     ));
     until("the rule is evaluated", || alerts(&metlog) != std::slice::from_ref(&firing));
-    assert_eq!(alerts(&metlog), [firing.clone(), json!(["firing", {"problem": "rule_cannot_be_evaluated"}])]);
+    assert_eq!(alerts(&metlog), [firing.clone(), json!(["firing", {"problem": "partial_results"}])]);
     assert!(metlog.get("/api/alerts").1.contains("stored rows are missing"));
 
     metlog.kill_and_start(&web);

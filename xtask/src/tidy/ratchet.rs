@@ -18,7 +18,7 @@ const HABITS: [Habit; 4] = [
     Habit {
         what: "results whose error is a String",
         advice: "give the error a type",
-        limit: 69,
+        limit: 68,
         find: |sources| lines(sources, has_string_error),
     },
     Habit {

@@ -3,15 +3,16 @@
 //! `rule`, `defaults` and `details` parse a report's `[alert]`, `window` chooses the time that it reads,
 //! `instances` finds threshold breaches in its rows, `state` decides what is
 //! pending, firing or resolved, and `payload` formats that as Alertmanager does. These are pure; time is an argument.
-//! `runner` evaluates the rules, `notify` sends what is due and no `silence` holds back to each `receiver`, `state_file`
-//! persists the state, and `saved` adds the rules that users saved.
+//! In the tasks of `runner`, `evaluation` runs the rules by their `schedule`, and `notify` sends each `receiver` what
+//! is due and no `silence` holds back. `state_file` persists the state, and `saved` adds the rules that users saved.
 //!
 //! **Invariants.** An alert is recorded before it is posted, and is resent until its receiver accepts it, even after a
 //! restart. It resolves with the labels, and at the receiver, that it fired with.
-//! A rule that cannot be read, or evaluated on complete data,
-//! raises an alert itself; meanwhile its other alerts stay unchanged.
+//! A rule that cannot be read or evaluated raises an alert itself; meanwhile its other alerts stay unchanged. A partial
+//! result resolves nothing, and fires only what the missing rows could not undo.
 mod defaults;
 mod details;
+mod evaluation;
 mod instances;
 mod notify;
 mod payload;
@@ -19,6 +20,7 @@ mod receiver;
 mod rule;
 mod runner;
 mod saved;
+mod schedule;
 mod shared;
 mod silence;
 mod state;
@@ -38,4 +40,4 @@ pub use saved::SavedRules;
 pub use shared::NotificationLog;
 pub use silence::{AUTHOR_MAX, REASON_MAX, SavedSilence, Silence, SilenceError};
 pub use state::{Alert, Phase};
-pub use state::{RuleState, Tracked};
+pub use state::{OUTAGE, RuleState, Tracked};

@@ -66,7 +66,7 @@ impl Alerts {
     }
 
     /// An Alertmanager merges duplicates itself.
-    fn shared_log(&self) -> Option<&NotificationLog> {
+    pub(super) fn shared_log(&self) -> Option<&NotificationLog> {
         self.log.get().filter(|_| self.receivers().iter().any(|receiver| !receiver.is_alertmanager()))
     }
 
@@ -153,6 +153,7 @@ impl Alerts {
         }
         if let Some((log, claim)) = log.zip(claim) {
             log.end(claim, posted.is_ok().then_some(&group), now).await;
+            self.hand_over(now).await;
         }
         posted
     }

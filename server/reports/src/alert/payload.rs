@@ -1,6 +1,6 @@
 //! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; and as a message for Slack.
 use super::silence::Silence;
-use super::state::{Alert, Context, Group, Phase, Tracked};
+use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
 use crate::exceptions::PAGE;
 use crate::number::iso;
 use crate::range::Micros;
@@ -56,7 +56,7 @@ fn fingerprint(labels: &Map<String, Value>) -> String {
 /// The link to the report at the time of these alerts. That of a single one has its labels, or leads to its
 /// exception.
 fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
-    if group.rule.is_empty() {
+    if group.rule.is_empty() || group.rule == OUTAGE {
         return format!("{url}/alerts");
     }
     let escaped = |text: &str| percent_encoding::utf8_percent_encode(text, PATH_SEGMENT).to_string();

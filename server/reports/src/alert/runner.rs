@@ -1,21 +1,20 @@
-//! Evaluates rules when they are due, keeps their state, and runs the background tasks.
-use super::instances::instances;
-use super::receiver::{DEFAULT_RECEIVER, ReceiverConfig, Receivers, UnusableReceiver};
-use super::rule::{Rule, RuleError, Rules, read_folder};
+//! Keeps the rules' state, and runs the background tasks.
+use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
+use super::rule::{Rule, read_folder};
 use super::saved::SavedRules;
+use super::schedule::Schedule;
 use super::shared::NotificationLog;
 use super::silence::Known;
-use super::state::{Alert, RuleState, State};
+use super::state::{Alert, OUTAGE, RuleState, State};
 use super::state_file;
-use crate::exceptions::{self, Exception};
-use crate::parameter;
-use crate::range::{Micros, Range};
+use crate::range::Micros;
 use crate::saved::Library;
 use crate::statement::Prepared;
 use arrow::array::RecordBatch;
-use futures::future::{BoxFuture, FutureExt, TryFutureExt};
+use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
-use metlog_engine::{Error, ErrorKind, Permissions, Pool, Query};
+use metlog_engine::peers::Peers;
+use metlog_engine::{Permissions, Pool, PoolConfig, Query, memory_within};
 use metlog_runtime::backoff::Backoff;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -30,7 +29,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_sec
 
 /// Runs SQL, and returns either all of its rows or why it cannot.
 pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
-/// Runs a query with a rule's permissions, and returns either all of its rows or why it cannot.
+/// Runs a query with a rule's permissions. Of a partial result, one batch is marked: see [`MaybePartial::into_marked`].
 pub(super) type RunQueryAs = Box<dyn Fn(Prepared, Permissions) -> Rows + Send + Sync>;
 type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
 
@@ -73,8 +72,9 @@ pub struct Seen {
 
 /// This server's alerts, shared through an `Arc`.
 pub struct Alerts {
-    config: Config,
-    run_query: RunQueryAs,
+    pub(super) config: Config,
+    pub(super) run_query: RunQueryAs,
+    pub(super) schedule: Schedule,
     /// What the file holds. Locked while it is written: evaluating and notifying both do that.
     saved: Mutex<State>,
     pub(super) receivers: watch::Sender<Receivers>,
@@ -127,7 +127,20 @@ impl Alerts {
         let rules = Mutex::new(rules);
         let silences = Default::default();
         let log = Default::default();
-        Ok(Alerts { config, run_query, saved, receivers, notifying, saved_rules, state, rules, silences, log })
+        let schedule = Schedule::new(rules_at_once(&PoolConfig::default()));
+        Ok(Alerts {
+            config,
+            run_query,
+            schedule,
+            saved,
+            receivers,
+            notifying,
+            saved_rules,
+            state,
+            rules,
+            silences,
+            log,
+        })
     }
 
     /// Evaluates rules until the last reference to the result is dropped. Needs a runtime.
@@ -156,11 +169,12 @@ impl Alerts {
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
     ) -> Result<Arc<Alerts>, String> {
-        let run_query: RunQueryAs =
-            Box::new(move |query, user| Box::pin(complete_rows(Arc::clone(&pool), query, user)));
+        let schedule = Schedule::new(rules_at_once(pool.config()));
+        let peers = pool.peers().cloned();
+        let run_query: RunQueryAs = Box::new(move |query, user| Box::pin(rows_at_hand(Arc::clone(&pool), query, user)));
         let alerts = Alerts::resume(config, run_query, saved_rules, receivers).map_err(|error| error.to_string())?;
-        let alerts = Arc::new(alerts);
-        tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts)));
+        let alerts = Arc::new(Alerts { schedule, ..alerts });
+        tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts), peers));
         alerts.start_notifying();
         tokio::spawn(check_sharing_periodically(Arc::downgrade(&alerts)));
         Ok(alerts)
@@ -198,7 +212,9 @@ impl Alerts {
                 .map(|tracked| tracked.alert.clone())
                 .collect(),
         };
-        lock(&self.state).rules.iter().map(seen).collect()
+        let mut all: Vec<Seen> = lock(&self.state).rules.iter().map(seen).collect();
+        all.sort_by_key(|seen| seen.rule == OUTAGE);
+        all
     }
 
     /// Each rule's name and full state, and its definition unless its file is invalid or gone.
@@ -216,114 +232,6 @@ impl Alerts {
             !user.is_restricted() || (state.is_of_saved_rule && self.saved_rules.is_visible(name, user))
         });
         rules
-    }
-
-    /// Reads the rules, evaluates those that are due, and writes the state if it changed.
-    pub async fn evaluate_due(&self, now: Micros) {
-        let folder = self.config.rules.clone();
-        let known: Vec<String> = lock(&self.state).rules.keys().cloned().collect();
-        let Ok(read) = tokio::task::spawn_blocking(move || read_folder(&folder)).await else { return };
-        let mut found = read.unwrap_or_else(|error| {
-            let message = format!("{} cannot be listed: {error}", self.config.rules.display());
-            let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
-            // After a restart, only the state knows which rules are saved ones.
-            let was_saved = |name: &str| lock(&self.state).rules.get(name).is_some_and(|it| it.is_of_saved_rule);
-            let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
-            Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
-        });
-        for name in found.names() {
-            if let Some(overridden) = lock(&self.state).rules.get_mut(name) {
-                overridden.is_of_saved_rule = false;
-            }
-        }
-        self.saved_rules.add_to(&mut found, &known).await;
-        let Rules { valid: rules, errors, receivers, details } = &found;
-        let claim = |state: &mut State, name: &String| {
-            if let Some(own) = state.rules.get_mut(name).filter(|_| self.saved_rules.contains(name)) {
-                own.claim_for_saved_rule(!known.contains(name));
-            }
-        };
-        let before = std::mem::replace(&mut *lock(&self.rules), rules.clone());
-        {
-            let mut state = lock(&self.state);
-            state.keep_rules(&found.names().collect::<Vec<_>>(), now);
-            for RuleError { name, message } in errors {
-                let is_known = state.rules.get(name).is_some_and(|known| known.error.as_ref() == Some(message));
-                if !is_known {
-                    state.failed(name, None, message, now);
-                    claim(&mut state, name);
-                }
-            }
-        }
-        let last = |rule: &Rule| lock(&self.state).rules.get(&rule.name).and_then(|known| known.evaluated);
-        // A clock that was set back does not stop a rule.
-        let is_late = |rule: &Rule| last(rule).is_none_or(|at| !(0..rule.every).contains(&(now - at)));
-        // Whoever saves a rule expects to see its effect.
-        let is_edited = |rule: &Rule| self.saved_rules.contains(&rule.name) && !before.contains(rule);
-        // The receiver in use and the unknown one. An alert for an unknown receiver goes to the default one.
-        let route = |rule: &Rule| match receivers.get(&rule.name).filter(|name| *name != DEFAULT_RECEIVER) {
-            Some(name) if self.receiver(name).is_none() => (None, Some(name.clone())),
-            name => (name.cloned(), None),
-        };
-        let is_rerouted = |rule: &Rule| {
-            let state = lock(&self.state);
-            state
-                .rules
-                .get(&rule.name)
-                .is_some_and(|it| (it.receiver.clone(), it.unknown_receiver.clone()) != route(rule))
-        };
-        let due: Vec<&Rule> =
-            rules.iter().filter(|rule| is_late(rule) || is_edited(rule) || is_rerouted(rule)).collect();
-        for rule in due {
-            let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
-            let rows = rule.rows(now, |query| self.run(query, &user)).await;
-            let measure = rule.measure(rows.as_deref().unwrap_or_default());
-            let found = rows.and_then(|batches| instances(rule, &batches).map_err(|error| error.to_string()));
-            let has_breaches = found.as_ref().is_ok_and(|found| !found.breaches.is_empty());
-            let news = if has_breaches { self.new_exceptions(rule, &user, now).await } else { Vec::new() };
-            let mut state = lock(&self.state);
-            let own = state.rules.entry(rule.name.clone()).or_default();
-            (own.receiver, own.unknown_receiver) = route(rule);
-            match found {
-                Ok(found) => {
-                    let details = details.get(&rule.name).cloned().unwrap_or_default();
-                    state.evaluated(rule, details.label(found), now);
-                    state.describe(rule, &details, measure, now);
-                }
-                Err(why) => state.failed(&rule.name, Some(rule), &why, now),
-            }
-            claim(&mut state, &rule.name);
-            if let Some(own) = state.rules.get_mut(&rule.name) {
-                own.describe_exceptions(&news);
-            }
-        }
-        self.save();
-    }
-
-    /// The exceptions that a rule's alerts may be about. If they cannot be read, the alerts go without their texts.
-    async fn new_exceptions(&self, rule: &Rule, user: &Permissions, now: Micros) -> Vec<Exception> {
-        if !parameter::names(&rule.sql).contains(&exceptions::PARAMETER) {
-            return Vec::new();
-        }
-        let query = rule.prepare(now);
-        let range = Range { from: String::new(), to: String::new(), start: now - rule.window, end: now };
-        exceptions::news(&|sql| self.run_sql(&query, &sql, user), self.library(), &range).await.unwrap_or_default()
-    }
-
-    /// Runs other SQL in the time range of a query.
-    fn run_sql(
-        &self,
-        query: &Prepared,
-        sql: &str,
-        user: &Permissions,
-    ) -> BoxFuture<'static, Result<Vec<RecordBatch>, Error>> {
-        (self.run_query)(query.with_sql(sql), user.clone()).map_err(|why| Error::new(ErrorKind::Storage, why)).boxed()
-    }
-
-    async fn run(&self, query: Prepared, user: &Permissions) -> Result<Vec<RecordBatch>, String> {
-        let run = |sql: String| self.run_sql(&query, &sql, user);
-        let whole = query.with_exceptions(&run, self.library()).await.map_err(|error| error.message)?;
-        (self.run_query)(whole, user.clone()).await
     }
 
     /// Where its saved rules, and the decisions about exceptions, are kept.
@@ -346,25 +254,39 @@ impl Alerts {
     }
 }
 
-/// A row that is missing from a partial result would resolve its alert, and a count that is too low could raise one.
-async fn complete_rows(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Result<Vec<RecordBatch>, String> {
+/// The last batch is empty, and marked if the result is partial.
+async fn rows_at_hand(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Result<Vec<RecordBatch>, String> {
     let query = query.query(Query::batches, &user).map_err(|error| error.to_string())?;
-    let found = pool.query(query).await.and_then(MaybePartial::complete);
-    let mut found = found.map_err(|error| error.to_string())?;
-    found.batches.push(RecordBatch::new_empty(found.schema));
+    let mut found = pool.query(query).await.map_err(|error| error.to_string())?.report(|_| ());
+    found.batches.push(MaybePartial::new(RecordBatch::new_empty(found.schema), found.partial).into_marked());
     Ok(found.batches)
+}
+
+/// How many rules run at a time: one fewer than the queries that the pool has room for, so that users get theirs.
+fn rules_at_once(PoolConfig { query, budget, .. }: &PoolConfig) -> usize {
+    let fit = |count: &usize| memory_within(budget.bytes_max() / 2 / *count as u64) >= query.memory_bytes;
+    (2..=query.concurrency).take_while(fit).count().max(1)
 }
 
 fn now() -> Micros {
     chrono::Utc::now().timestamp_micros()
 }
 
-async fn evaluate_periodically(alerts: Weak<Alerts>) {
+async fn evaluate_periodically(alerts: Weak<Alerts>, peers: Option<Arc<dyn Peers>>) {
     loop {
         let Some(alerts) = alerts.upgrade() else { return };
-        alerts.evaluate_due(now()).await;
-        alerts.forget_unsendable();
-        drop(alerts);
+        let now = now();
+        let jobs = alerts.due_jobs(now).await;
+        let peers = peers.clone().filter(|_| !jobs.is_empty());
+        // The next round does not wait for this one's slow rules.
+        tokio::spawn(async move {
+            let stored_until = match peers {
+                Some(peers) => peers.stored_until().await,
+                None => None,
+            };
+            alerts.evaluate(jobs, now, stored_until).await;
+            alerts.forget_unsendable();
+        });
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -373,6 +295,8 @@ async fn check_sharing_periodically(alerts: Weak<Alerts>) {
     loop {
         let Some(alerts) = alerts.upgrade() else { return };
         alerts.check_sharing(now()).await;
+        alerts.take_over(now()).await;
+        alerts.hand_over(now()).await;
         drop(alerts);
         tokio::time::sleep(POLL_INTERVAL).await;
     }

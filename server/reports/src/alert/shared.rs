@@ -6,6 +6,8 @@
 //!
 //! **Invariant.** If the store fails or is read-only, the server notifies anyway: twice is better than never. It
 //! finds that out when it starts, and says so.
+mod handover;
+
 use super::runner::lock;
 use super::state::{Audience, Group, Phase, State};
 use crate::range::Micros;
@@ -44,6 +46,7 @@ pub struct NotificationLog {
     prefix: Path,
     server: String,
     local: Mutex<Local>,
+    handover: tokio::sync::Mutex<handover::Progress>,
 }
 
 #[derive(Debug, Default)]
@@ -108,7 +111,7 @@ async fn bounded<T>(requests: impl Future<Output = io::Result<T>>) -> io::Result
 impl NotificationLog {
     /// `prefix` is the warehouse's location in `store`. `server` tells this server from others, also after a restart.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: Path, server: String) -> NotificationLog {
-        NotificationLog { store, prefix, server, local: Mutex::default() }
+        NotificationLog { store, prefix, server, local: Mutex::default(), handover: tokio::sync::Mutex::default() }
     }
 
     /// Why this server may repeat the notifications of others.
@@ -238,6 +241,10 @@ fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<G
     for (key, tracked) in group.alerts {
         let alert = &tracked.alert;
         let Some((phase, at)) = record.told.get(&digest(&key)).copied() else { continue };
+        if phase == Phase::Resolved && tracked.is_old_news(at) {
+            state.rules.get_mut(due.rule)?.alerts.remove(&key);
+            continue;
+        }
         let is_of_this_breach = phase == Phase::Firing || at >= alert.since;
         if phase == alert.phase && is_of_this_breach && alert.told.is_none_or(|(_, own)| own < at) {
             let one = Group { rule: group.rule.clone(), alerts: [(key, tracked)].into(), ..Group::default() };

@@ -1,8 +1,14 @@
 //! Which alerts are pending, firing or resolved, and what their receivers know of them.
-use super::details::Details;
-use super::instances::{Evaluation, INSTANCES_MAX, Labels};
+mod findings;
+mod inherited;
+mod outage;
+
+pub use findings::{Certainty, Finding};
+pub use inherited::Inherited;
+
+use super::instances::{INSTANCES_MAX, Labels};
 use super::receiver::DEFAULT_RECEIVER;
-use super::rule::{Comparison, DEFAULT_SEVERITY, Rule};
+use super::rule::{DEFAULT_SEVERITY, Rule};
 use crate::exceptions::Exception;
 use crate::number::rounded;
 use crate::range::Micros;
@@ -17,6 +23,8 @@ const HISTORY_MAX: usize = 20;
 const RESOLVED_MAX: usize = 5 * INSTANCES_MAX;
 /// The key of the alert for a rule that cannot be evaluated; no label set serialises to this.
 const BROKEN: &str = "broken";
+/// Stands in for a rule's name in the alert about partial results. No file or saved rule can have it.
+pub const OUTAGE: &str = "metlog/outage";
 
 /// An alert's lifecycle phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +83,12 @@ pub struct Tracked {
     /// As of its last breach; `None` for a rule that cannot be evaluated, and in files from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<Context>,
+    /// The end of the latest window in which it was in breach. No earlier window can resolve it.
+    #[serde(default)]
+    seen_until: Micros,
+    /// When it fired, if that was for a missed window, and it was over by the present one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    found_late: Option<Micros>,
 }
 
 /// What a notification says besides an alert's value and labels.
@@ -121,7 +135,17 @@ impl Tracked {
         let alert = Alert { labels, summary, value: None, phase, since: now, until: None, told: None };
         let title = title.to_owned();
         let severity = Some(severity.to_owned());
-        Tracked { alert, title, severity, was_posted: false, receiver: None, is_silenced: None, context: None }
+        Tracked {
+            alert,
+            title,
+            severity,
+            was_posted: false,
+            receiver: None,
+            is_silenced: None,
+            context: None,
+            seen_until: now,
+            found_late: None,
+        }
     }
 
     fn receiver(&self) -> &str {
@@ -204,6 +228,19 @@ pub struct RuleState {
     pub receiver: Option<String>,
     /// The receiver that it names, if this server has no such one.
     pub unknown_receiver: Option<String>,
+    /// Why its last result was partial.
+    pub gap: Option<String>,
+    /// Where its next evaluation goes on.
+    pub examined: Option<Examined>,
+}
+
+/// The end of the last window that a rule has read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Examined {
+    /// With a complete result.
+    pub wholly: Micros,
+    /// With any result.
+    pub partly: Micros,
 }
 
 /// Everything that persists across restarts.
@@ -261,46 +298,6 @@ impl State {
         }
     }
 
-    /// Records a rule's evaluation.
-    pub fn evaluated(&mut self, rule: &Rule, evaluation: Evaluation, now: Micros) {
-        let known = self.rules.entry(rule.name.clone()).or_default();
-        known.title.clone_from(&rule.title);
-        known.evaluated = Some(now);
-        known.error = None;
-        known.value = evaluation.worst;
-        let mut breaching = BTreeSet::new();
-        for (labels, value) in evaluation.breaches {
-            let new =
-                Tracked { receiver: known.receiver.clone(), ..Tracked::new(labels, &rule.title, &rule.severity, now) };
-            let key = new.key();
-            let tracked = known.alerts.entry(key.clone()).or_insert(new);
-            breaching.insert(key);
-            let alert = &mut tracked.alert;
-            alert.value = Some(value);
-            alert.summary = format!("{}: {}", rule.title, rounded(value));
-            // If it is resolved, the webhook has not accepted that yet, so to receivers it may still be firing.
-            if alert.phase == Phase::Resolved || now - alert.since >= rule.hold {
-                tracked.enter(Phase::Firing, now, &mut known.history);
-            }
-        }
-        known.resolve_all_but(&breaching, now);
-    }
-
-    /// Gives their context to the alerts that a rule's evaluation has just found.
-    pub fn describe(&mut self, rule: &Rule, details: &Details, measure: metlog_engine::Measure, now: Micros) {
-        let compared = rule.with_own_threshold().unwrap_or_else(|| rule.clone());
-        let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());
-        let time_in_question = rule.time_in_question(measure, now);
-        let alerts = self.rules.get_mut(&rule.name).into_iter().flat_map(|known| known.alerts.values_mut());
-        for Tracked { alert, context, .. } in alerts.filter(|it| it.alert.phase != Phase::Resolved) {
-            let Some(value) = alert.value else { continue };
-            let description = details.describe(&alert.labels, value);
-            let range = time_in_question(alert.since);
-            let runbook = details.runbook_of(&alert.labels, value);
-            *context = Some(Context { description, threshold: threshold.clone(), range, runbook, exception: None });
-        }
-    }
-
     /// Raises an alert for a rule that cannot be evaluated, or read (then `rule` is `None`), keeping its other alerts.
     pub fn failed(&mut self, name: &str, rule: Option<&Rule>, why: &str, now: Micros) {
         let untitled = || RuleState { title: name.to_owned(), ..RuleState::default() };
@@ -310,6 +307,7 @@ impl State {
         }
         known.evaluated = Some(now);
         known.error = Some(why.to_owned());
+        known.gap = None;
         known.value = None;
         let labels = Labels::from([("problem".to_owned(), "rule_cannot_be_evaluated".to_owned())]);
         let new = Tracked::new(labels, &known.title, rule.map_or(DEFAULT_SEVERITY, |rule| &rule.severity), now);
@@ -321,10 +319,12 @@ impl State {
 
     /// Keeps only these rules, resolving the alerts of all others.
     pub fn keep_rules(&mut self, names: &[&str], now: Micros) {
-        for (_, known) in self.rules.iter_mut().filter(|(name, _)| !names.contains(&name.as_str())) {
+        for (_, known) in self.rules.iter_mut().filter(|(name, _)| *name != OUTAGE && !names.contains(&name.as_str())) {
             known.error = None;
             known.value = None;
             known.unknown_receiver = None;
+            known.gap = None;
+            known.examined = None;
             known.resolve_all_but(&BTreeSet::new(), now);
         }
         self.rules.retain(|name, known| names.contains(&name.as_str()) || !known.alerts.is_empty());

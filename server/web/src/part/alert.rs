@@ -2,7 +2,7 @@
 use crate::request::{RequestContext, segment};
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::alert::{Alert, Phase, Rule, RuleState, Tracked};
+use metlog_reports::alert::{Alert, OUTAGE, Phase, Rule, RuleState, Tracked};
 use metlog_reports::exceptions::PAGE;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +41,13 @@ pub(crate) fn exception_link(request: &RequestContext, tracked: &Tracked) -> Opt
 
 /// That page, or else the report of its rule.
 pub(crate) fn link(request: &RequestContext, rule: &str, tracked: &Tracked) -> String {
-    exception_link(request, tracked).unwrap_or_else(|| request.link(&format!("/reports/{}", segment(rule)), &[]))
+    exception_link(request, tracked).unwrap_or_else(|| report_link(request, rule))
+}
+
+/// A rule's report. An outage has none, and leads to the state of the listeners and the store.
+pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
+    let path = if rule == OUTAGE { "/overview/pipeline".to_owned() } else { format!("/reports/{}", segment(rule)) };
+    request.link(&path, &[])
 }
 
 /// A link to a runbook. Any other address than one of the web is only shown, since it could be a script.

@@ -1,4 +1,5 @@
 //! Rules over fake results, and a webhook that listens on a real socket.
+mod gaps;
 mod notifications;
 mod receivers;
 mod saved;

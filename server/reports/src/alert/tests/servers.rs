@@ -122,3 +122,39 @@ async fn server_that_cannot_record_notifications_says_so_before_any_is_due() {
     servers.all[0].0.check_sharing(71 * SECOND).await;
     assert!(servers.all[0].0.sharing_error().is_some(), "a permission that is withdrawn later");
 }
+
+impl Servers {
+    /// A first server fires and dies. The second has not seen the breach.
+    async fn after_a_death() -> Servers {
+        let servers = Servers::new(3, Arc::new(InMemory::new())).await;
+        servers.start(0, 0).await;
+        assert_eq!(servers.step(&[0], 10, &["a"]).await, ["firing: a firing"]);
+        servers
+    }
+
+    async fn start(&self, server: usize, second: i64) {
+        assert_eq!(self.step(&[server], second, &[]).await, NOTHING);
+        self.all[server].0.take_over(second * SECOND).await;
+    }
+}
+
+#[tokio::test]
+async fn successors_resolve_their_predecessors_alert_once() {
+    let servers = Servers::after_a_death().await;
+    servers.start(1, 50).await;
+    assert_eq!(servers.step(&[1], 51, &["a"]).await, NOTHING, "it goes on");
+    assert_eq!(servers.step(&[1], 61, &[]).await, ["resolved: a resolved"]);
+    servers.start(2, 100).await;
+    assert_eq!(servers.step(&[2], 101, &[]).await, NOTHING);
+}
+
+#[tokio::test]
+async fn a_server_without_the_rule_resolves_its_alert_only_once_that_is_abandoned() {
+    let servers = Servers::after_a_death().await;
+    std::fs::remove_file(servers.all[1].1.path().join("reports/errors.toml")).unwrap();
+    servers.start(1, 50).await;
+    servers.all[0].0.hand_over(300 * SECOND).await;
+    servers.start(1, 400).await;
+    servers.start(1, 800).await;
+    assert_eq!(servers.step(&[1], 801, &[]).await, ["resolved: a resolved"]);
+}

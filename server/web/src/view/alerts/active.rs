@@ -1,6 +1,6 @@
 //! The card of current alerts: firing, pending, and resolved ones that their receivers have not accepted yet.
 use crate::part::alert::{labels, link, runbook_of, state};
-use crate::request::{RequestContext, segment};
+use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::alert::{Alerts, Phase, Tracked};
@@ -16,10 +16,6 @@ fn order(phase: Phase) -> u8 {
         Phase::Pending => 1,
         Phase::Resolved => 2,
     }
-}
-
-pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
-    request.link(&format!("/reports/{}", segment(rule)), &[])
 }
 
 /// The card; empty if there are no rules.

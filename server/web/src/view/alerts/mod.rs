@@ -5,18 +5,17 @@ mod receivers;
 mod silences;
 
 use crate::cell::time;
-use crate::part::alert::{badge, labels};
+use crate::part::alert::{badge, labels, report_link};
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::reports::edit;
 use crate::view::route::Route;
-use active::report_link;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{Alerts, DEFAULT_RECEIVER, Labels, Phase, Rule, RuleState, SavedSilence};
+use metlog_reports::alert::{Alerts, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, Rule, RuleState, SavedSilence};
 use metlog_reports::number::{rounded, span};
 use std::cmp::Reverse;
 
@@ -102,14 +101,14 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                     th scope="col" { "receiver" } @if request.rights.can_edit() { td {} }
                 } }
                 tbody { @for (name, state, rule) in rows { tr {
-                    td.t { (state_badge(state, rule.is_some())) @if is_silenced(name) { " " span.badge { "silenced" } } }
+                    td.t { (state_badge(state, rule.is_some() || name == OUTAGE)) @if is_silenced(name) { " " span.badge { "silenced" } } }
                     td.wide {
                         a href=(report_link(request, name)) { (visible(&state.title)) }
-                        @if let Some(why) = &state.error { br; span.note { (visible(why)) } }
+                        @if let Some(why) = state.error.as_ref().or(state.gap.as_ref()) { br; span.note { (visible(why)) } }
                     }
                     td.n { @match state.value {
                         Some(value) => { span title=(value) { (rounded(value)) } }
-                        None => { span.null { @if state.error.is_some() { "unknown" } @else { "no rows" } } }
+                        None => { span.null { @if is_unknown(state) { "unknown" } @else { "no rows" } } }
                     } }
                     td.t { @if let Some(rule) = rule {
                         code { (rule.condition()) }
@@ -129,10 +128,15 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
     }
 }
 
+fn is_unknown(state: &RuleState) -> bool {
+    state.error.is_some() || state.gap.is_some()
+}
+
 fn state_badge(state: &RuleState, is_defined: bool) -> Markup {
     match (count(state, Phase::Firing), count(state, Phase::Pending)) {
         _ if state.error.is_some() => html! { span.badge.bad { "error" } },
         _ if !is_defined => html! { span.badge { "removed" } },
+        (0, 0) if state.gap.is_some() => html! { span.badge.warn { "partial" } },
         (0, 0) => html! { span.badge.good { "normal" } },
         (0, pending) => html! { span.badge.warn { (pending) " pending" } },
         (firing, _) => html! { span.badge.bad { (firing) " firing" } },

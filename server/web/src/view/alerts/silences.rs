@@ -1,7 +1,7 @@
 //! Silences: the card of those in force, the form for a new one, and ending one early.
-use super::active::report_link;
 use super::{Row, notice, to_the_second};
 use crate::part::alert::labels;
+use crate::part::alert::report_link;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::{Fields, status};

@@ -1,9 +1,9 @@
 //! A service's alerts: those of rules that name it, and those whose labels do.
 use super::service::{Service, is_under};
+use crate::part::alert::report_link;
 use crate::part::alert::{self, labels};
 use crate::part::block;
 use crate::text::visible;
-use crate::view::alerts::active::report_link;
 use crate::view::reports::edit::NEW_ALERT;
 use maud::{Markup, html};
 use metlog_model::sql::string;

@@ -1,0 +1,193 @@
+//! Runs one rule's query for all the windows that it has not seen yet.
+//!
+//! The *present* window ends now, or as much earlier as forwarded rows are behind. *Missed* windows lie between the
+//! last evaluation and that one. *Early* windows come after it, and lack the rows that are still on their way.
+use crate::alert::instances::{compared_column, instances};
+use crate::alert::rule::{Comparison, Rule};
+use crate::alert::runner::Alerts;
+use crate::alert::state::{Certainty, Examined, Finding};
+use crate::exceptions::{self, Exception};
+use crate::parameter;
+use crate::range::{Micros, Range};
+use crate::statement::{Language, Prepared};
+use arrow::array::RecordBatch;
+use futures::FutureExt;
+use metlog_engine::output::MaybePartial;
+use metlog_engine::{Bound, Error, ErrorKind, Permissions};
+use metlog_model::time::{HOUR, SECOND};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How far back a rule catches up, beyond its own interval. Older news would only confuse whoever is notified.
+const CATCH_UP_MAX: Micros = HOUR;
+/// How long one evaluation may spend on that.
+const CATCH_UP_TIME: Duration = Duration::from_secs(30);
+/// Missed evaluations of PromQL are spaced out to about this many.
+const PROMQL_STEPS_MAX: i64 = 60;
+const EARLY_WINDOWS_MAX: i64 = 4;
+
+/// One evaluation of one rule.
+pub(super) struct Examination<'e> {
+    pub alerts: &'e Alerts,
+    pub rule: &'e Rule,
+    pub user: &'e Permissions,
+    pub now: Micros,
+    /// Rows from after this time may still be on their way.
+    pub stored_until: Micros,
+    /// When this process began to evaluate rules.
+    pub started: Micros,
+}
+
+/// What an [`Examination`] found.
+pub(super) struct Outcome {
+    /// Oldest first.
+    pub findings: Vec<Finding>,
+    /// Why the present window lacks rows.
+    pub gap: Option<String>,
+    pub examined: Examined,
+    /// How much time it had to leave out for good.
+    pub skipped: Micros,
+    /// The exceptions that its alerts may be about.
+    pub exceptions: Vec<Exception>,
+}
+
+impl Examination<'_> {
+    /// # Errors
+    /// If the present window cannot be evaluated.
+    pub(super) async fn run(&self, before: Option<Examined>) -> Result<Outcome, Error> {
+        let Examination { rule, now, .. } = *self;
+        // A clock that was set back starts the rule anew.
+        let before = before.filter(|before| before.partly <= now && can_look_back(rule));
+        let end = if can_look_back(rule) { self.stored_until } else { now };
+        let end = before.map_or(end, |before| end.max(before.partly));
+        let present = self.read(end, true).await?;
+        let gap = present.gap.clone();
+        let before = before.unwrap_or(Examined { wholly: end, partly: end });
+        let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
+        let (mut findings, skipped) = match present.certainty {
+            Certainty::Complete => self.catch_up(before.wholly, end).await,
+            // What is left out here gets its turn once the results are complete again.
+            Certainty::Breaches => (self.catch_up(before.partly, end).await.0, 0),
+            Certainty::Nothing => (Vec::new(), 0),
+        };
+        // With `for`, a window that merely lacks its rows would interrupt the breach.
+        let looks_ahead = rule.hold == 0 && present.withstands_gaps;
+        findings.push(present);
+        let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now - back * rule.window);
+        let early: Vec<Micros> = early.filter(|early| looks_ahead && *early > end).collect();
+        for end in early {
+            // If it fails, it will do so again as the present window, and be reported then.
+            findings.extend(self.read(end, false).await.ok());
+        }
+        let first_breach = findings.iter().find(|it| !it.evaluation.breaches.is_empty()).map(|it| it.end);
+        let exceptions = match first_breach {
+            Some(end) if reads_exceptions(rule) => self.new_exceptions(end - rule.window).await,
+            _ => Vec::new(),
+        };
+        Ok(Outcome { findings, gap, examined, skipped, exceptions })
+    }
+
+    /// The missed windows that end between two times, and how much of that time could not be examined.
+    async fn catch_up(&self, after: Micros, before: Micros) -> (Vec<Finding>, Micros) {
+        let rule = self.rule;
+        let first = after.max(before - rule.every - CATCH_UP_MAX);
+        let (step, last) = match rule.statement().language {
+            // Windows overlap by half, so that a burst is whole in one of them, unless the rule itself asks for less.
+            Language::Sql => (rule.every.clamp(rule.window / 2, rule.window).max(SECOND), before - 1),
+            // An expression has its own ranges, so only evaluations that were left out altogether are made up for.
+            Language::Promql => (rule.every.max((before - first) / PROMQL_STEPS_MAX), before - rule.every),
+        };
+        let deadline = Instant::now() + CATCH_UP_TIME;
+        let mut findings = Vec::new();
+        let mut skipped = (first + step - rule.window - after).clamp(0, first - after);
+        for end in (first + step..=last).step_by(step as usize) {
+            // While this process was down, it received nothing. That is no silence of the senders.
+            let is_settled = end - rule.window >= self.started;
+            let found = if Instant::now() < deadline { self.read(end, is_settled).await.ok() } else { None };
+            if found.as_ref().is_none_or(|found| found.gap.is_some()) {
+                skipped += step;
+            }
+            findings.extend(found.map(|found| Finding { was_missed: true, ..found }));
+        }
+        (findings, skipped)
+    }
+
+    /// Evaluates one window. Unless it `is_settled`, rows may be missing although the result does not say so.
+    async fn read(&self, end: Micros, is_settled: bool) -> Result<Finding, Error> {
+        let rule = self.rule;
+        let gap = Arc::default();
+        let rows = rule.rows(end, |query| self.rows_with_exceptions(query, &gap)).await?;
+        let gap: Option<String> = gap.get().cloned();
+        // Without stored history, an old exception would seem new.
+        let lacks_history = reads_exceptions(rule) && gap.as_ref().is_some_and(|why| !why.starts_with("unstored rows"));
+        let withstands_gaps = !lacks_history && withstands_gaps(rule, &rows);
+        let certainty = match (is_settled && gap.is_none(), withstands_gaps) {
+            (true, _) => Certainty::Complete,
+            (false, true) => Certainty::Breaches,
+            (false, false) => Certainty::Nothing,
+        };
+        let evaluation = instances(rule, if certainty == Certainty::Nothing { &[] } else { &rows });
+        let evaluation = evaluation.map_err(|error| Error::new(ErrorKind::Request, error.to_string()))?;
+        let measure = rule.measure(&rows);
+        Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure })
+    }
+
+    /// If they cannot be read, the alerts go without their texts.
+    async fn new_exceptions(&self, start: Micros) -> Vec<Exception> {
+        let query = self.rule.prepare(self.now);
+        let range = Range { from: String::new(), to: String::new(), start, end: self.now };
+        let run = |sql: String| self.rows(query.with_sql(&sql), Arc::default()).boxed();
+        exceptions::news(&run, self.alerts.library(), &range).await.unwrap_or_default()
+    }
+
+    async fn rows_with_exceptions(
+        &self,
+        query: Prepared,
+        gap: &Arc<OnceLock<String>>,
+    ) -> Result<Vec<RecordBatch>, Error> {
+        let run = |sql: String| self.rows(query.with_sql(&sql), Arc::clone(gap)).boxed();
+        let whole = query.with_exceptions(&run, self.alerts.library()).await?;
+        self.rows(whole, Arc::clone(gap)).await
+    }
+
+    /// Runs a query, and notes in `gap` why its result is partial.
+    fn rows(
+        &self,
+        query: Prepared,
+        gap: Arc<OnceLock<String>>,
+    ) -> impl Future<Output = Result<Vec<RecordBatch>, Error>> + Send + use<> {
+        let running = (self.alerts.run_query)(query, self.user.clone());
+        async move {
+            let batches = running.await.map_err(|why| Error::new(ErrorKind::Storage, why))?;
+            let unmarked = |batch| MaybePartial::from_marked(batch).report(|why| _ = gap.set(why.to_owned()));
+            Ok(batches.into_iter().map(unmarked).collect())
+        }
+    }
+}
+
+/// False for SQL that reads up to the present whatever its window, as with `now()`.
+fn can_look_back(rule: &Rule) -> bool {
+    rule.statement().language == Language::Promql
+        || parameter::names(&rule.sql).contains(&"to")
+        || reads_exceptions(rule)
+}
+
+fn reads_exceptions(rule: &Rule) -> bool {
+    parameter::names(&rule.sql).contains(&exceptions::PARAMETER)
+}
+
+/// True if a breach in these rows would still be one with any rows that are missing.
+fn withstands_gaps(rule: &Rule, rows: &[RecordBatch]) -> bool {
+    let Some(schema) = rows.last().map(RecordBatch::schema) else { return false };
+    let Ok(column) = compared_column(rule, &schema) else { return false };
+    let bound = Bound::from_column(schema.field(column));
+    match rule.comparison {
+        Comparison::Any => bound != Bound::Doubtful,
+        Comparison::Above | Comparison::AtLeast => bound.cannot_fall(),
+        Comparison::Below | Comparison::AtMost => bound.reversed().cannot_fall(),
+        // A count that is not 0 stays so.
+        Comparison::Other if rule.threshold == 0.0 => bound.cannot_fall(),
+        Comparison::Equal | Comparison::Other => bound == Bound::Exact,
+    }
+}

@@ -1,0 +1,178 @@
+//! Reads the rules, evaluates those that are due side by side, and records what they find.
+mod examine;
+
+use super::details::Details;
+use super::receiver::DEFAULT_RECEIVER;
+use super::rule::{Rule, RuleError, Rules, read_folder};
+use super::runner::{Alerts, lock};
+use super::schedule::Schedule;
+use super::state::{Finding, OUTAGE, RuleState, State};
+use crate::range::Micros;
+use examine::{Examination, Outcome};
+use futures::future::join_all;
+use metlog_engine::{Error, Permissions};
+use metlog_model::time::{MINUTE, SECOND};
+
+/// A rule whose result was partial is evaluated at least this often, to notice the end of the outage.
+const RETRY_INTERVAL: Micros = MINUTE;
+
+/// A rule that is due.
+pub(super) struct Job {
+    rule: Rule,
+    details: Details,
+    user: Permissions,
+    /// The receiver in use and the unknown one.
+    route: (Option<String>, Option<String>),
+}
+
+/// Ends a rule's evaluation in the schedule, even one that panics or is cancelled.
+struct Running<'r>(&'r Schedule, &'r str);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.end(self.1);
+    }
+}
+
+impl Alerts {
+    /// Reads the rules, evaluates those that are due, and writes the state if it changed.
+    pub async fn evaluate_due(&self, now: Micros) {
+        let jobs = self.due_jobs(now).await;
+        self.evaluate(jobs, now, None).await;
+    }
+
+    /// How late each rule is, in Prometheus's text format.
+    pub fn metrics_text(&self) -> String {
+        self.schedule.metrics_text()
+    }
+
+    /// `known` are the rules that have a state.
+    async fn read_rules(&self, known: &[String]) -> Option<Rules> {
+        let folder = self.config.rules.clone();
+        let read = tokio::task::spawn_blocking(move || read_folder(&folder)).await.ok()?;
+        let mut found = read.unwrap_or_else(|error| {
+            let message = format!("{} cannot be listed: {error}", self.config.rules.display());
+            let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
+            // After a restart, only the state knows which rules are saved ones.
+            let was_saved = |name: &str| lock(&self.state).rules.get(name).is_some_and(|it| it.is_of_saved_rule);
+            let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
+            Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
+        });
+        for name in found.names() {
+            if let Some(overridden) = lock(&self.state).rules.get_mut(name) {
+                overridden.is_of_saved_rule = false;
+            }
+        }
+        self.saved_rules.add_to(&mut found, known).await;
+        Some(found)
+    }
+
+    /// Reads the rules, and returns those that are due and not being evaluated already.
+    pub(super) async fn due_jobs(&self, now: Micros) -> Vec<Job> {
+        let known: Vec<String> = lock(&self.state).rules.keys().filter(|name| *name != OUTAGE).cloned().collect();
+        let Some(found) = self.read_rules(&known).await else { return Vec::new() };
+        let names: Vec<&str> = found.names().collect();
+        let before = std::mem::replace(&mut *lock(&self.rules), found.valid.clone());
+        self.schedule.started.get_or_init(|| now);
+        self.schedule.keep(&names);
+        let mut state = lock(&self.state);
+        state.keep_rules(&names, now);
+        for RuleError { name, message } in &found.errors {
+            let is_known = state.rules.get(name).is_some_and(|known| known.error.as_ref() == Some(message));
+            if !is_known {
+                state.failed(name, None, message, now);
+                self.claim(&mut state, name, !known.contains(name));
+            }
+        }
+        let mut jobs = Vec::new();
+        for rule in &found.valid {
+            let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
+            let previous = before.iter().find(|previous| previous.name == rule.name);
+            // An edited rule does not apply to the past.
+            if let Some(own) = state.rules.get_mut(&rule.name).filter(|_| previous.is_some_and(|it| it != rule)) {
+                own.examined = None;
+            }
+            // Whoever saves a rule expects to see its effect.
+            if self.saved_rules.contains(&rule.name) && previous != Some(rule) {
+                self.schedule.request(&rule.name);
+            }
+            // An alert for an unknown receiver goes to the default one.
+            let route = match found.receivers.get(&rule.name).filter(|name| *name != DEFAULT_RECEIVER) {
+                Some(name) if self.receiver(name).is_none() => (None, Some(name.clone())),
+                name => (name.cloned(), None),
+            };
+            let is_rerouted = |own: &RuleState| (own.receiver.clone(), own.unknown_receiver.clone()) != route;
+            let is_due = state.rules.get(&rule.name).is_none_or(|own| is_due(rule, own, now) || is_rerouted(own));
+            if self.schedule.begin(&rule.name, is_due) {
+                let details = found.details.get(&rule.name).cloned().unwrap_or_default();
+                jobs.push(Job { rule: rule.clone(), details, user, route });
+            }
+        }
+        jobs
+    }
+
+    /// Rows from after `stored_until` may still be on their way.
+    pub(super) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
+        let stored_until = stored_until.map_or(now, |until| until.min(now));
+        let evaluations: Vec<_> = jobs.iter().map(|job| self.evaluate_one(job, now, stored_until)).collect();
+        join_all(evaluations).await;
+        let has_default = self.receiver(DEFAULT_RECEIVER).is_some();
+        let names: Vec<String> = lock(&self.rules).iter().map(|rule| rule.name.clone()).collect();
+        lock(&self.state).report_outage(&names, has_default, now);
+        self.save();
+    }
+
+    async fn evaluate_one(&self, job: &Job, now: Micros, stored_until: Micros) {
+        let Job { rule, user, .. } = job;
+        let _running = Running(&self.schedule, &rule.name);
+        let before = lock(&self.state).rules.get(&rule.name).and_then(|known| known.examined);
+        let started = self.schedule.started.get().copied().unwrap_or(now);
+        let examination = Examination { alerts: self, rule, user, now, stored_until, started };
+        let outcome = self.schedule.in_turn(examination.run(before)).await;
+        // The rule may have been edited, or replaced by one that others may see, while its query ran.
+        let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
+        if has_same_access && lock(&self.rules).contains(rule) {
+            self.record(job, outcome, now);
+        }
+    }
+
+    fn record(&self, Job { rule, details, route, .. }: &Job, outcome: Result<Outcome, Error>, now: Micros) {
+        let mut state = lock(&self.state);
+        let is_new = !state.rules.contains_key(&rule.name);
+        let own = state.rules.entry(rule.name.clone()).or_default();
+        (own.receiver, own.unknown_receiver) = route.clone();
+        match outcome {
+            Ok(Outcome { findings, gap, examined, skipped, exceptions }) => {
+                own.gap = gap;
+                own.examined = Some(examined);
+                for finding in findings {
+                    let finding = Finding { evaluation: details.label(finding.evaluation), ..finding };
+                    own.record(rule, details, finding, now);
+                }
+                own.describe_exceptions(&exceptions);
+                if skipped > 0 {
+                    tracing::warn!(
+                        rule = rule.name,
+                        seconds = skipped / SECOND,
+                        "a rule could not catch up on all time"
+                    );
+                    self.schedule.skip(&rule.name, skipped);
+                }
+            }
+            Err(error) => state.failed(&rule.name, Some(rule), &error.message, now),
+        }
+        self.claim(&mut state, &rule.name, is_new);
+    }
+
+    fn claim(&self, state: &mut State, rule: &str, is_new: bool) {
+        if let Some(own) = state.rules.get_mut(rule).filter(|_| self.saved_rules.contains(rule)) {
+            own.claim_for_saved_rule(is_new);
+        }
+    }
+}
+
+fn is_due(rule: &Rule, known: &RuleState, now: Micros) -> bool {
+    let interval = if known.gap.is_some() { rule.every.min(RETRY_INTERVAL) } else { rule.every };
+    // A clock that was set back does not stop a rule.
+    known.evaluated.is_none_or(|at| !(0..interval).contains(&(now - at)))
+}

@@ -1,0 +1,142 @@
+//! Each server's list of unresolved alerts in the warehouse, from which a successor without its disk resolves them.
+//!
+//! A server that starts takes over the alerts of the rules that it has. Those of other rules may belong to a server
+//! that still runs, so they are taken over, and thus resolved, only from a list that nobody renews any more.
+use super::{DIRECTORY, MEMORY, NotificationLog, PAUSE, bounded, digest};
+use crate::alert::runner::{Alerts, lock};
+use crate::alert::state::{Inherited, OUTAGE};
+use crate::range::Micros;
+use futures::TryStreamExt;
+use metlog_model::time::MINUTE;
+use metlog_store::checksum::{decode_json, encode_json};
+use object_store::ObjectStoreExt;
+use object_store::path::Path;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::io;
+
+const LISTS: &str = "unresolved";
+const RENEWAL_INTERVAL: Micros = MINUTE;
+/// A list of this age is abandoned. Servers look for such lists as often.
+const ABANDONED_AFTER: Micros = 5 * MINUTE;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct List {
+    written: Micros,
+    alerts: Vec<Inherited>,
+}
+
+/// What this server has read and written of the lists.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Until it has, it must not write: its predecessor may have had the same name.
+    has_read: bool,
+    next_read: Micros,
+    /// The alerts in its own list.
+    listed: Vec<[String; 3]>,
+    next_renewal: Micros,
+    paused_until: Micros,
+}
+
+impl NotificationLog {
+    fn lists_directory(&self) -> Path {
+        self.prefix.clone().join(DIRECTORY).join(LISTS)
+    }
+
+    fn own_list(&self) -> Path {
+        self.lists_directory().join(format!("{}.json", digest(&self.server)))
+    }
+
+    async fn read_lists(&self) -> io::Result<Vec<(Path, List)>> {
+        let directory = self.lists_directory();
+        let objects: Vec<_> = bounded(async { Ok(self.store.list(Some(&directory)).try_collect().await?) }).await?;
+        let mut lists = Vec::new();
+        for object in objects {
+            let bytes = bounded(async { Ok(self.store.get(&object.location).await?.bytes().await?) }).await?;
+            lists.push((object.location, decode_json(&bytes).unwrap_or_default()));
+        }
+        Ok(lists)
+    }
+
+    /// An empty list is deleted, if this server may do that.
+    async fn write_list(&self, path: &Path, list: &List) -> io::Result<()> {
+        if !list.alerts.is_empty() || self.store.delete(path).await.is_err() {
+            self.store.put(path, encode_json(list).into()).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Alerts {
+    /// An Alertmanager has none, since it resolves the alerts that nobody repeats.
+    fn destination(&self, receiver: &str) -> Option<String> {
+        self.receiver(receiver).filter(|it| !it.is_alertmanager()).map(|it| digest(&it.identity))
+    }
+
+    /// Takes over the alerts of predecessors, when it is time to look for them.
+    pub(in crate::alert) async fn take_over(&self, now: Micros) {
+        let Some(log) = self.shared_log().filter(|_| self.schedule.started.get().is_some()) else { return };
+        if now < log.handover.lock().await.next_read {
+            return;
+        }
+        let lists = log.read_lists().await;
+        let mut progress = log.handover.lock().await;
+        progress.next_read = now + if lists.is_ok() { ABANDONED_AFTER } else { PAUSE };
+        // A store that cannot be used is reported by `NotificationLog::check`.
+        let Ok(lists) = lists else { return };
+        let is_start = !std::mem::replace(&mut progress.has_read, true);
+        let own_list = log.own_list();
+        let is_abandoned = |path: &Path, list: &List| match *path == own_list {
+            true => is_start,
+            false => now.saturating_sub(list.written) > ABANDONED_AFTER,
+        };
+        let renewed = lists.iter().filter(|(path, list)| !is_abandoned(path, list));
+        let looked_after: BTreeSet<_> = renewed.flat_map(|(_, list)| list.alerts.iter().map(Inherited::id)).collect();
+        let has_rule = |name: &str| lock(&self.rules).iter().any(|rule| rule.name == name || name == OUTAGE);
+        let is_for_us = |alert: &&Inherited| self.destination(alert.receiver()).as_ref() == Some(&alert.destination);
+        let mut emptied = Vec::new();
+        for (path, list) in &lists {
+            for alert in list.alerts.iter().filter(is_for_us) {
+                if (is_start && has_rule(&alert.rule)) || !looked_after.contains(&alert.id()) {
+                    lock(&self.state).inherit(alert.clone());
+                    self.schedule.request(&alert.rule);
+                }
+            }
+            let is_done = list.alerts.iter().all(|it| is_for_us(&it)) || now.saturating_sub(list.written) > MEMORY;
+            if *path == own_list && is_start {
+                progress.listed = list.alerts.iter().map(Inherited::id).collect();
+            } else if is_abandoned(path, list) && is_done && !list.alerts.is_empty() {
+                emptied.push(path);
+            }
+        }
+        drop(progress);
+        self.hand_over(now).await;
+        for path in emptied {
+            // If the list stays, the rule's record keeps its alerts from being resolved twice.
+            let _ = bounded(log.write_list(path, &List::default())).await;
+        }
+    }
+
+    /// Writes this server's list if it has changed, or must be renewed.
+    pub(in crate::alert) async fn hand_over(&self, now: Micros) {
+        let Some(log) = self.shared_log().filter(|log| log.error().is_none()) else { return };
+        let mut progress = log.handover.lock().await;
+        let alerts = lock(&self.state).unresolved(|receiver| self.destination(receiver));
+        let listed: Vec<_> = alerts.iter().map(Inherited::id).collect();
+        let is_due = listed != progress.listed || (!listed.is_empty() && now >= progress.next_renewal);
+        if !is_due || !progress.has_read || now < progress.paused_until {
+            return;
+        }
+        match bounded(log.write_list(&log.own_list(), &List { written: now, alerts })).await {
+            Ok(()) => {
+                progress.listed = listed;
+                progress.next_renewal = now + RENEWAL_INTERVAL;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "for now, a server that replaces this one could not resolve its alerts");
+                progress.paused_until = now + PAUSE;
+            }
+        }
+    }
+}

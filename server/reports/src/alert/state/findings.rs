@@ -1,0 +1,125 @@
+//! What the result of one window does to a rule's alerts.
+use super::{BROKEN, Context, Phase, RuleState, Tracked};
+use crate::alert::details::Details;
+use crate::alert::instances::Evaluation;
+use crate::alert::rule::{Comparison, Rule};
+use crate::number::rounded;
+use crate::range::Micros;
+use metlog_engine::Measure;
+use metlog_model::time::MINUTE;
+use std::collections::BTreeSet;
+
+/// How long an alert that was over when it was found keeps firing, unless its receiver accepts it sooner.
+const LATE_ALERT_TIME: Micros = MINUTE;
+
+/// What a result proves.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Certainty {
+    /// Its breaches, and that there are no others.
+    #[default]
+    Complete,
+    /// Only its breaches: rows are missing, but they could not undo those.
+    Breaches,
+    /// Nothing: the missing rows could be the very cause of a breach.
+    Nothing,
+}
+
+/// The result of one window.
+#[derive(Debug, Default)]
+pub struct Finding {
+    /// The end of the window.
+    pub end: Micros,
+    pub evaluation: Evaluation,
+    pub certainty: Certainty,
+    /// True if the rule can fire although rows are missing.
+    pub withstands_gaps: bool,
+    /// True if the rule is catching up on this window.
+    pub was_missed: bool,
+    /// Why the result is partial.
+    pub gap: Option<String>,
+    pub measure: Measure,
+}
+
+impl RuleState {
+    /// Starts, continues and ends alerts, as far as the finding proves that.
+    pub(in crate::alert) fn record(&mut self, rule: &Rule, details: &Details, finding: Finding, now: Micros) {
+        let Finding { end, evaluation, certainty, was_missed, gap, measure, .. } = finding;
+        self.title.clone_from(&rule.title);
+        self.evaluated = Some(now);
+        self.error = None;
+        self.value = evaluation.worst;
+        let compared = rule.with_own_threshold().unwrap_or_else(|| rule.clone());
+        let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());
+        let time_in_question = rule.time_in_question(measure, end);
+        let caveat = gap.map(|why| format!(" (partial result: {why})")).unwrap_or_default();
+        let mut kept = BTreeSet::new();
+        for (labels, value) in evaluation.breaches {
+            let new =
+                Tracked { receiver: self.receiver.clone(), ..Tracked::new(labels, &rule.title, &rule.severity, end) };
+            kept.insert(new.key());
+            let tracked = self.alerts.entry(new.key()).or_insert(new);
+            if tracked.is_newer_than(end, now) {
+                continue;
+            }
+            tracked.seen_until = end;
+            let alert = &mut tracked.alert;
+            alert.value = Some(value);
+            alert.summary = format!("{}: {}{caveat}", rule.title, rounded(value));
+            tracked.context = Some(Context {
+                description: details.describe(&alert.labels, value),
+                threshold: threshold.clone(),
+                range: time_in_question(alert.since),
+                runbook: details.runbook_of(&alert.labels, value),
+                exception: None,
+            });
+            // If it is resolved, the webhook has not accepted that yet, so to receivers it may still be firing.
+            if alert.phase == Phase::Resolved || (alert.phase == Phase::Pending && end - alert.since >= rule.hold) {
+                tracked.found_late = Some(now);
+                tracked.enter(Phase::Firing, now, &mut self.history);
+            }
+            tracked.found_late.take_if(|_| !was_missed);
+        }
+        let lasting =
+            self.alerts.iter().filter(|(key, it)| !is_of_failure(key, it) && it.outlasts(certainty, end, now));
+        kept.extend(lasting.map(|(key, _)| key.clone()));
+        self.resolve_all_but(&kept, now);
+    }
+}
+
+fn is_of_failure(key: &str, tracked: &Tracked) -> bool {
+    key.starts_with(BROKEN) && tracked.alert.value.is_none()
+}
+
+impl Tracked {
+    /// A time in the future comes from a clock that has since been set back.
+    fn is_newer_than(&self, end: Micros, now: Micros) -> bool {
+        end < self.seen_until && self.seen_until <= now
+    }
+
+    /// True if it goes on although a window does not show it.
+    fn outlasts(&self, certainty: Certainty, end: Micros, now: Micros) -> bool {
+        let is_untold = self.alert.told.is_none();
+        let awaits_receiver = is_untold && self.found_late.is_some_and(|at| (0..LATE_ALERT_TIME).contains(&(now - at)));
+        match certainty {
+            _ if self.is_newer_than(end, now) => true,
+            Certainty::Complete => awaits_receiver,
+            // Otherwise two short breaches during an outage would count as one long one.
+            Certainty::Breaches => self.alert.phase != Phase::Pending,
+            Certainty::Nothing => true,
+        }
+    }
+
+    /// True if it was found late, and had ended by the time at which another server resolved the same alert.
+    pub(in crate::alert) fn is_old_news(&self, resolved_at: Micros) -> bool {
+        self.found_late.is_some() && self.alert.told.is_none() && self.seen_until <= resolved_at
+    }
+}
+
+#[cfg(test)]
+impl super::State {
+    /// Records a complete result for the window that ends now.
+    pub fn evaluated(&mut self, rule: &Rule, evaluation: Evaluation, now: Micros) {
+        let finding = Finding { end: now, evaluation, ..Finding::default() };
+        self.rules.entry(rule.name.clone()).or_default().record(rule, &Details::default(), finding, now);
+    }
+}

@@ -1,0 +1,34 @@
+//! The one alert that says that rules get partial results, however many do.
+use super::{OUTAGE, Phase, RuleState, State, Tracked};
+use crate::alert::instances::Labels;
+use crate::alert::rule::DEFAULT_SEVERITY;
+use crate::range::Micros;
+use std::collections::BTreeSet;
+
+const TITLE: &str = "Alert rules lack rows";
+
+impl State {
+    /// Raises or resolves it, given the valid rules. Without a default receiver, it goes to those of the affected ones.
+    pub fn report_outage(&mut self, rules: &[String], has_default_receiver: bool, now: Micros) {
+        let affected: Vec<&RuleState> = self.rules.values().filter(|known| known.gap.is_some()).collect();
+        let Some(why) = affected.iter().max_by_key(|known| known.evaluated).and_then(|known| known.gap.clone()) else {
+            // A server that has inherited the alert knows nothing until its rules have run.
+            let is_over = rules.iter().all(|name| self.rules.get(name).is_some_and(|it| it.evaluated.is_some()));
+            if let Some(outage) = self.rules.get_mut(OUTAGE).filter(|_| is_over) {
+                outage.resolve_all_but(&BTreeSet::new(), now);
+            }
+            return;
+        };
+        let receivers: BTreeSet<Option<String>> =
+            affected.iter().map(|known| known.receiver.clone().filter(|_| !has_default_receiver)).collect();
+        let outage = self.rules.entry(OUTAGE.to_owned()).or_default();
+        TITLE.clone_into(&mut outage.title);
+        for receiver in receivers {
+            let labels = Labels::from([("problem".to_owned(), "partial_results".to_owned())]);
+            let new = Tracked { receiver, ..Tracked::new(labels, TITLE, DEFAULT_SEVERITY, now) };
+            let tracked = outage.alerts.entry(new.key()).or_insert(new);
+            tracked.alert.summary = format!("{TITLE}, so their alerts do not resolve, and some cannot fire: {why}");
+            tracked.enter(Phase::Firing, now, &mut outage.history);
+        }
+    }
+}
