@@ -198,6 +198,10 @@ impl Files {
         self.follower.set_keys(options.file_keys);
         self.follower.set_starts(options.file_starts, clock::wall());
         self.follower.set_follow(!options.reads_files_once);
+        if self.reads_once {
+            // Whoever chose those files cannot check the ones that appear from now on.
+            self.follower.skip_binary_files();
+        }
         self.reads_once = options.reads_files_once;
         self.fields = options.file_fields;
     }

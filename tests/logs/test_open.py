@@ -3,11 +3,14 @@
 import contextlib
 import gzip
 import json
+import lzma
 import os
+import random
 import re
 import signal
 import subprocess
 import tarfile
+import zlib
 
 import pytest
 import requests
@@ -34,9 +37,9 @@ def query(binary, here, *arguments, stdin=None, code=0):
 
 
 @contextlib.contextmanager
-def opened(binary, here, *arguments):
+def opened(binary, here, *arguments, **streams):
     """Yields the link that it prints."""
-    with subprocess.Popen([binary, "open", *arguments], stdout=subprocess.PIPE, **here) as process:
+    with subprocess.Popen([binary, "open", *arguments], stdout=subprocess.PIPE, **streams, **here) as process:
         try:
             yield re.fullmatch(r"Open (\S+)\n", process.stdout.readline())[1]
         finally:
@@ -143,3 +146,114 @@ def test_import_recognises_formats_and_is_confirmed(binary, here, start_metlog, 
     assert "a.csv: CSV, 2,000 messages in 2,001 lines" in done.stderr and "received everything" in done.stdout
     assert done.stdout.startswith("2,000 messages (0 Metlog JSON, 2,000 lines in other formats)")
     assert metlog.one("select count(*) from messages where severity = 3 and timestamp < '2025-03-05'") == 2000
+
+
+def lines(numbers):
+    return "".join(f"2025-03-04 05:06:07 INFO order {number:06}\n" for number in numbers).encode()
+
+
+def api(link, path, **parameters):
+    return requests.get(link.split("/messages")[0] + path, parameters, timeout=120)
+
+
+@pytest.mark.parametrize("name", ["app.log.gz", "app.log.1"])
+def test_file_is_a_copy_only_if_every_line_is(binary, here, tmp_path, name):
+    content = lines(range(4000))
+    (tmp_path / "app.log").write_bytes(content)
+    for other, expected in [(content, 4000), (content.replace(b"003000", b"edited"), 8000)]:
+        (tmp_path / name).write_bytes(gzip.compress(other) if name.endswith(".gz") else other)
+        assert query(binary, here, "app.log", name, COUNT)[0] == [{"n": expected}]
+
+
+def test_directory_with_holes_archives_and_many_files(binary, here, tmp_path):
+    with open(tmp_path / "truncated", "wb") as file:
+        file.seek(1_000_001)
+        file.write(lines(range(3)))
+    (tmp_path / "crashed").write_bytes(lines([3]) + bytes(100) + lines([4]))
+    (tmp_path / "lastlog").write_bytes(bytes(5000) + b"\x80\x01\x9agpts/0" + bytes(283))
+    (tmp_path / "eipp.log.xz").write_bytes(lzma.compress(b"a\n"))
+    for number in range(60):
+        (tmp_path / f"host{number}").write_bytes(lines([number]))
+    rows, said = query(binary, here, ".", COUNT)
+    assert rows == [{"n": 65}] and "total of 62 files: text, 65 lines" in said and "host" not in said
+    assert "lastlog: skipped: it is not text" in said and "eipp.log.xz: skipped: xz is not supported" in said
+
+
+@pytest.mark.parametrize("count", [10, 5000])
+def test_gzip_that_is_cut_off_gives_all_its_whole_lines(binary, here, tmp_path, count):
+    cut = gzip.compress(lines(range(count)))[:-15]
+    (tmp_path / "a.gz").write_bytes(cut)
+    expected = zlib.decompressobj(31).decompress(cut).count(b"\n")
+    assert query(binary, here, "a.gz", COUNT, code=1)[0] == [{"n": expected}]
+
+
+def test_huge_stack_trace_is_split_and_reported(binary, here, tmp_path):
+    frames = f"\tat shop.{'Cart' * 50}.save(Cart.java:7)\n" * 12_000
+    (tmp_path / "a.log").write_text(f"2025-03-04 05:06:07 ERROR failed\njava.lang.StackOverflowError\n{frames}")
+    rows, said = query(binary, here, "a.log", "select count(*) as n, sum(length(payload) + 1) as size from messages")
+    assert rows == [{"n": 2, "size": (tmp_path / "a.log").stat().st_size}] and "2 MiB" in said
+
+
+def test_mistake_in_sql_is_found_before_any_file_is_read(binary, here, tmp_path):
+    (tmp_path / "a.log").write_bytes(lines([1]))
+    said = query(binary, here, "a.log", "select nothing from messages", code=1)[1]
+    assert "nothing" in said and "a.log" not in said
+    assert query(binary, here, "a.log", stdin="select 2 / count(*) as n from messages")[0] == [{"n": 2}]
+
+
+@pytest.mark.parametrize("output", ["csv", "parquet", "ndjson"])
+def test_reader_that_leaves_is_no_error(binary, here, tmp_path, output):
+    (tmp_path / "a.log").write_bytes(lines(range(5000)))
+    command = [binary, "query", "--format", output, "--from-files", "a.log", "select md5(payload) from messages"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **here) as process:
+        process.stdout.close()
+        assert "error" not in process.stderr.read() and process.wait() == 0
+
+
+def test_open_follows_a_pipe_and_an_empty_directory(binary, here, tmp_path):
+    (tmp_path / "logs").mkdir()
+    reading, writing = os.pipe()
+    with opened(binary, here, "--follow", "-", "logs", stdin=reading) as link:
+        os.write(writing, lines([1, 2]))
+        (tmp_path / "logs/wtmp").write_bytes(b"\x07\0\0\0\n\0\0\0" * 20)
+        (tmp_path / "logs/a.log").write_bytes(lines([3]))
+        until("the binary file is named", lambda: "wtmp: skipped" in api(link, "/api/files").text, 120)
+        until("the lines arrive", lambda: api(link, "/api/sql", query=COUNT).json() == [{"n": 3}], 120)
+    os.close(reading)
+    os.close(writing)
+
+
+def test_open_outlasts_a_hangup_under_nohup(binary, here, tmp_path):
+    (tmp_path / "a.log").write_bytes(lines([1]))
+    with subprocess.Popen(["nohup", binary, "open", "a.log"], stdout=subprocess.PIPE, **here) as process:
+        try:
+            link = process.stdout.readline().split()[1]
+            process.send_signal(signal.SIGHUP)
+            assert api(link, "/api/sql", query=COUNT).json() == [{"n": 1}]
+        finally:
+            process.terminate()
+        assert process.wait(120) == 0
+
+
+@pytest.mark.full
+def test_open_answers_only_its_user(binary, here, tmp_path):
+    (tmp_path / "a.log").write_bytes(lines([1]))
+    here["env"]["SUDO_UID"] = "60001"
+    with opened(binary, here, "a.log") as link:
+        command = ["curl", "-q", "--silent", "--noproxy", "*", "--output", "/dev/null", "-w", "%{http_code}", link]
+        statuses = [subprocess.check_output(command, user=user, cwd="/", text=True) for user in [0, 60001, 60002]]
+    assert statuses == ["200", "200", "403"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("size", "fits"), [("2m", False), ("12m", False), ("32m", True)])
+def test_small_disk_is_enough_or_fails_once(binary, here, tmp_path, size, fits):
+    noise = random.Random(0)
+    with open(tmp_path / "a.log", "w") as file:
+        for _ in range(40_000):
+            print("2025-03-04 05:06:07 INFO", "order " * 160 if fits else noise.randbytes(500).hex(), file=file)
+    mount = ["unshare", "-rm", "sh", "-c", f'mount -t tmpfs -o size={size} none "$TMPDIR" && exec "$@"', "sh"]
+    command = [*mount, binary, "query", "--format", "csv", "--from-files", "a.log", COUNT]
+    done = subprocess.run(command, capture_output=True, timeout=300, check=False, **here)
+    assert (done.returncode, done.stdout.split()) == ((0, ["n", "40000"]) if fits else (1, [])), done.stderr
+    assert fits or ("to a directory with room" in done.stderr and len(done.stderr.splitlines()) < 20)

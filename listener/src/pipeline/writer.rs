@@ -20,7 +20,7 @@ const GONE: &str =
 #[derive(Debug)]
 pub struct Writer {
     pub(super) journal: Ranked<Journal>,
-    pub(super) reserve: Reserve,
+    pub reserve: Reserve,
     /// Set while the disk or its budget refuses appends.
     pub(super) failure: Failure,
     /// The `journal` directory.

@@ -48,6 +48,11 @@ impl Listener {
         JournalRow { bytes: pipeline.writer.total_bytes(), budget_bytes, segments: pipeline.outbox.segment_count() }
     }
 
+    /// True while the journal takes nothing, because its disk has run out of space.
+    pub fn is_disk_full(&self) -> bool {
+        self.inner.pipeline.writer.reserve.is_given_up()
+    }
+
     /// Number of metric series currently known.
     pub fn series(&self) -> u64 {
         self.inner.pipeline.active.with_ordered(|ordered| ordered.aggregator.series()) as u64

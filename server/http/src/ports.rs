@@ -2,6 +2,10 @@
 use crate::access::{Access, AccessConfig, LoginPage, protect};
 use crate::bind_error::BindError;
 use crate::reload::Reload;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
 use axum::{Extension, Router};
 use metlog_listener::{Limits, Tls};
 use metlog_runtime::budget::Budget;
@@ -29,6 +33,9 @@ pub struct Config {
     pub budget: Budget,
 }
 
+/// Given a client's address and the server's, true if the client runs under an account that is served. It may block.
+type AccountCheck = Arc<dyn Fn(SocketAddr, SocketAddr) -> bool + Send + Sync>;
+
 /// Addresses that are bound but not yet served.
 pub struct Ports {
     http: Vec<(SocketAddr, TcpListener)>,
@@ -36,6 +43,7 @@ pub struct Ports {
     tls: Option<Tls>,
     access: Arc<Access>,
     reload: Option<Arc<dyn Reload>>,
+    account_check: Option<AccountCheck>,
     config: Config,
 }
 
@@ -50,7 +58,7 @@ impl Ports {
         let http = bind(HTTP_KEY, &config.listen).await?;
         let flight = bind(FLIGHT_KEY, &config.flight).await?;
         let access = Access::new(&config.access, &config.hostname, login_page);
-        let ports = Ports { http, flight, tls, access, reload: None, config };
+        let ports = Ports { http, flight, tls, access, reload: None, account_check: None, config };
         ports.warn_of_plain_text();
         Ok(ports)
     }
@@ -58,6 +66,11 @@ impl Ports {
     /// Lets admins reload the process, and `/health` report on that.
     pub fn reload_with(&mut self, process: Arc<dyn Reload>) {
         self.reload = Some(process);
+    }
+
+    /// Serves only the clients that pass a check of their address and the server's, which may block.
+    pub fn check_accounts(&mut self, check: impl Fn(SocketAddr, SocketAddr) -> bool + Send + Sync + 'static) {
+        self.account_check = Some(Arc::new(check));
     }
 
     /// The certificate of all addresses.
@@ -88,9 +101,15 @@ impl Ports {
     /// Serves the routes behind authentication until the returned value is dropped. Without routes for Flight SQL, its
     /// addresses are closed.
     pub fn serve(self, http: &Router, flight: Option<&Router>) -> JoinSet<()> {
-        let Ports { tls, access, reload, config: Config { budget, .. }, .. } = self;
+        let Ports { tls, access, reload, account_check, config: Config { budget, .. }, .. } = self;
         let http = &reload.into_iter().fold(http.clone(), |routes, process| routes.layer(Extension(process)));
-        let guarded = |routes: &Router, address| protect(&access, routes.clone(), address, tls.is_some());
+        let guarded = |routes: &Router, address| {
+            let routes = protect(&access, routes.clone(), address, tls.is_some());
+            match account_check.clone() {
+                Some(check) => routes.layer(from_fn_with_state((check, address), refuse_other_accounts)),
+                None => routes,
+            }
+        };
         let mut servers = JoinSet::new();
         for (address, socket) in self.http {
             let routes = guarded(http, address);
@@ -118,6 +137,18 @@ impl Ports {
             tracing::warn!("passwords and tokens are sent to {address} unencrypted: configure [access.tls]");
         }
     }
+}
+
+async fn refuse_other_accounts(
+    State((check, server)): State<(AccountCheck, SocketAddr)>,
+    ConnectInfo(client): ConnectInfo<SocketAddr>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if tokio::task::spawn_blocking(move || check(client, server)).await.unwrap_or(false) {
+        return next.run(request).await;
+    }
+    crate::error::response(StatusCode::FORBIDDEN, "forbidden", "this server answers only the account that started it")
 }
 
 async fn bind(key: &'static str, addresses: &[SocketAddr]) -> Result<Vec<(SocketAddr, TcpListener)>, BindError> {

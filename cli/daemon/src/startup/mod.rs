@@ -5,7 +5,7 @@ pub mod footprint;
 pub mod heaps;
 pub mod mesh;
 mod mesh_kafka;
-pub(crate) mod port_owner;
+pub mod port_owner;
 pub mod ports;
 pub mod reload;
 pub mod signals;

@@ -1,4 +1,4 @@
-//! Finds the process that holds a port we need, as far as /proc shows it to this user.
+//! Finds the process that holds a port we need, and a local client's account, as far as /proc shows them.
 use crate::failure::Failure;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -14,6 +14,23 @@ pub enum Protocol {
 
 /// The state of a listening socket in /proc/net/tcp.
 const TCP_LISTEN: &str = "0A";
+
+/// A table that changes while it is read can leave out a line.
+const READ_ATTEMPTS: usize = 3;
+
+/// The user ID of whoever on this host has connected from `client` to `server`.
+pub fn account_of_client(client: SocketAddr, server: SocketAddr) -> Option<u32> {
+    let plain = |address: SocketAddr| (address.ip().to_canonical(), address.port());
+    let account = |line: &str| {
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        let ends = [address(columns.get(1)?)?, address(columns.get(2)?)?];
+        // A socket that its process has closed has no inode, and is shown as root's.
+        let is_open = *columns.get(9)? != "0";
+        columns.get(7).filter(|_| is_open && ends.map(plain) == [client, server].map(plain))?.parse().ok()
+    };
+    let mut tables = ["/proc/net/tcp", "/proc/net/tcp6"].repeat(READ_ATTEMPTS).into_iter();
+    tables.find_map(|table| std::fs::read_to_string(table).ok()?.lines().find_map(account))
+}
 
 /// The error for an address in use: its key, which process holds it, and how to choose another.
 pub fn not_bound(key: &str, flag: &str, protocol: Protocol, address: SocketAddr, error: &std::io::Error) -> Failure {

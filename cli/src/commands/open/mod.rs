@@ -1,7 +1,9 @@
 //! The commands that take log files as they are: `metlog open`, `metlog query --from-files` and `metlog import`.
 //!
 //! `sources` finds the files, and `report` says what became of them. The first two commands run a listener of their own
-//! (`session`), which has no sockets, in a directory that `scratch` removes. The third ships as `replay --state` does.
+//! (`session`), which has no sockets, in a directory that `scratch` removes, or one that is `kept`. The third ships as
+//! `replay --state` does.
+mod kept;
 mod report;
 mod scratch;
 mod session;
@@ -15,16 +17,19 @@ use crate::failure::Failure;
 use crate::output::logs;
 use crate::startup::server;
 use crate::startup::signals::Signals;
+use kept::Kept;
+use metlog_daemon::startup::port_owner::account_of_client;
 use metlog_daemon::startup::reload::Reloader;
 use metlog_logs::parse::Format;
 use metlog_server::Server;
 use scratch::Scratch;
 use serde_json::{Value, json};
-use session::Session;
+use session::{Read, Session};
 use sources::Sources;
 use std::io::{IsTerminal, stdin};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::SignalKind;
 
@@ -40,29 +45,41 @@ pub fn run(options: &OpenOptions) -> Result<(), Failure> {
     let scratch = Scratch::new()?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let data = options.data.as_deref();
-    let sources = Sources::find(&options.files, &scratch, data)?;
-    let config = session::config(data, &scratch, options.http, &sources, &options.template)?;
+    let sources = Sources::find(&options.files, &scratch, data, options.follow)?;
+    let mut kept = data.map(|data| Kept::open(data, scratch.user, &sources, &options.template)).transpose()?;
+    let config = session::config(kept.as_ref().map(Kept::path), &scratch, options.http, &sources, &options.template)?;
     // An address that is in use must not cost the time of reading.
-    let server = runtime.block_on(server::bind(&config))?;
+    let mut server = runtime.block_on(server::bind(&config))?;
+    let accounts = served_accounts(scratch.user);
+    server.ports().check_accounts(move |from, to| account_of_client(from, to).is_some_and(|it| accounts.contains(&it)));
     let session = Session::start(config, &runtime)?;
+    let Read { messages, files, outcome } = runtime.block_on(session.read(&sources))?;
     let served = runtime.block_on(async {
-        let read = session.read(&sources).await;
-        if let Err(failure) = read.outcome {
-            if !read.has_messages {
+        if let Err(failure) = outcome {
+            if messages == 0 {
                 return Err(failure);
             }
             failure.report();
         }
         if options.follow {
+            kept.as_mut().map(Kept::follow).transpose()?;
             session.follow(&sources);
         }
         serve(server, &session, &scratch, options).await
     });
-    if data.is_none() {
+    let Some(mut kept) = kept else {
         runtime.block_on(session.discard());
         return served;
-    }
-    served.and(runtime.block_on(session.store()))
+    };
+    runtime.block_on(session.store())?;
+    let has_read_on = session.listener.ledger().received > messages;
+    served.and(kept.finish((!has_read_on).then_some(files.as_slice())))
+}
+
+/// The user, root, who can read the files anyway, and under `sudo` the user whose browser will open the link.
+fn served_accounts(user: u32) -> Vec<u32> {
+    let behind_sudo = std::env::var("SUDO_UID").ok().and_then(|id| id.parse().ok());
+    [user, 0].into_iter().chain(behind_sudo).collect()
 }
 
 async fn serve(server: Server, session: &Session, scratch: &Scratch, options: &OpenOptions) -> Result<(), Failure> {
@@ -85,8 +102,10 @@ async fn serve(server: Server, session: &Session, scratch: &Scratch, options: &O
          or run: metlog query --server {address} \"select count(*) from messages\"\n\
          Ctrl-C stops it{ending}.\n"
     ));
-    signals.next().await;
-    Ok(())
+    tokio::select! {
+        () = signals.next() => Ok(()),
+        failure = session.failure(Duration::from_millis(250)) => Err(failure),
+    }
 }
 
 /// The parameters that put the web UI on the time of the messages, also of those that an earlier run has read.
@@ -120,12 +139,18 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
         return Err(Failure::usage("stdin cannot have both the lines and the query: pass SQL, or -f FILE"));
     }
     let scratch = Scratch::new()?;
+    super::query::check(&mut options, scratch.path())?;
     let data = options.files.data.as_deref();
-    let sources = Sources::find(&files, &scratch, data)?;
+    let sources = Sources::find(&files, &scratch, data, false)?;
+    let mut kept = data.map(|data| Kept::open(data, scratch.user, &sources, &options.files.template)).transpose()?;
+    let data = kept.as_ref().map(Kept::path);
     let config = session::config(data, &scratch, session::ANY_PORT, &sources, &options.files.template)?;
     options.warehouse = Some(config.sinks.parquet.require_url()?.to_owned());
     let read = store(config, &sources)?;
-    if !read.has_messages && read.outcome.is_err() {
+    if let Some(kept) = &mut kept {
+        kept.finish(Some(&read.files))?;
+    }
+    if read.messages == 0 && read.outcome.is_err() {
         return read.outcome;
     }
     if asks_stdin && stdin().is_terminal() {
@@ -136,11 +161,11 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
 }
 
 /// The listener's threads and memory are free when this returns.
-fn store(config: Config, sources: &Sources) -> Result<session::Read, Failure> {
+fn store(config: Config, sources: &Sources) -> Result<Read, Failure> {
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let session = Session::start(config, &runtime)?;
     runtime.block_on(async {
-        let read = session.read(sources).await;
+        let read = session.read(sources).await?;
         session.store().await.map(|()| read)
     })
 }
@@ -152,7 +177,7 @@ fn store(config: Config, sources: &Sources) -> Result<session::Read, Failure> {
 pub fn import(options: ImportOptions) -> Result<(), Failure> {
     let ImportOptions { to, server, logger, service, mut template, state, files } = options;
     let scratch = Scratch::new()?;
-    let sources = Sources::find(&files, &scratch, None)?;
+    let sources = Sources::find(&files, &scratch, None, false)?;
     template.input_format.get_or_insert(Format::Auto);
     let r#type = template.input(Format::Auto).parse.r#type;
     let files = sources.files.clone();
@@ -171,7 +196,7 @@ pub fn import(options: ImportOptions) -> Result<(), Failure> {
     };
     let temporary = scratch.path().join("state");
     let shipped = replay::ship(&options, options.state.as_deref().unwrap_or(&temporary))?;
-    report::files(&sources, &shipped.follower.summaries());
+    report::files(&sources, &shipped.follower.summaries(), &Vec::from_iter(shipped.follower.problems().clone()));
     replay::unverified(shipped.unnumbered).iter().for_each(|remark| logs::say(&remark.to_string()));
     report::outcome(shipped.follower.problems().iter().cloned())
 }

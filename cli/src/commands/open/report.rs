@@ -9,23 +9,56 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::path::Path;
 
-/// Writes to stderr, in the order of the command line.
-pub fn files(sources: &Sources, summaries: &[Summary]) {
+/// Of more files than this, only as many with remarks are listed, and then the total.
+const LISTED_MAX: usize = 50;
+
+/// Writes to stderr, in the order of the command line. Each of the `failures` begins with the path of its file.
+pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
     let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let mut by_path: HashMap<_, _> = summaries.iter().map(|summary| (resolved(&summary.path), summary)).collect();
+    let has_failed = |it: &Summary| failures.iter().any(|why| why.starts_with(&format!("{}: ", it.path.display())));
+    let lists_all = sources.files.len() <= LISTED_MAX;
+    let mut listed = 0;
     for file in &sources.files {
         let name = sources.name_of(file).display();
         let is_empty = file.metadata().is_ok_and(|metadata| metadata.len() == 0);
         match by_path.remove(&resolved(file)) {
-            Some(summary) if summary.lines > 0 || !is_empty => say(&name, summary),
+            Some(summary) if summary.lines == 0 && has_failed(summary) => logs::say(&format!("{name}: cannot be read")),
+            Some(summary) if !lists_all && (summary.remarks.is_empty() || listed == LISTED_MAX) => (),
+            Some(summary) if summary.lines > 0 || !is_empty => {
+                listed += 1;
+                say(&name, summary);
+            }
             _ if is_empty => logs::say(&format!("{name}: empty")),
-            _ => logs::say(&format!("{name}: skipped: it is taken for a copy of another file")),
+            _ => logs::say(&format!("{name}: skipped: all its lines are in another of the files")),
         }
     }
     // The rest of a file that was rotated since the last run has another name now.
     for summary in summaries.iter().filter(|it| it.lines > 0 && by_path.contains_key(&resolved(&it.path))) {
         say(&summary.path.display(), summary);
     }
+    if let Some(total) = summaries.iter().cloned().reduce(sum).filter(|_| !lists_all) {
+        say(&format!("total of {}", counted(summaries.len() as u64, "file")), &total);
+    }
+}
+
+fn sum(mut total: Summary, next: Summary) -> Summary {
+    total.lines += next.lines;
+    let times = total.times.take().into_iter().chain(next.times);
+    total.times = times.reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()));
+    for (name, count) in next.formats {
+        match total.formats.iter_mut().find(|(known, _)| *known == name) {
+            Some((_, messages)) => *messages += count,
+            None => total.formats.push((name, count)),
+        }
+    }
+    for remark in next.remarks {
+        match total.remarks.iter_mut().find(|known| known.rest == remark.rest) {
+            Some(known) => known.lines += remark.lines,
+            None => total.remarks.push(remark),
+        }
+    }
+    total
 }
 
 fn say(name: &impl Display, summary: &Summary) {

@@ -2,7 +2,7 @@
 use crate::client::runtime;
 use crate::failure::Failure;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tempfile::TempDir;
@@ -16,6 +16,8 @@ const EXIT_CODE_OF_SIGNALS: i32 = 128;
 /// Removes its directory when it is dropped, and at a signal, which then ends the process.
 pub struct Scratch {
     directory: TempDir,
+    /// The user ID of this process.
+    pub user: u32,
     left_to_caller: Arc<Mutex<Vec<SignalKind>>>,
 }
 
@@ -26,7 +28,8 @@ impl Scratch {
     /// If it cannot be created, or the signals cannot be watched.
     pub fn new() -> Result<Scratch, Failure> {
         let runtime = runtime()?;
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+        let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
+        kinds.extend(Some(SignalKind::hangup()).filter(|hangup| !is_ignored(*hangup)));
         let watch = |kind: SignalKind| signal(kind).map(|signal| (kind, signal));
         let signals = runtime.block_on(async { kinds.into_iter().map(watch).collect::<io::Result<Vec<_>>>() });
         let private = std::fs::Permissions::from_mode(0o700);
@@ -47,7 +50,8 @@ impl Scratch {
         }
         let thread = std::thread::Builder::new().name("signals".into());
         thread.spawn(move || runtime.block_on(std::future::pending::<()>())).map_err(Failure::failed)?;
-        Ok(Scratch { directory, left_to_caller })
+        let user = directory.path().metadata().map_err(Failure::failed)?.uid();
+        Ok(Scratch { directory, user, left_to_caller })
     }
 
     /// Its directory.
@@ -64,6 +68,13 @@ impl Scratch {
     pub fn leave_to_caller(&self, kinds: &[SignalKind]) {
         self.left_to_caller.lock().unwrap_or_else(PoisonError::into_inner).extend(kinds);
     }
+}
+
+/// True if the process was started to ignore a signal, as by `nohup`.
+fn is_ignored(kind: SignalKind) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (kind.as_raw_value() - 1)) != 0)
 }
 
 fn remove_and_exit(path: &Path, kind: SignalKind) -> ! {

@@ -10,13 +10,13 @@ use crate::output::logs;
 use crate::output::plural::counted;
 use crate::startup::sinks;
 use metlog_listener::Listener;
-use metlog_logs::files::Input;
+use metlog_logs::files::{Input, Lag};
 use metlog_logs::parse::Format;
 use metlog_runtime::error::with_causes;
 use metlog_store::Store;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 /// For a command that serves nothing.
@@ -24,10 +24,16 @@ pub const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST)
 /// How often the reading is checked.
 const POLL: Duration = Duration::from_millis(20);
 /// Small segments bound the memory, and one is encoded on another core while the next is read.
-const SETTINGS: &str = "listener.memory = '64MiB'\nsink.parquet.roll_bytes = '32MiB'\n";
+const SEGMENT_MIB_MAX: u64 = 32;
+/// The journal takes this fraction of the free space, so that the store has room to empty it.
+const JOURNAL_FRACTION: u64 = 8;
+/// The least has room for the longest line.
+const JOURNAL_MIB_MIN: u64 = 8;
+const JOURNAL_MIB_MAX: u64 = 8 << 10;
+const SEGMENTS_MIN: u64 = 8;
 /// For data that is thrown away, time counts for more than space.
 const TEMPORARY_SETTINGS: &str = "sink.parquet.compression = 'lz4'\n";
-/// How long the store may go without taking a row. It has failed by then, as when its disk is full.
+/// How long the store may go without taking a row. It has failed by then.
 const STALL_MAX: Duration = Duration::from_secs(120);
 
 /// The configuration for reading these files into `data`, or else into `scratch`.
@@ -44,7 +50,7 @@ pub fn config(
     let is_temporary = data.is_none();
     let context = Context::of_this_process(Some(data.unwrap_or(&scratch.data())))?;
     let context = Context { addresses: AddressOptions { http: Some(http), ..AddressOptions::default() }, ..context };
-    let text = [SETTINGS, if is_temporary { TEMPORARY_SETTINGS } else { "" }].concat();
+    let text = sizes(data.unwrap_or(scratch.path())) + if is_temporary { TEMPORARY_SETTINGS } else { "" };
     let mut config = config::from_text("(defaults)", &text, &context).map_err(LoadError::from)?;
     config.listener.sockets.clear();
     config.listener.servers.clear();
@@ -56,10 +62,20 @@ pub fn config(
     Ok(config)
 }
 
+/// The settings for memory, and for the space in this directory.
+fn sizes(directory: &Path) -> String {
+    let free = nix::sys::statvfs::statvfs(directory).map_or(u64::MAX, |it| it.blocks_available() * it.fragment_size());
+    let journal = ((free >> 20) / JOURNAL_FRACTION).clamp(JOURNAL_MIB_MIN, JOURNAL_MIB_MAX);
+    let segment = (journal / SEGMENTS_MIN).min(SEGMENT_MIB_MAX);
+    format!("listener.memory = '64MiB'\njournal.budget = '{journal}MiB'\nsink.parquet.roll_bytes = '{segment}MiB'\n")
+}
+
 /// How the reading has ended.
 pub struct Read {
-    /// The data directory has some, from this run or an earlier one.
-    pub has_messages: bool,
+    /// How many the data directory has, from this run or earlier ones.
+    pub messages: u64,
+    /// How far each file was read.
+    pub files: Vec<Lag>,
     /// An error if any lines are missing.
     pub outcome: Result<(), Failure>,
 }
@@ -88,31 +104,63 @@ impl Session {
     }
 
     /// Shows the progress until all files have been read, and then what became of each.
-    pub async fn read(&self, sources: &Sources) -> Read {
+    ///
+    /// # Errors
+    /// If the rows cannot be stored. The listener has then stopped.
+    pub async fn read(&self, sources: &Sources) -> Result<Read, Failure> {
         let bar = progress_bar();
-        let mut has_said_waiting = false;
-        let finished = loop {
-            let status = self.listener.files();
-            if let Some(finished) = status.finished {
-                break finished;
+        let reading = async {
+            loop {
+                let status = self.listener.files();
+                if let Some(finished) = status.finished {
+                    return (finished, status.files);
+                }
+                show_progress(&bar, &status.files);
+                tokio::time::sleep(POLL).await;
             }
-            if status.is_waiting && !std::mem::replace(&mut has_said_waiting, true) {
-                let data = self.config.listener.data.display();
-                bar.suspend(|| logs::say(&format!("waiting for room in {data}: --data names another directory")));
+        };
+        let (finished, files) = tokio::select! {
+            read = reading => read,
+            failure = self.failure(POLL) => {
+                bar.finish_and_clear();
+                self.discard().await;
+                return Err(failure);
             }
-            show_progress(&bar, &status.files);
-            tokio::time::sleep(POLL).await;
         };
         bar.finish_and_clear();
-        report::files(sources, &finished.summaries);
+        report::files(sources, &finished.summaries, &finished.failures);
         finished.warnings.iter().for_each(|warning| logs::say(warning));
         let ledger = self.listener.ledger();
         let rejected = ledger.rejected_by_reason.iter();
         let rejected = rejected.map(|(reason, count)| format!("{} rejected: {reason}", counted(*count, "message")));
-        Read {
-            has_messages: ledger.received > 0,
-            outcome: report::outcome(finished.failures.into_iter().chain(rejected)),
-        }
+        let outcome = report::outcome(finished.failures.into_iter().chain(rejected));
+        Ok(Read { messages: ledger.received, files, outcome })
+    }
+
+    /// Returns once rows can no longer be stored. A server would wait for room, but here nobody is going to make any.
+    pub async fn failure(&self, interval: Duration) -> Failure {
+        let data = &self.config.listener.data;
+        let mut stored = 0;
+        let mut progressed_at = Instant::now();
+        let cause = loop {
+            tokio::time::sleep(interval).await;
+            let Some(sink) = self.listener.sinks().pop() else { continue };
+            if std::mem::replace(&mut stored, sink.batches) != sink.batches || sink.segments_waiting == 0 {
+                progressed_at = Instant::now();
+            }
+            if let Some(cause) = sink.failing {
+                break cause;
+            } else if self.listener.is_disk_full() {
+                break "there is no space left".to_owned();
+            } else if progressed_at.elapsed() > STALL_MAX {
+                break format!("nothing was written for {STALL_MAX:?}");
+            }
+        };
+        let advice = if self.config.intake.is_temporary { "set TMPDIR or --data" } else { "set --data" };
+        Failure::failed(format!(
+            "cannot store the rows in {}: {cause}: {advice} to a directory with room",
+            data.display()
+        ))
     }
 
     /// Goes on to read what is appended, and the new files of the patterns and directories.
@@ -131,13 +179,11 @@ impl Session {
     /// # Errors
     /// If some cannot be stored.
     pub async fn store(&self) -> Result<(), Failure> {
-        let stalled = async {
-            let mut stored = None;
-            while stored.replace(self.listener.ledger().stored) != stored {
-                tokio::time::sleep(STALL_MAX).await;
-            }
-        };
-        let held = self.listener.stop(stalled).await.held;
+        let mut failure = None;
+        let held = self.listener.stop(async { failure = Some(self.failure(POLL).await) }).await.held;
+        if let Some(failure) = failure.filter(|_| held > 0) {
+            return Err(failure);
+        }
         let ledger = self.listener.ledger();
         match held + ledger.set_aside + ledger.dropped {
             0 => Ok(()),

@@ -3,14 +3,16 @@ use super::scratch::Scratch;
 use crate::commands::is_stdin;
 use crate::failure::Failure;
 use crate::output::logs;
-use metlog_logs::files::{Pattern, expand};
-use metlog_logs::lines::is_binary;
+use metlog_logs::files::{Pattern, expand, require_text};
+use metlog_logs::lines::LINE_BYTES_MAX;
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal, LineWriter, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
-/// How much of a file in a directory is examined to tell whether it is text.
-const EXAMINED_BYTES: u64 = 1_024;
+/// How long a pipe that is followed may deliver what it has already, which sets the web UI's time range.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// What to read.
 #[derive(Debug, Default)]
@@ -25,16 +27,22 @@ pub struct Sources {
     copies: Vec<PathBuf>,
     /// The directories that this command writes to.
     own: Vec<PathBuf>,
+    follows: bool,
 }
 
 impl Sources {
-    /// Pipes are read to their end, into `scratch`.
+    /// Pipes are copied into `scratch`. Unless the command `follows` them, this waits for their end.
     ///
     /// # Errors
     /// If an argument stands for no file.
-    pub fn find(arguments: &[PathBuf], scratch: &Scratch, data: Option<&Path>) -> Result<Sources, Failure> {
+    pub fn find(
+        arguments: &[PathBuf],
+        scratch: &Scratch,
+        data: Option<&Path>,
+        follows: bool,
+    ) -> Result<Sources, Failure> {
         let own = data.into_iter().chain([scratch.path()]).filter_map(|path| path.canonicalize().ok()).collect();
-        let mut sources = Sources { own, ..Sources::default() };
+        let mut sources = Sources { own, follows, ..Sources::default() };
         for argument in arguments {
             if argument.symlink_metadata().is_err() && !is_stdin(argument) {
                 let matches = expand(argument).map_err(Failure::failed)?;
@@ -48,7 +56,7 @@ impl Sources {
                 .add(argument, scratch)
                 .map_err(|error| Failure::failed(format!("{}: {error}", argument.display())))?;
         }
-        if sources.files.is_empty() {
+        if sources.files.is_empty() && !follows {
             let names = Vec::from_iter(arguments.iter().map(|path| path.to_string_lossy()));
             return Err(Failure::failed(format!("{}: no log file is there", names.join(", "))));
         }
@@ -62,26 +70,32 @@ impl Sources {
 
     fn add(&mut self, path: &Path, scratch: &Scratch) -> io::Result<()> {
         if is_stdin(path) {
-            return self.copy(io::stdin().lock(), Path::new("stdin"), scratch);
+            return self.copy(path, scratch);
         }
         match path.metadata()? {
             metadata if metadata.is_dir() => return self.add_directory(path),
             metadata if metadata.is_file() => self.files.push(path.to_owned()),
-            _ => self.copy(File::open(path)?, path, scratch)?,
+            _ => self.copy(path, scratch)?,
         }
         Ok(())
     }
 
     /// The copy has the name of the pipe, which becomes the logger of its lines.
-    fn copy(&mut self, mut pipe: impl Read, name: &Path, scratch: &Scratch) -> io::Result<()> {
+    fn copy(&mut self, pipe: &Path, scratch: &Scratch) -> io::Result<()> {
+        let name = if is_stdin(pipe) { Path::new("stdin") } else { pipe };
         let directory = scratch.path().join(self.files.len().to_string());
         fs::create_dir(&directory)?;
         let copy = directory.join(name.file_name().unwrap_or_default());
-        // Otherwise `tail -f app.log | metlog open -` would seem to hang.
-        if io::stderr().is_terminal() {
-            logs::say(&format!("{}: waiting for its end", name.display()));
+        let file = File::create(&copy)?;
+        if self.follows {
+            drain_in_background(pipe.to_owned(), file)?;
+        } else {
+            // Otherwise `tail -f app.log | metlog open -` would seem to hang.
+            if io::stderr().is_terminal() {
+                logs::say(&format!("{}: waiting for its end", name.display()));
+            }
+            drain(pipe, file)?;
         }
-        io::copy(&mut pipe, &mut File::create(&copy)?)?;
         self.files.push(copy.clone());
         self.copies.push(copy);
         Ok(())
@@ -96,7 +110,6 @@ impl Sources {
         let mut entries = directory.read_dir()?.collect::<io::Result<Vec<_>>>()?;
         entries.retain(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
         entries.sort_by_key(fs::DirEntry::file_name);
-        let mut has_logs = false;
         for entry in entries {
             let path = entry.path();
             // A link to a directory is not followed, since it may lead in a circle.
@@ -110,14 +123,11 @@ impl Sources {
                         logs::say(&format!("{}: skipped: {reason}", path.display()));
                         self.skipped.extend(Pattern::new(&escaped(&resolved.join(entry.file_name()))));
                     }
-                    None => {
-                        self.files.push(path);
-                        has_logs = true;
-                    }
+                    None => self.files.push(path),
                 }
             }
         }
-        self.patterns.extend(has_logs.then(|| Path::new(&escaped(directory)).join("*")));
+        self.patterns.push(Path::new(&escaped(directory)).join("*"));
         Ok(())
     }
 }
@@ -129,9 +139,25 @@ fn escaped(path: &Path) -> String {
 
 /// Directories such as `/var/log` also have binary files, and those of other users.
 fn reason_to_skip(path: &Path) -> Option<String> {
-    let mut start = Vec::new();
-    match File::open(path).and_then(|file| file.take(EXAMINED_BYTES).read_to_end(&mut start)) {
-        Ok(_) => is_binary(&start).then(|| "it is not text".to_owned()),
-        Err(error) => Some(error.to_string()),
-    }
+    File::open(path).and_then(|file| require_text(&Arc::new(file))).err().map(|error| error.to_string())
+}
+
+/// Copies whole lines, so that the copy can be read meanwhile.
+fn drain(pipe: &Path, copy: File) -> io::Result<()> {
+    let mut pipe: Box<dyn Read> = if is_stdin(pipe) { Box::new(io::stdin()) } else { Box::new(File::open(pipe)?) };
+    let mut copy = LineWriter::with_capacity(LINE_BYTES_MAX, copy);
+    io::copy(&mut pipe, &mut copy)?;
+    copy.flush()
+}
+
+fn drain_in_background(pipe: PathBuf, copy: File) -> io::Result<()> {
+    let (running, ended) = mpsc::channel::<()>();
+    std::thread::Builder::new().name("pipe".into()).spawn(move || {
+        if let Err(error) = drain(&pipe, copy) {
+            logs::say_failure(&format!("{}: no more lines are read: {error}", pipe.display()));
+        }
+        drop(running);
+    })?;
+    let _ = ended.recv_timeout(HEAD_START);
+    Ok(())
 }

@@ -25,7 +25,7 @@ use metlog_engine::output::{Format, Options as Layout, Writer};
 use reqwest::Response;
 use serde_json::json;
 use statements::{Statement, statements};
-use std::io::{BufWriter, ErrorKind, IsTerminal, Write, stdin, stdout};
+use std::io::{BufWriter, IsTerminal, Write, stdin, stdout};
 use std::path::Path;
 use std::time::Duration;
 
@@ -73,6 +73,34 @@ pub fn run(options: &QueryOptions) -> Result<(), Failure> {
         runtime.block_on(source.run(query, &mut printer))?;
         printer.finish()?;
     }
+    Ok(())
+}
+
+/// Plans the queries on an empty warehouse, so that a mistake need not wait for files to be read. Queries from a file or
+/// a pipe are moved into the options, since they may be readable only once.
+///
+/// # Errors
+/// Those that running them would give.
+pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<(), Failure> {
+    let text = match (&options.sql, &options.file) {
+        _ if options.promql.is_promql => return Ok(()),
+        (Some(sql), _) if sql != "-" => sql.clone(),
+        (None, Some(file)) => text_of(file)?,
+        (None, None) if stdin().is_terminal() => return Ok(()),
+        _ => text_of(Path::new("-"))?,
+    };
+    if let Ok(url) = reqwest::Url::from_directory_path(empty_directory) {
+        let runtime = runtime()?;
+        let engine = warehouse(url.as_str(), options)?;
+        let error_of = |sql: &str| runtime.block_on(async { engine.query(sql).await.err() });
+        for query in statements(&text) {
+            // Running a valid query could fail for the lack of rows. An invalid one is run for its error's position.
+            if let Some(error) = error_of(&format!("explain {}", query.text)).and_then(|_| error_of(query.text)) {
+                return Err(refused(&error, query.place));
+            }
+        }
+    }
+    options.sql = Some(text);
     Ok(())
 }
 
@@ -315,8 +343,7 @@ impl Take for Printer {
 }
 
 fn unprintable(error: ArrowError) -> Failure {
-    match error {
-        ArrowError::IoError(_, error) if error.kind() == ErrorKind::BrokenPipe => Failure::output(&error),
-        error => Failure::failed(error),
-    }
+    // The writers of CSV and Parquet keep only the text of an error.
+    let closed = std::io::Error::from(nix::errno::Errno::EPIPE);
+    if error.to_string().contains(&closed.to_string()) { Failure::output(&closed) } else { Failure::failed(error) }
 }

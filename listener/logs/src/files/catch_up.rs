@@ -63,7 +63,8 @@ impl Follower {
         let candidates = self.look();
         let is_known = self.known_logs();
         let tracked = std::mem::replace(&mut self.tracked, own);
-        let identified = Identification::run(&self.watched.logs, &is_known, &candidates?, tracked, &mut self.cache);
+        let identified =
+            Identification::run(&self.watched.logs, &is_known, &candidates?, tracked, &mut self.cache, false);
         for entry in identified.tracked.files.iter().filter(|entry| entry.serial > 0) {
             let offset = entry.position.offset;
             matches[entry.serial as usize - 1] = entry.found.as_ref().map(|it| Match { file: it.id.number(), offset });

@@ -3,9 +3,10 @@ use crate::framing::Framing;
 use crate::lines::{Encoding, Line, Lines, Source, decompress, is_compressed, peek_framing, refuse_archive};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The number of bytes that are compared at the start of a file, and before a position.
 const MARK_BYTES: usize = 1_024;
@@ -51,7 +52,12 @@ pub struct Sample {
 
 impl Sample {
     pub fn take(file: &Arc<File>, offset: u64) -> io::Result<Sample> {
-        seek(file, offset).map(|(sample, _)| sample)
+        seek(file, offset, Arc::default()).map(|(sample, _)| sample)
+    }
+
+    /// The first bytes, after any decompression.
+    pub fn head(&self) -> &[u8] {
+        &self.head
     }
 
     pub fn position(&self) -> Position {
@@ -94,6 +100,7 @@ impl Sample {
 /// Reads lines from a position.
 pub struct Reader {
     lines: Lines,
+    fetched: Arc<AtomicU64>,
     /// Up to the end of the last line that was returned.
     sample: Sample,
     /// After that line.
@@ -126,7 +133,8 @@ impl Reader {
         encoding: Encoding,
         takes_arrays: bool,
     ) -> io::Result<Reader> {
-        let (mut sample, source) = seek(file, position.offset)?;
+        let fetched = Arc::default();
+        let (mut sample, source) = seek(file, position.offset, Arc::clone(&fetched))?;
         if !sample.matches(position) {
             return Err(io::Error::other(Changed));
         }
@@ -135,13 +143,14 @@ impl Reader {
         let encoding = encoding.detect(&sample.head);
         let framing = match sample.head.len() < MARK_BYTES || encoding.shows_framing(&sample.head) {
             true => encoding.framing(&sample.head, takes_arrays),
-            false => encoding.framing(&peek_framing(seek(file, 0)?.1, encoding)?.0, takes_arrays),
+            false => encoding.framing(&peek_framing(seek(file, 0, Arc::default())?.1, encoding)?.0, takes_arrays),
         };
         let lines = Lines::new(source, encoding, framing);
         // The rest of the head must come from the same read as the lines: the file may be truncated in between.
         sample.head.truncate(position.offset.min(MARK_BYTES as u64) as usize);
         Ok(Reader {
             lines,
+            fetched,
             sample,
             position: *position,
             start: position.offset,
@@ -150,6 +159,11 @@ impl Reader {
             has_left_a_line: false,
             has_split_a_line: false,
         })
+    }
+
+    /// How far it has read in the file as that is on the disk.
+    pub fn fetched_bytes(&self) -> u64 {
+        self.fetched.load(Ordering::Relaxed)
     }
 
     pub fn is_compressed(&self) -> bool {
@@ -201,20 +215,50 @@ impl Reader {
 #[error("the file changed while it was read")]
 pub struct Changed;
 
-/// A sample at an offset, and the content after it.
-fn seek(file: &Arc<File>, offset: u64) -> io::Result<(Sample, Source)> {
+/// True if a file has nothing but the start of another, judging by its first `limit` bytes. Either may be compressed,
+/// and the copy may be cut off.
+pub fn is_start_of(copy: &Arc<File>, original: &Arc<File>, limit: u64) -> io::Result<bool> {
+    let mut copy = seek(copy, 0, Arc::default())?.1.take(limit);
+    let mut original = seek(original, 0, Arc::default())?.1;
+    let mut copied = vec![0; 64 << 10];
+    let mut expected = Vec::new();
+    loop {
+        let length = match copy.read(&mut copied) {
+            Ok(0) => return Ok(true),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(true),
+            length => length?,
+        };
+        expected.clear();
+        original.by_ref().take(length as u64).read_to_end(&mut expected)?;
+        if expected != copied[..length] {
+            return Ok(false);
+        }
+    }
+}
+
+/// A sample at an offset, and the content after it. `fetched` follows the offset in the file on the disk.
+fn seek(file: &Arc<File>, offset: u64, fetched: Arc<AtomicU64>) -> io::Result<(Sample, Source)> {
     let head = read_at(file, 0, MARK_BYTES)?;
     if !is_compressed(&head)? {
         let offset = offset.min(file.metadata()?.len());
         let length = offset.min(MARK_BYTES as u64);
         let tail = read_at(file, offset - length, length as usize)?;
-        let source = Verified { file: file.clone(), offset, recent: tail.clone() };
+        let source = Verified { file: file.clone(), offset, recent: tail.clone(), fetched };
         return Ok((Sample { offset, is_compressed: false, head, tail }, Box::new(source)));
     }
-    let mut source = decompress(&head, Box::new(Verified { file: file.clone(), offset: 0, recent: Vec::new() }))?;
+    let signature = head;
+    let open = || {
+        let source = Verified { file: file.clone(), offset: 0, recent: Vec::new(), fetched: Arc::clone(&fetched) };
+        decompress(&signature, Box::new(source))
+    };
+    let mut source = open()?;
     let mut head = Vec::new();
-    source.by_ref().take(MARK_BYTES as u64).read_to_end(&mut head)?;
-    let mut source = io::Cursor::new(head.clone()).chain(source);
+    let mut source: Source = match source.by_ref().take(MARK_BYTES as u64).read_to_end(&mut head) {
+        Ok(_) => Box::new(io::Cursor::new(head.clone()).chain(source)),
+        // The lines before the cut can be read. The error comes again after them.
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof && head.contains(&b'\n') => open()?,
+        Err(error) => return Err(error),
+    };
     let mut sample = Sample { is_compressed: true, ..Sample::default() };
     let mut buffer = vec![0; 64 << 10];
     while sample.offset < offset {
@@ -224,7 +268,7 @@ fn seek(file: &Arc<File>, offset: u64) -> io::Result<(Sample, Source)> {
             length => sample.advance(&buffer[..length]),
         }
     }
-    Ok((Sample { head, ..sample }, Box::new(source)))
+    Ok((Sample { head, ..sample }, source))
 }
 
 /// Each read overlaps the previous one, to notice a truncation even if the file has grown again since.
@@ -232,6 +276,7 @@ struct Verified {
     file: Arc<File>,
     offset: u64,
     recent: Vec<u8>,
+    fetched: Arc<AtomicU64>,
 }
 
 impl Read for Verified {
@@ -242,12 +287,13 @@ impl Read for Verified {
         buffer[..new.len()].copy_from_slice(new);
         extend_tail(&mut self.recent, new);
         self.offset += new.len() as u64;
+        self.fetched.store(self.offset, Ordering::Relaxed);
         Ok(new.len())
     }
 }
 
 /// Reads `length` bytes, or up to the end.
-fn read_at(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+pub fn read_at(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length];
     let mut filled = 0;
     while filled < length {

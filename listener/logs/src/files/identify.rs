@@ -2,14 +2,19 @@
 //!
 //! An inode counts only if the content matches too, because files are truncated and inode numbers reused. Content alone
 //! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
-use super::content::{Position, Sample};
+use super::content::{Position, Sample, is_start_of};
 use super::entry::{Entry, Role, Tracked};
 use super::listing::{Candidate, FileId, Log, Stamp, are_related, originals};
 use super::writers::BUFFER_BYTES;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// How much of a copy is compared with its original while files are followed, since every scan may do that.
+const COMPARED_BYTES: u64 = 64 << 10;
 
 /// Samples of compressed files, which are expensive to take.
 pub type Cache = HashMap<(FileId, Stamp, u64), Sample>;
@@ -51,6 +56,8 @@ pub struct Identification<'s> {
     is_known: &'s [bool],
     scope: Scope<'s>,
     cache: &'s mut Cache,
+    /// How much of a file that the user named is compared before it counts as a copy.
+    compared_bytes: u64,
     tracked: Tracked,
     /// The files that have no entry yet.
     unclaimed: HashMap<(u64, u64), Candidate>,
@@ -75,6 +82,7 @@ impl<'s> Identification<'s> {
         candidates: &[Candidate],
         mut tracked: Tracked,
         cache: &'s mut Cache,
+        compares_wholly: bool,
     ) -> Identified {
         tracked.files.iter_mut().for_each(|entry| (entry.found, entry.is_unsettled) = (None, false));
         // An entry that has read only a header would match the files of the others too.
@@ -86,6 +94,7 @@ impl<'s> Identification<'s> {
             is_known,
             scope: Scope::new(logs),
             cache,
+            compared_bytes: if compares_wholly { u64::MAX } else { COMPARED_BYTES },
             tracked,
             unclaimed,
             by_path: HashMap::new(),
@@ -239,9 +248,13 @@ impl<'s> Identification<'s> {
         let family: Vec<Entry> = self.families[log].iter().map(|at| self.tracked.files[*at].clone()).collect();
         self.compared.insert(log);
         let is_live = |entry: &Entry| entry.found.as_ref().is_some_and(|found| found.named == Some(log));
-        // It is being compressed: the original is still there.
-        let is_unfinished = candidate.uncompressed_path().is_some_and(|original| original.exists());
         let is_named = candidate.named.is_some();
+        // It is being compressed: the original is still there.
+        let is_unfinished =
+            candidate.uncompressed_path().filter(|original| original.exists()).is_some_and(|original| {
+                let is_read = self.scope.log_at(&original).is_some() || family.iter().any(|it| it.path() == original);
+                !is_named || (is_read && !self.differs(candidate, File::open(original).map(Arc::new)))
+            });
         if !is_named && !self.is_known[log] {
             // Version 1 of the state file knew only the file being read: later ones are still to be read.
             let modified = |entry: &Entry| entry.found.as_ref().map_or(entry.stamp, |found| found.stamp).modified;
@@ -259,6 +272,7 @@ impl<'s> Identification<'s> {
                 (is_live(entry) || entry.found.is_none())
                     && entry.found.as_ref().map_or(entry.id, |found| found.id).created <= candidate.id.created
                     && holds(entry, &end.position())
+                    && !(is_named && entry.open().is_some_and(|original| self.differs(candidate, original)))
             };
             if let Some(original) = family.iter().find(is_original) {
                 // Until the original has been read, it could be truncated unnoticed, leaving only this copy.
@@ -278,6 +292,15 @@ impl<'s> Identification<'s> {
             // If both start with the same header, the log may have been truncated after all.
             (Ok(end), Some(live)) if !end.starts_like(&live.position) => Some(Role::Ignored),
             _ => Some(Role::Read),
+        }
+    }
+
+    /// True if a file cannot be a copy of another. While either is being moved, that is for the next scan to say.
+    fn differs(&self, copy: &Candidate, original: io::Result<Arc<File>>) -> bool {
+        let (Ok(copy), Ok(original)) = (copy.open(), original) else { return false };
+        match is_start_of(&copy, &original, self.compared_bytes) {
+            Ok(is_copy) => !is_copy,
+            Err(error) => matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::InvalidInput),
         }
     }
 

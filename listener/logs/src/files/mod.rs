@@ -9,13 +9,16 @@ mod content;
 mod entry;
 mod identify;
 mod inputs;
+mod inventory;
 mod listing;
 mod pods;
 mod read;
+mod seam;
 mod start;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod text;
 mod unsettled;
 mod writers;
 
@@ -23,9 +26,11 @@ pub use changes::{Change, Changes};
 pub(crate) use entry::FileV1;
 pub use entry::Tracked;
 pub use inputs::{Input, Pattern, PatternError, expand};
+pub use inventory::{Inventory, Outdated};
 pub use pods::{Container, ContainerName};
 pub use start::Start;
 pub use summary::Summary;
+pub use text::require_text;
 
 use crate::docker;
 use crate::parse::{Keys, Parser};
@@ -82,7 +87,7 @@ pub struct Lag {
     pub path: String,
     /// Its size at the last scan.
     pub bytes: u64,
-    /// How much of that is unread. All of a compressed file counts until it has been read to its end.
+    /// How much of that is unread. For a compressed file, it is 0 only once that has been read to its end.
     pub lag_bytes: u64,
 }
 
@@ -108,6 +113,7 @@ pub struct Follower {
     /// What becomes of the messages of the file that is being read.
     treatment: Treatment,
     has_more: bool,
+    skips_binary_files: bool,
     scan_time: Duration,
     notices: Vec<String>,
     problems: Problems,
@@ -133,6 +139,7 @@ impl Follower {
             docker: docker::Containers::default(),
             treatment: Treatment::Pass,
             has_more: false,
+            skips_binary_files: false,
             scan_time: Duration::ZERO,
             notices: Vec::new(),
             problems: Problems::default(),
@@ -165,6 +172,11 @@ impl Follower {
     /// Changes [`Options::follow`] from the next scan on.
     pub fn set_follow(&mut self, follow: bool) {
         self.options.follow = follow;
+    }
+
+    /// From now on, new files that are not text are reported instead of read.
+    pub fn skip_binary_files(&mut self) {
+        self.skips_binary_files = true;
     }
 
     /// Sets where to learn about the containers whose logs the kubelet keeps. It is asked whenever a log has new lines,
@@ -200,13 +212,14 @@ impl Follower {
 
     /// Each file that is being read.
     pub fn lags(&self) -> Vec<Lag> {
-        let lag = |entry: &Entry| {
+        let lag = |(at, entry): (usize, &Entry)| {
             let bytes = entry.stamp.size;
-            let read = if entry.is_compressed { 0 } else { entry.position.offset };
+            let fetched = self.reading.as_ref().map_or(0, |reading| reading.fetched_bytes_of(at));
+            let read = if entry.is_compressed { fetched.min(bytes.saturating_sub(1)) } else { entry.position.offset };
             let lag_bytes = if entry.has_unread() { bytes - read } else { 0 };
             Lag { path: entry.path().to_string_lossy().into_owned(), bytes, lag_bytes }
         };
-        self.tracked.files.iter().filter(|entry| entry.input.is_some()).map(lag).collect()
+        self.tracked.files.iter().enumerate().filter(|(_, entry)| entry.input.is_some()).map(lag).collect()
     }
 
     /// Each log with messages that got the time of reading: its path, their number, and [`Parser::advice`].
@@ -270,7 +283,8 @@ impl Follower {
     fn conclude(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
         let logs = &self.watched.logs;
         let is_known = self.known_logs();
-        let mut identified = Identification::run(logs, &is_known, before, self.tracked.clone(), &mut self.cache);
+        let mut identified =
+            Identification::run(logs, &is_known, before, self.tracked.clone(), &mut self.cache, !self.options.follow);
         let after = self.list()?;
         let is_same = |(a, b): (&Candidate, &Candidate)| a.id == b.id && a.path.as_os_str() == b.path;
         let is_stable = before.len() == after.len() && before.iter().zip(&after).all(is_same);

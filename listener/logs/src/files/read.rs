@@ -4,6 +4,7 @@ use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
 use super::pods::{self, Treatment};
 use super::start;
+use super::text::require_text;
 use crate::lines::LINE_BYTES_MAX;
 use crate::parse::{Joiner, Parsed, Settled};
 use std::io;
@@ -25,6 +26,13 @@ pub(super) struct Reading {
     turn_end: u64,
     /// The offset of the last line that was read.
     last_start: u64,
+}
+
+impl Reading {
+    /// How much it has taken from the disk, if it reads this entry.
+    pub(super) fn fetched_bytes_of(&self, entry: usize) -> u64 {
+        if self.entry == entry { self.reader.fetched_bytes() } else { 0 }
+    }
 }
 
 impl Follower {
@@ -68,6 +76,12 @@ impl Follower {
     fn open(&mut self, at: usize, end: u64, is_final: bool) {
         let entry = &mut self.tracked.files[at];
         let (Some(input), Some(file)) = (entry.input, entry.open()) else { return };
+        if self.skips_binary_files
+            && entry.position.offset == 0
+            && let Ok(Err(error)) = file.as_ref().map(require_text)
+        {
+            return self.problems.note(format!("{}: skipped: {error}", entry.path().display()));
+        }
         let mut joiner = Joiner::new(&entry.log.name);
         joiner.add_path(&entry.log.name);
         joiner.source.add_docker(&mut self.docker, &entry.log.name);
@@ -173,6 +187,11 @@ impl Follower {
                 let is_blank = joiner.held_from().is_none() && reader.is_blank_until(entry.stamp.size);
                 entry.blank_rest = is_blank.then_some(entry.stamp);
                 Ok(false)
+            }
+            // Nothing will continue the last message before the damage.
+            Err(error) if files[at].is_compressed && !self.options.follow => {
+                joiner.flush(Settled::ALL, &mut parser.output(&mut files[at].previous, now, each));
+                Err(error)
             }
             Err(error) => Err(error),
         };

@@ -54,6 +54,8 @@ pub(crate) struct MoreCounts {
     pub misfits: u64,
     /// Lines above the header of a table.
     pub titles: u64,
+    /// Lines that belong to a message which has no room for them.
+    pub overflows: u64,
 }
 
 /// All that a parser counts.
@@ -106,6 +108,7 @@ impl MoreCounts {
             (self.keyless, DOES, "not have a key that is named: see --time-key, --severity-key and --message-key"),
             (self.misfits, DOES, "not fit the columns of the header: sent without them"),
             (self.titles, IS, "above the header: left out"),
+            (self.overflows, DOES, "not fit into a message of 2 MiB: a further message was started"),
         ])
     }
 }
@@ -133,7 +136,7 @@ impl Tally {
         }
     }
 
-    fn numbers(&mut self) -> [&mut u64; 17] {
+    fn numbers(&mut self) -> [&mut u64; 18] {
         let Counts {
             json,
             texts,
@@ -146,7 +149,8 @@ impl Tally {
             without_severity,
             truncated,
         } = &mut self.counts;
-        let MoreCounts { undated, inherited, misdated, doubtful_offsets, keyless, misfits, titles } = &mut self.more;
+        let MoreCounts { undated, inherited, misdated, doubtful_offsets, keyless, misfits, titles, overflows } =
+            &mut self.more;
         [
             json,
             texts,
@@ -165,6 +169,7 @@ impl Tally {
             keyless,
             misfits,
             titles,
+            overflows,
         ]
     }
 }

@@ -218,12 +218,17 @@ impl<P> Channel<P> {
         };
         if let Some((held, trace)) = &mut self.record
             && held.text.container(source) == line.text.container(source)
-            && held.text.lines.len() + text.len() < LINE_BYTES_MAX
             && let Some(next) = match multiline {
                 Multiline::Start(pattern) => (!pattern.is_match(text)).then_some(*trace),
                 _ => trace.after(held.opening(), opening, guess),
             }
         {
+            if held.text.lines.len() + text.len() >= LINE_BYTES_MAX {
+                self.pass_record(source, output);
+                output.parser.more.overflows += 1;
+                self.record = Some((line, next));
+                return;
+            }
             if matches!(multiline, Multiline::Auto) && trace::starts_traceback(text) && held.opening().is_harmless() {
                 held.traceback.get_or_insert_with(|| (held.text.lines.len(), line.text.envelope.clone()));
             }

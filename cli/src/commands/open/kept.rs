@@ -1,0 +1,192 @@
+//! The directory of `--data`: a private cache, whose rows are replaced unless they are those that a fresh run would read.
+//!
+//! **Invariant.** It deletes only rows that its own record accounts for. In a directory with any others, such as a
+//! server's, it keeps to a subdirectory.
+use super::sources::Sources;
+use crate::arguments::TemplateOptions;
+use crate::failure::Failure;
+use crate::output::logs;
+use metlog_logs::files::{Input, Inventory, Lag};
+use metlog_logs::parse::Format;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File, Permissions, TryLockError};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+const RECORD: &str = "sources.json";
+const RECEIPTS: &str = "receipts.json";
+const SUBDIRECTORY: &str = "metlog-rows";
+/// What a listener remembers beside its warehouse.
+const LISTENER_FILES: [&str; 6] = ["journal", "set_aside", RECEIPTS, "owner.json", "stored_keys", "checkpoint.key"];
+/// The part of the warehouse that users make in the web UI.
+const SAVED: &str = "saved";
+const PRIVATE: u32 = 0o700;
+/// Marks a directory that several users share, such as `/tmp`.
+const STICKY: u32 = 0o1000;
+
+/// What the rows were read from.
+#[derive(Default, Serialize, Deserialize)]
+struct Record {
+    /// The release and the options.
+    settings: String,
+    files: Inventory,
+    coverage: Coverage,
+    /// The listener's receipts when the last run ended. They change if anything else stores rows here.
+    receipts: Option<String>,
+}
+
+/// How the rows relate to [`Record::files`].
+#[derive(Default, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Coverage {
+    /// The reading has not ended.
+    Part,
+    All,
+    /// They may be of other lines too.
+    #[default]
+    Unknown,
+}
+
+/// The directory, which no other run can use until this is dropped.
+pub struct Kept {
+    path: PathBuf,
+    record: Record,
+    _lock: File,
+}
+
+impl Kept {
+    /// Makes a directory ready for the user with this ID to read these files into.
+    ///
+    /// # Errors
+    /// If it is in use, or cannot be made private.
+    pub fn open(named: &Path, user: u32, sources: &Sources, template: &TemplateOptions) -> Result<Kept, Failure> {
+        let mut kept = Kept::lock(named, user).map_err(|error| unusable(named, &error))?;
+        kept.prepare(sources, template).map_err(|error| unusable(named, &error))?;
+        Ok(kept)
+    }
+
+    /// The listener's data directory.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn lock(named: &Path, user: u32) -> io::Result<Kept> {
+        let mut path = named.to_owned();
+        if !is_ours(&path, user)? {
+            path.push(SUBDIRECTORY);
+            if named.join("journal").is_dir() && named.join("warehouse").is_dir() {
+                logs::say(&format!("{}: its other rows are left as they are, and not queried", named.display()));
+            }
+            if !is_ours(&path, user)? {
+                return Err(io::Error::other(format!("{} belongs to another user or program", path.display())));
+            }
+        }
+        fs::set_permissions(&path, Permissions::from_mode(PRIVATE))?;
+        let lock = File::open(&path)?;
+        require_unused(&lock)?;
+        // A server locks this file instead.
+        File::open(path.join("lock")).map_or(Ok(()), |file| require_unused(&file))?;
+        Ok(Kept { record: read_record(&path).unwrap_or_default(), path, _lock: lock })
+    }
+
+    fn prepare(&mut self, sources: &Sources, template: &TemplateOptions) -> io::Result<()> {
+        let settings = format!("{} {template:?}", env!("CARGO_PKG_VERSION"));
+        let input = Input { paths: sources.files.clone(), ..template.input(Format::Auto) };
+        let (files, outdated) = self.record.files.update(&input, &template.keys())?;
+        let reason = match self.record.coverage {
+            Coverage::Unknown => Some("the files changed during the last run".to_owned()),
+            _ if settings != self.record.settings => Some("the options or the release have changed".to_owned()),
+            Coverage::Part if files != self.record.files => Some("the last run was interrupted".to_owned()),
+            Coverage::Part | Coverage::All => outdated.map(|reason| reason.to_string()),
+        };
+        self.record = Record { settings, files, coverage: Coverage::Unknown, receipts: None };
+        if let Some(reason) = reason {
+            if self.path.join(RECORD).exists() {
+                logs::say(&format!("{}: its rows are replaced, because {reason}", self.path.display()));
+            }
+            // If it is killed halfway, the next run starts over.
+            self.save(Coverage::Unknown)?;
+            self.delete_rows()?;
+        }
+        self.save(Coverage::Part)
+    }
+
+    /// Notes that lines will be read that the record does not cover.
+    ///
+    /// # Errors
+    /// If the record cannot be written.
+    pub fn follow(&mut self) -> Result<(), Failure> {
+        self.save(Coverage::Unknown).map_err(|error| unusable(&self.path, &error))
+    }
+
+    /// Notes that all rows are stored, and how far the files were `read` if that is known.
+    ///
+    /// # Errors
+    /// If the record cannot be written.
+    pub fn finish(&mut self, read: Option<&[Lag]>) -> Result<(), Failure> {
+        let is_covered = read.is_some_and(|read| self.record.files.extend_to(read));
+        self.record.receipts = Some(receipts(&self.path));
+        self.save(if is_covered { Coverage::All } else { Coverage::Unknown })
+            .map_err(|error| unusable(&self.path, &error))
+    }
+
+    fn save(&mut self, coverage: Coverage) -> io::Result<()> {
+        self.record.coverage = coverage;
+        let mut file = tempfile::NamedTempFile::new_in(&self.path)?;
+        file.write_all(&serde_json::to_vec(&self.record)?)?;
+        file.as_file().sync_all()?;
+        file.persist(self.path.join(RECORD))?;
+        Ok(())
+    }
+
+    fn delete_rows(&self) -> io::Result<()> {
+        let mut paths = LISTENER_FILES.map(|name| self.path.join(name)).to_vec();
+        let warehouse = self.path.join("warehouse");
+        if warehouse.is_dir() {
+            for entry in warehouse.read_dir()? {
+                paths.extend(Some(entry?.path()).filter(|path| !path.ends_with(SAVED)));
+            }
+        }
+        for path in paths {
+            match if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) } {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                _ => (),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Creates a directory if need be. True if it is the user's, and is empty or as the last run left it.
+fn is_ours(path: &Path, user: u32) -> io::Result<bool> {
+    fs::create_dir_all(path)?;
+    let metadata = path.metadata()?;
+    if metadata.uid() != user || metadata.mode() & STICKY != 0 {
+        return Ok(false);
+    }
+    Ok(match read_record(path) {
+        Some(record) => record.receipts.is_none_or(|last| last == receipts(path)),
+        None => path.read_dir()?.next().is_none(),
+    })
+}
+
+fn read_record(directory: &Path) -> Option<Record> {
+    serde_json::from_slice(&fs::read(directory.join(RECORD)).ok()?).ok()
+}
+
+fn receipts(directory: &Path) -> String {
+    fs::read_to_string(directory.join(RECEIPTS)).unwrap_or_default()
+}
+
+/// Some file systems cannot lock a directory. The listener's own lock still guards the reading there.
+fn require_unused(file: &File) -> io::Result<()> {
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => Err(io::Error::other("it is in use by another metlog")),
+        _ => Ok(()),
+    }
+}
+
+fn unusable(directory: &Path, error: &io::Error) -> Failure {
+    Failure::failed(format!("--data {}: {error}", directory.display()))
+}

@@ -1,0 +1,128 @@
+//! What a set of files held when they were read. It tells whether reading on gives the rows of reading them anew.
+//!
+//! That is so only if whole messages were appended, or unrelated files added. Even a rotation changes rows, because
+//! they have the name of their file.
+use super::Lag;
+use super::inputs::Input;
+use super::listing::{self, Candidate, FileId, Log, Stamp};
+use super::seam;
+use crate::parse::Keys;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashSet};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+const BUFFER_BYTES: u64 = 1 << 20;
+
+/// The contents of some files, as checksums.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inventory {
+    /// By the path that their rows have.
+    files: BTreeMap<String, Content>,
+    /// Their rotations, whether or not those are to be read.
+    rotations: BTreeMap<String, (FileId, Stamp)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Content {
+    id: FileId,
+    bytes: u64,
+    crc: u32,
+}
+
+/// Why files must be read anew.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Outdated {
+    /// A file that was read is no longer among them.
+    #[error("{0} is no longer among the files")]
+    Gone(String),
+    /// It does not begin with what was read.
+    #[error("{0} was changed or replaced")]
+    Changed(String),
+    /// What was appended cannot be read by itself.
+    #[error("what was appended to {0} depends on the lines before it")]
+    Continued(String),
+    /// A rotation has appeared, changed or gone.
+    #[error("files were rotated")]
+    Rotated,
+}
+
+impl Content {
+    /// Adds the file's bytes up to `end`.
+    fn extend(&mut self, file: &File, end: u64) -> io::Result<()> {
+        let mut buffer = Vec::new();
+        while self.bytes < end {
+            buffer.resize((end - self.bytes).min(BUFFER_BYTES) as usize, 0);
+            file.read_exact_at(&mut buffer, self.bytes)?;
+            self.crc = crc32c::crc32c_append(self.crc, &buffer);
+            self.bytes += buffer.len() as u64;
+        }
+        Ok(())
+    }
+}
+
+fn text(path: &Path) -> String {
+    path.to_string_lossy().into_owned()
+}
+
+impl Inventory {
+    /// That of the input's paths as they are now, and why the rows that were read for this one are of no use.
+    ///
+    /// # Errors
+    /// If a directory cannot be read. A file that cannot is left to whoever reads its lines.
+    pub fn update(&self, input: &Input, keys: &Keys) -> io::Result<(Inventory, Option<Outdated>)> {
+        let logs: Vec<Log> = input.paths.iter().map(|path| Log::resolve(path)).collect();
+        let mut now = Inventory::default();
+        let mut outdated = None;
+        for found in listing::list(&logs, &[], &HashSet::new(), &[])? {
+            if found.rotation_of.is_some() {
+                now.rotations.insert(text(&found.path), (found.id, found.stamp));
+            }
+            let Some(name) = found.named.map(|log| text(&logs[log].name)) else { continue };
+            if let Ok((content, change)) = self.examine(&name, &found, input, keys) {
+                now.files.insert(name, content);
+                outdated = outdated.or(change);
+            }
+        }
+        let gone = self.files.keys().find(|name| !now.files.contains_key(*name)).cloned().map(Outdated::Gone);
+        let rotated = (now.rotations != self.rotations).then_some(Outdated::Rotated);
+        Ok((now, gone.or(outdated).or(rotated)))
+    }
+
+    fn examine(
+        &self,
+        name: &str,
+        found: &Candidate,
+        input: &Input,
+        keys: &Keys,
+    ) -> io::Result<(Content, Option<Outdated>)> {
+        let file = found.open()?;
+        let size = found.stamp.size;
+        let mut content = Content { id: found.id, bytes: 0, crc: 0 };
+        let mut outdated = None;
+        if let Some(before) = self.files.get(name) {
+            content.extend(&file, before.bytes.min(size))?;
+            if content != *before {
+                outdated = Some(Outdated::Changed(name.to_owned()));
+            } else if size > before.bytes && !seam::is_clean(&file, Path::new(name), before.bytes, input, keys)? {
+                outdated = Some(Outdated::Continued(name.to_owned()));
+            }
+        }
+        content.extend(&file, size)?;
+        Ok((content, outdated))
+    }
+
+    /// Adds what was appended between the inventory and the reading. False if anything else happened in between.
+    pub fn extend_to(&mut self, read: &[Lag]) -> bool {
+        let by_target = self.files.iter_mut().map(|(name, content)| (Log::resolve(Path::new(name)).target, content));
+        let mut by_target: BTreeMap<PathBuf, &mut Content> = by_target.collect();
+        read.iter().all(|Lag { path, bytes, lag_bytes }| match by_target.get_mut(Path::new(path)) {
+            Some(content) if content.bytes >= *bytes => content.bytes == *bytes,
+            Some(content) => File::open(path).and_then(|file| content.extend(&file, *bytes)).is_ok(),
+            None => lag_bytes == bytes,
+        })
+    }
+}

@@ -1,0 +1,56 @@
+//! Tells whether a file can be read in two runs, by parsing the lines around the cut both with and without it.
+use super::content::read_at;
+use super::inputs::Input;
+use crate::lines::{Lines, is_compressed};
+use crate::parse::{Joiner, Keys, Parsed, Parser, Previous, Settled};
+use metlog_model::time::HOUR;
+use std::fs::File;
+use std::io::{self, Cursor};
+use std::path::Path;
+
+/// How much is parsed of the start of the file, which may have a header, and on each side of the cut.
+const SAMPLE_BYTES: usize = 64 << 10;
+
+/// False if a line or a stack trace goes on after the offset `cut`, or a line there takes its time from one before.
+pub(super) fn is_clean(file: &File, path: &Path, cut: u64, input: &Input, keys: &Keys) -> io::Result<bool> {
+    let mut before = read_at(file, 0, cut.min(SAMPLE_BYTES as u64) as usize)?;
+    if is_compressed(&before)? {
+        return Ok(false);
+    }
+    let start = cut.saturating_sub(SAMPLE_BYTES as u64).max(before.len() as u64);
+    before.extend(read_at(file, start, (cut - start) as usize)?);
+    let after = read_at(file, cut, SAMPLE_BYTES)?;
+    let now = chrono::Utc::now().timestamp_micros();
+    let at_once = messages(vec![[&before[..], &after].concat()], path, input, keys, now)?;
+    Ok(at_once == messages(vec![before, after], path, input, keys, now)?)
+}
+
+/// A description of each message, if each part is read by a run of its own.
+fn messages(parts: Vec<Vec<u8>>, path: &Path, input: &Input, keys: &Keys, mut now: i64) -> io::Result<Vec<String>> {
+    let mut parser = Parser::new(input.parse.clone());
+    parser.set_keys(keys.clone());
+    let whole = parts.concat();
+    let encoding = input.encoding.detect(&whole);
+    let framing = encoding.framing(&whole, parser.reads_json());
+    let mut previous = Previous::default();
+    let mut joiner = Joiner::new(path);
+    let mut offset = 0;
+    let mut found = Vec::new();
+    for part in parts {
+        let mut describe = |parsed: Parsed<'_>| match parsed {
+            Parsed::Text(record) | Parsed::Json(record, _) => {
+                let stated_time = Some(record.timestamp).filter(|time| *time != now);
+                found.push(format!("{stated_time:?} {} {} {}", record.severity, record.logger, record.payload));
+            }
+            Parsed::Statistic(text) => found.push(text.to_owned()),
+        };
+        let mut output = parser.output(&mut previous, now, &mut describe);
+        let mut lines = Lines::new(Box::new(Cursor::new(part)), encoding, framing);
+        while let Some(line) = lines.read(|bytes| offset += bytes.len() as u64)? {
+            joiner.push(line, (), offset, &mut output);
+        }
+        joiner.flush(Settled::ALL, &mut output);
+        now += HOUR;
+    }
+    Ok(found)
+}
