@@ -14,6 +14,7 @@ import urllib.request
 from collections import Counter
 
 import pytest
+from http_stub import Stub
 from metlog_process import Metlog, all_stored, until
 from wire import wire_datagram
 
@@ -257,3 +258,61 @@ def test_servers_with_the_same_rule_notify_once(start, tmp_path):
         until("both know that it is resolved", lambda: not alerts())
         webhook.shutdown()
     assert told == {"firing": 1, "resolved": 1}
+
+
+def test_apis_answer_beside_a_dead_listener_as_far_as_their_clients_can_be_told(start):
+    dead, server = start("dead"), start("server", "up", flush="1s")
+    deliver(server, ["depth:7|g"], server.statsd)
+    promql = "/prometheus/api/v1/query?query=depth"
+    until("the window is closed", lambda: json.loads(server.get(promql))["data"]["result"])
+    dead.kill()
+    for path, expected in [(promql, "'7'"), ("/prometheus/api/v1/label/__name__/values", "depth")]:
+        body = json.loads(server.get(path))
+        assert expected in str(body["data"]) and "the listener dead" in body["warnings"][0]
+    without_warnings = {
+        "/render?format=json&target=stats.gauges.depth&from=-5min": "depth",
+        "/metrics/find?query=stats.gauges.*": "depth",
+        "/api/v2/traces?limit=1": "[]",
+    }
+    for path, expected in without_warnings.items():
+        with request(server, path + "&partial=true") as response:
+            assert expected in response.read().decode() and "the listener dead" in response.headers["metlog-partial"]
+    for path in [*without_warnings, promql + "&strict=true&partial=true"]:
+        with pytest.raises(urllib.error.HTTPError, match="503"):
+            request(server, path)
+    command = [server.binary, "query", "--server", f"127.0.0.1:{server.http}", "--promql", "depth"]
+    assert "partial result" in subprocess.run(command, capture_output=True, text=True, check=True).stderr
+    assert subprocess.run([*command, "--strict"], capture_output=True, check=False).returncode == 1
+
+
+def test_rules_fire_beside_a_dead_listener_unless_its_rows_could_be_the_cause(start, tmp_path):
+    count = "select count(*) from messages where timestamp >= :from and timestamp < :to and payload = '{}'"
+    rules = {
+        "errors": f'sql = "{count.format("error")}"\n[alert]\nthreshold = "> 0"',
+        "silence": f'sql = "{count.format("alive")}"\n[alert]\nthreshold = "< 1"',
+        "depth": 'promql = "depth > 5"\n[alert]',
+        "absence": 'promql = "absent(alive)"\n[alert]',
+    }
+    (tmp_path / "rules").mkdir()
+    for name, text in rules.items():
+        (tmp_path / f"rules/{name}.toml").write_text(text + '\nevery = "1s"\n')
+    dead, busy = start("dead"), start("busy", flush="1s")
+    send(dead, "alive")
+    dead.kill()
+    send(busy, "error")
+    deliver(busy, ["depth:7|g"], busy.statsd)
+    with Stub() as hook:
+
+        def told(status):
+            alerts = [alert for sent in hook.requests for alert in json.loads(sent.body)["alerts"]]
+            return {it["labels"]["rule"]: it["annotations"]["summary"] for it in alerts if it["status"] == status}
+
+        extra = f'{PATIENT}[web]\nreports = "{tmp_path}/rules"\n[alert]\nwebhook = "http://{hook.address}/"\n'
+        server = start("server", "serve", extra)
+        until("they fire", lambda: told("firing").keys() >= {"errors", "depth", "metlog/outage"})
+        assert len(hook.requests) == 3 and all("the listener dead" in text for text in told("firing").values())
+        assert 'metlog_alert_rule_lateness_seconds{rule="silence"}' in server.get("/metrics").decode()
+        assert ">partial<" in server.get("/alerts").decode()
+        start_again(dead)
+        until("the outage ends", lambda: "metlog/outage" in told("resolved") and "absence" in told("firing"))
+        assert "silence" not in told("firing")
