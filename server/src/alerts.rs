@@ -32,7 +32,15 @@ async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, permissions: Permissi
     if let Some(alerts) = alerts {
         let (saved, _) = alerts.silences_for(&permissions, chrono::Utc::now().timestamp_micros()).await;
         silences = saved.into_iter().map(|saved| saved.silence).collect::<Vec<_>>();
-        rules = alerts.seen();
+        let states = alerts.snapshot();
+        for seen in alerts.seen() {
+            let mut rule = json!(seen);
+            if let Some((_, state, _)) = states.iter().find(|(name, ..)| *name == seen.rule) {
+                rule["partial"] = json!(state.gap);
+                rule["notes"] = json!(state.notes);
+            }
+            rules.push(rule);
+        }
         receivers = alerts.receivers_for(&permissions);
     }
     let body = json!({

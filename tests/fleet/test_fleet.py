@@ -290,6 +290,7 @@ def test_rules_fire_beside_a_dead_listener_unless_its_rows_could_be_the_cause(st
     rules = {
         "errors": f'sql = "{count.format("error")}"\n[alert]\nthreshold = "> 0"',
         "silence": f'sql = "{count.format("alive")}"\n[alert]\nthreshold = "< 1"',
+        "text": 'sql = "select max(fields[\'ms\']), count(*) from messages"\n[alert]\nthreshold = 9',
         "depth": 'promql = "depth > 5"\n[alert]',
         "absence": 'promql = "absent(alive)"\n[alert]',
     }
@@ -313,6 +314,7 @@ def test_rules_fire_beside_a_dead_listener_unless_its_rows_could_be_the_cause(st
         assert len(hook.requests) == 3 and all("the listener dead" in text for text in told("firing").values())
         assert 'metlog_alert_rule_lateness_seconds{rule="silence"}' in server.get("/metrics").decode()
         assert ">partial<" in server.get("/alerts").decode()
+        assert "ordered as text" in server.get("/api/alerts").decode()
         start_again(dead)
         until("the outage ends", lambda: "metlog/outage" in told("resolved") and "absence" in told("firing"))
         assert "silence" not in told("firing")

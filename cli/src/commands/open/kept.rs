@@ -1,4 +1,4 @@
-//! The directory of `--data`: a private cache, whose rows are replaced unless they are those that a fresh run would read.
+//! The directory of `--data`: a private cache, whose rows are replaced unless a fresh run would read the same.
 //!
 //! **Invariant.** It deletes only rows that its own record accounts for. In a directory with any others, such as a
 //! server's, it keeps to a subdirectory.

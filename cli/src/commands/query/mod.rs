@@ -76,8 +76,8 @@ pub fn run(options: &QueryOptions) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Plans the queries on an empty warehouse, so that a mistake need not wait for files to be read. Queries from a file or
-/// a pipe are moved into the options, since they may be readable only once.
+/// Plans the queries on an empty warehouse, so that a mistake need not wait for files to be read. Queries from a file
+/// or a pipe are moved into the options, since they may be readable only once.
 ///
 /// # Errors
 /// Those that running them would give.

@@ -230,6 +230,8 @@ pub struct RuleState {
     pub unknown_receiver: Option<String>,
     /// Why its last result was partial.
     pub gap: Option<String>,
+    /// What its last result said about itself, such as that numbers were compared as text.
+    pub notes: Vec<String>,
     /// Where its next evaluation goes on.
     pub examined: Option<Examined>,
 }

@@ -130,7 +130,9 @@ impl Examination<'_> {
         let evaluation = instances(rule, if certainty == Certainty::Nothing { &[] } else { &rows });
         let evaluation = evaluation.map_err(|error| Error::new(ErrorKind::Request, error.to_string()))?;
         let measure = rule.measure(&rows);
-        Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure })
+        let notes = rows.last().into_iter().flat_map(|batch| metlog_engine::notes(batch.schema_ref()));
+        let notes = notes.map(str::to_owned).collect();
+        Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure, notes })
     }
 
     /// If they cannot be read, the alerts go without their texts.

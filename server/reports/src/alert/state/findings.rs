@@ -38,15 +38,17 @@ pub struct Finding {
     /// Why the result is partial.
     pub gap: Option<String>,
     pub measure: Measure,
+    pub notes: Vec<String>,
 }
 
 impl RuleState {
     /// Starts, continues and ends alerts, as far as the finding proves that.
     pub(in crate::alert) fn record(&mut self, rule: &Rule, details: &Details, finding: Finding, now: Micros) {
-        let Finding { end, evaluation, certainty, was_missed, gap, measure, .. } = finding;
+        let Finding { end, evaluation, certainty, was_missed, gap, measure, notes, .. } = finding;
         self.title.clone_from(&rule.title);
         self.evaluated = Some(now);
         self.error = None;
+        self.notes = notes;
         self.value = evaluation.worst;
         let compared = rule.with_own_threshold().unwrap_or_else(|| rule.clone());
         let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());

@@ -104,7 +104,9 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                     td.t { (state_badge(state, rule.is_some() || name == OUTAGE)) @if is_silenced(name) { " " span.badge { "silenced" } } }
                     td.wide {
                         a href=(report_link(request, name)) { (visible(&state.title)) }
-                        @if let Some(why) = state.error.as_ref().or(state.gap.as_ref()) { br; span.note { (visible(why)) } }
+                        @for remark in state.error.iter().chain(&state.gap).chain(&state.notes) {
+                            br; span.note { (visible(remark)) }
+                        }
                     }
                     td.n { @match state.value {
                         Some(value) => { span title=(value) { (rounded(value)) } }
