@@ -81,8 +81,12 @@ pub fn current<T>(objects: Vec<T>, path: impl Fn(&T) -> &IndexPath) -> (Vec<T>, 
     let mut merged: Vec<IndexPath> =
         objects.iter().map(|object| path(object).clone()).filter(|path| path.level > 0).collect();
     // Where deletes are denied, all levels pile up. The few highest objects cover nearly all of them.
-    merged.sort_by_key(|path| std::cmp::Reverse(path.level));
-    objects.into_iter().partition(|object| !merged.iter().any(|merged| merged.covers(path(object))))
+    merged.sort_by(|one, other| one.listener.cmp(&other.listener).then(other.level.cmp(&one.level)));
+    objects.into_iter().partition(|object| {
+        let path = path(object);
+        let first = merged.partition_point(|merged| merged.listener < path.listener);
+        !merged[first..].iter().take_while(|merged| merged.listener == path.listener).any(|merged| merged.covers(path))
+    })
 }
 
 /// A listener's oldest objects to merge next, and the resulting object; `None` if there are few enough. `objects` are

@@ -19,6 +19,11 @@ impl Cover {
         Cover::default().union(&unsorted)
     }
 
+    /// The reverse of [`Cover::from_ranges`].
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = (&str, RangeInclusive<u64>)> {
+        self.0.iter().flat_map(|(listener, all)| all.iter().map(|(first, last)| (listener.as_str(), *first..=*last)))
+    }
+
     /// True if it has this object's listener and segment.
     pub fn contains(&self, path: &ObjectPath) -> bool {
         let Some(ranges) = self.0.get(&path.listener) else { return false };
@@ -82,8 +87,14 @@ impl Cover {
     #[must_use]
     pub fn union(&self, other: &Cover) -> Cover {
         let mut union = self.clone();
+        union.insert_all(other);
+        union
+    }
+
+    /// Like [`Cover::union`], without copying this one.
+    pub(crate) fn insert_all(&mut self, other: &Cover) {
         for (listener, more) in &other.0 {
-            let ranges = union.0.entry(listener.clone()).or_default();
+            let ranges = self.0.entry(listener.clone()).or_default();
             ranges.extend(more);
             ranges.sort_unstable();
             ranges.dedup_by(|(next_first, next_last), (_, last)| {
@@ -94,7 +105,6 @@ impl Cover {
                 is_joined
             });
         }
-        union
     }
 
     /// The segments that are in both.

@@ -4,6 +4,7 @@
 mod cover;
 mod daily;
 mod indexed;
+mod lookup;
 mod losses;
 mod manifest;
 mod moves;
@@ -15,6 +16,7 @@ pub use crate::loss::{Defect, Loss};
 pub use cover::{Cover, Fingerprint};
 pub use daily::{DailyKind, StoredDaily};
 pub use indexed::{IndexedSegments, covered_segments};
+pub(crate) use lookup::Lookup;
 pub use losses::Losses;
 pub use manifest::{
     CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, Checked, Expired, HourState, Manifest, Merged, State, StoredSide,

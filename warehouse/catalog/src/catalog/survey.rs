@@ -5,7 +5,7 @@
 //!
 //! **Invariant.** An object leaves the manifest only if another holds its rows, or its hour has expired. Any other that
 //! is not listed is a loss.
-use super::{Cover, HourState, Losses, Merged, State};
+use super::{Cover, HourState, Lookup, Losses, Merged, State};
 use crate::error::Result;
 use crate::layout::{Kind, MergedId};
 use crate::storage::{Listed, Storage};
@@ -93,21 +93,22 @@ impl HourState {
         let mut damaged: Vec<Listed> =
             listing.extract_if(.., |object| object.meta.size == 0 || self.losses.is_damaged(object)).collect();
 
+        let lookup = Lookup::new(listing);
         let mut arrivals = unknown;
         let mut lost = Vec::new();
         let current = take(&mut self.merged).into_iter().map(|merged| (merged, false));
         for (mut merged, was_lost) in
             current.chain(take(&mut self.losses.merged).into_iter().map(|merged| (merged, true)))
         {
-            let size_in_table = merged.replacement_in(listing).map(|listed| listed.meta.size);
+            let size_in_table = lookup.replacement(&merged).map(|listed| listed.meta.size);
             let is_in_table = size_in_table.is_some();
             // A manifest from before an erasure names side objects that have the erased rows.
             if size_in_table.is_some_and(|size| size != merged.size) {
                 merged.sides.retain(|_, side| side.source.is_some());
             }
-            let has_inputs = || merged.inputs.objects > 0 && merged.is_intact(listing);
+            let has_inputs = || merged.inputs.objects > 0 && lookup.is_intact(&merged);
             if merged.state == State::Copy {
-                expected = expected.union(&merged.cover);
+                expected.insert_all(&merged.cover);
             }
             match merged.state {
                 _ if is_in_table && (was_lost || merged.state == State::Copy) => {
@@ -120,11 +121,12 @@ impl HourState {
                 // The table is older than the manifest.
                 _ if has_inputs() && !listed.includes(&name(&merged)) => expected = expected.without(&name(&merged)),
                 _ => {
-                    expected = expected.union(&name(&merged));
+                    expected.insert_all(&name(&merged));
                     lost.push(merged);
                 }
             }
         }
+        drop(lookup);
         // The later of two comes first.
         arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for merged in arrivals {
@@ -132,7 +134,7 @@ impl HourState {
         }
         lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
 
-        let replaced = self.replacements().fold(Cover::default(), |all, merged| all.union(&merged.cover));
+        let replaced = Cover::from_ranges(self.replacements().flat_map(|merged| merged.cover.ranges()));
         // These objects hold no rows that anybody needs, so their damage is no loss. They are deleted like any others
         // of their kind.
         let is_void = |object: &mut Listed| {

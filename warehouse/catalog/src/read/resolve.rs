@@ -1,5 +1,5 @@
 //! The rule that gives each row of an hour exactly once: from its manifest, its listing and the hot rows to objects.
-use crate::catalog::{Defect, HourState, Loss, Manifest, Merged, State};
+use crate::catalog::{Cover, Defect, HourState, Lookup, Loss, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId, Side};
 use crate::storage::{Listed, Storage};
@@ -8,7 +8,7 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectMeta;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A reader names at most this many of an hour's losses.
 pub(super) const LOSSES_MAX: usize = 16;
@@ -103,8 +103,8 @@ impl Resolver<'_> {
 
     /// True if the query has some of a merged object's rows from a listener.
     pub fn has_hot_rows(&self, merged: &Merged) -> bool {
-        let mut first_segments = self.hot.into_iter().flat_map(|hot| &hot.0);
-        first_segments.any(|(listener, first)| merged.cover.last(listener).is_some_and(|last| last >= *first))
+        let Some(hot) = self.hot else { return false };
+        merged.cover.listeners().any(|(listener, last)| hot.0.get(listener).is_some_and(|first| last >= *first))
     }
 
     /// The copy of a merged object.
@@ -217,14 +217,15 @@ impl Resolver<'_> {
     ) -> Result<Vec<Object>> {
         let mut objects = Vec::new();
         let mut used = Vec::new();
+        let lookup = Lookup::new(listing);
         for merged in &state.merged {
             let object = match merged.state {
-                State::Copy if self.has_hot_rows(merged) || !is_usable(merged) || !merged.is_intact(listing) => {
+                State::Copy if self.has_hot_rows(merged) || !is_usable(merged) || !lookup.is_intact(merged) => {
                     continue;
                 }
                 State::Copy => self.copy(hour, merged),
                 State::Replacing if is_usable(merged) => self.copy(hour, merged),
-                State::Replacing | State::Replaced => match merged.replacement_in(listing) {
+                State::Replacing | State::Replaced => match lookup.replacement(merged) {
                     Some(listed) => self.stored_at(hour, merged, listed.meta.clone()),
                     None => continue,
                 },
@@ -235,10 +236,12 @@ impl Resolver<'_> {
             objects.push(object);
             used.push(merged);
         }
+        let covered = Cover::from_ranges(used.iter().flat_map(|merged| merged.cover.ranges()));
+        let used_ids: BTreeSet<MergedId> = used.iter().map(|merged| merged.id).collect();
         for listed in listing {
             let is_hidden = match Kind::from(&listed.path) {
-                Kind::Original => self.is_hot(&listed.path) || used.iter().any(|it| it.cover.contains(&listed.path)),
-                Kind::Replacement(id) => used.iter().any(|it| it.id == id || it.cover.contains(&listed.path)),
+                Kind::Original => self.is_hot(&listed.path) || covered.contains(&listed.path),
+                Kind::Replacement(id) => used_ids.contains(&id) || covered.contains(&listed.path),
                 Kind::Guard(id) if id.version() <= version || used.iter().any(|it| it.holds(id)) => true,
                 Kind::Guard(_) => return Err(Error::UnknownGuard(listed.path.key())),
             };
