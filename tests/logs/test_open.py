@@ -257,3 +257,30 @@ def test_small_disk_is_enough_or_fails_once(binary, here, tmp_path, size, fits):
     done = subprocess.run(command, capture_output=True, timeout=300, check=False, **here)
     assert (done.returncode, done.stdout.split()) == ((0, ["n", "40000"]) if fits else (1, [])), done.stderr
     assert fits or ("to a directory with room" in done.stderr and len(done.stderr.splitlines()) < 20)
+
+
+def test_times_and_severities_that_are_easily_misread(binary, here, tmp_path):
+    header = "Mar  4 05:06:07 web1 shop[12]: "
+    severities = {
+        header + '{"level":"error","msg":"refused","user":"u1"}': 3,
+        header + "[WARN] slow": 4,
+        header + "level=error msg=refused": 3,
+        header + "E0304 05:06:07.000000 1 cart.go:7] refused": 3,
+        header + "no error was found": 6,
+        '2023-03-04T05:06:07Z {"level":"error","msg":"refused"}': 3,
+        'time,message\n2023-03-04T05:06:07Z,"{""level"":""error""}"': 3,
+        "2023-03-04T05:06:07Z E! [agent] refused": 3,
+        "2023/03/04 05:06:07 cmd/web.go:7:run() [W] slow": 4,
+        '{"time":"2023-03-04T05:06:07Z","level":0,"msg":"started"}': 6,
+        "Sat Mar  4 07:06:07 2023 +02:00 connected": 6,
+        'date=2023-03-03 time=21:06:07 tz="-0800" level="notice"': 5,
+    }
+    for number, line in enumerate(severities):
+        (tmp_path / f"{number:02}").write_text(line + "\n")
+        os.utime(tmp_path / f"{number:02}", (1_680_000_000, 1_680_000_000))  # 28 March 2023
+    rows = query(binary, here, ".", "select timestamp, severity, fields from messages")[0]
+    rows.sort(key=lambda row: row["fields"]["log.file.path"])
+    assert [row["severity"] for row in rows] == list(severities.values())
+    assert {row["timestamp"][:19] for row in rows} == {"2023-03-04T05:06:07"} and rows[0]["fields"]["user"] == "u1"
+    said = query(binary, here, "-", COUNT, stdin='13/03/25 05:06:07 INFO Cart: saved\n{"message":"a","level":40}\n')[1]
+    assert "read as year/month/day" in said and "read as pino's" in said

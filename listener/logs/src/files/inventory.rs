@@ -15,6 +15,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 const BUFFER_BYTES: u64 = 1 << 20;
+/// A file's time gives the year to dates that have none, so one that has moved further is read anew.
+const PAUSE_SECONDS_MAX: i64 = 30 * 86_400;
 
 /// The contents of some files, as checksums.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +32,8 @@ struct Content {
     id: FileId,
     bytes: u64,
     crc: u32,
+    /// In seconds since 1970.
+    modified: i64,
 }
 
 /// Why files must be read anew.
@@ -101,11 +105,12 @@ impl Inventory {
     ) -> io::Result<(Content, Option<Outdated>)> {
         let file = found.open()?;
         let size = found.stamp.size;
-        let mut content = Content { id: found.id, bytes: 0, crc: 0 };
+        let mut content = Content { id: found.id, bytes: 0, crc: 0, modified: found.stamp.modified.0 };
         let mut outdated = None;
         if let Some(before) = self.files.get(name) {
             content.extend(&file, before.bytes.min(size))?;
-            if content != *before {
+            let is_redated = !(0..PAUSE_SECONDS_MAX).contains(&content.modified.saturating_sub(before.modified));
+            if is_redated || (content.id, content.bytes, content.crc) != (before.id, before.bytes, before.crc) {
                 outdated = Some(Outdated::Changed(name.to_owned()));
             } else if size > before.bytes && !seam::is_clean(&file, Path::new(name), before.bytes, input, keys)? {
                 outdated = Some(Outdated::Continued(name.to_owned()));

@@ -7,6 +7,7 @@ use super::start;
 use super::text::require_text;
 use crate::lines::LINE_BYTES_MAX;
 use crate::parse::{Joiner, Parsed, Settled};
+use metlog_model::time::SECOND;
 use std::io;
 
 /// How much of a live file is read before the others get their turn.
@@ -98,6 +99,7 @@ impl Follower {
             self.parsers[input].pattern = self.treatment.pattern(&self.options.inputs[input]);
         }
         self.parsers[input].set_keys(keys);
+        self.parsers[input].times.written_at = entry.stamp.modified.0.checked_mul(SECOND);
         let opened = file.and_then(|file| {
             let encoding = self.options.inputs[input].encoding;
             let reader = Reader::open(&file, &entry.position, end, encoding, self.parsers[input].reads_json())?;

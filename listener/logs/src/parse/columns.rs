@@ -77,6 +77,10 @@ pub fn is_of_pino(fields: &Fields) -> bool {
     }
 }
 
+fn is_like_slog(fields: &Fields) -> bool {
+    matches!(leading_keys(fields), ["time", "level", _]) && fields.get("msg").is_some()
+}
+
 /// The column that a key may stand for, and its rank: the lowest with a readable value wins, and then the first.
 pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
     let has = |key: &str| fields.get(key).is_some();
@@ -186,6 +190,8 @@ pub struct ColumnValues {
     pub time: Option<Time>,
     pub severity: Option<u8>,
     pub has_message: bool,
+    /// The severity is a number of pino's, in a line that is not like pino's.
+    pub has_doubtful_scale: bool,
 }
 
 /// Moves fields of the record into its columns. A value that cannot be read stays a field.
@@ -229,9 +235,16 @@ pub fn extract(
                     _ if SEVERITY_NUMBERS.contains(&key) => severity::of_opentelemetry(value),
                     _ if is_nextcloud => severity::of_nextcloud(value),
                     _ if line.is_of_pino && at == 0 => severity::of_pino(value, record.fields.get("pid").is_some()),
+                    "level" if value.len() <= 2 && is_like_slog(&record.fields) => severity::of_slog(value),
                     _ => severity::of_field(value),
                 };
-                severity.map(|severity| found.severity = Some(severity.number()))
+                severity.map(|severity| {
+                    found.severity = Some(severity.number());
+                    found.has_doubtful_scale = key == "level"
+                        && matches!(value, "20" | "30" | "40" | "50")
+                        && !line.is_of_pino
+                        && record.fields.get("v").is_none();
+                })
             }
             // Traefik's access log has such a message.
             Column::Message if key == "msg" && value.is_empty() => continue,
@@ -268,11 +281,13 @@ pub fn extract(
     found
 }
 
-/// Completes a time of day with the date in another field.
+/// Completes a time of day with the date in another field, and with the offset that FortiGate has in a third.
 fn with_date<'v>(time: &'v str, fields: &Fields) -> Cow<'v, str> {
     let is_time_of_day = time.bytes().take(3).any(|byte| byte == b':');
     let date = is_time_of_day.then(|| fields.iter().find(|(key, _)| key.eq_ignore_ascii_case("date"))).flatten();
-    date.map_or(time.into(), |(_, date)| format!("{date} {time}").into())
+    let Some((_, date)) = date else { return time.into() };
+    let offset = fields.get("tz").filter(|zone| zone.starts_with(['+', '-']) && !time.contains(['+', '-', 'Z']));
+    format!("{date} {time} {}", offset.unwrap_or_default()).trim_end().to_owned().into()
 }
 
 /// The severity of a line that has no key for one. The keys that show it mean more than that, so they stay fields.

@@ -48,6 +48,10 @@ pub(crate) struct MoreCounts {
     pub misdated: u64,
     /// Messages whose time would be another if the number after it were taken for its offset.
     pub doubtful_offsets: u64,
+    /// Messages whose date would be more recent if it began with the day.
+    pub doubtful_orders: u64,
+    /// Messages whose level is a number that means something else to Python than to pino.
+    pub doubtful_scales: u64,
     /// Structured lines that lack a key which the user has named.
     pub keyless: u64,
     /// Lines of a table that are no rows.
@@ -123,6 +127,12 @@ impl Tally {
         let with_advice = remarks([
             (counts.without_time, HAS, "an invalid time: the current time was used: see --time-format and --time-zone"),
             (counts.without_severity, HAS, "an unknown severity: the default was used: see --severity-key"),
+            (more.doubtful_orders, HAS, "a date that was read as year/month/day: for other orders, see --time-format"),
+            (
+                more.doubtful_scales,
+                HAS,
+                "a level that was read as pino's, in which 40 is a warning: see --severity-key",
+            ),
             (undated, HAS, undated_text),
             (more.inherited, HAS, "no date and time: that of the line before was used"),
         ]);
@@ -136,7 +146,7 @@ impl Tally {
         }
     }
 
-    fn numbers(&mut self) -> [&mut u64; 18] {
+    fn numbers(&mut self) -> [&mut u64; 20] {
         let Counts {
             json,
             texts,
@@ -149,8 +159,18 @@ impl Tally {
             without_severity,
             truncated,
         } = &mut self.counts;
-        let MoreCounts { undated, inherited, misdated, doubtful_offsets, keyless, misfits, titles, overflows } =
-            &mut self.more;
+        let MoreCounts {
+            undated,
+            inherited,
+            misdated,
+            doubtful_offsets,
+            doubtful_orders,
+            doubtful_scales,
+            keyless,
+            misfits,
+            titles,
+            overflows,
+        } = &mut self.more;
         [
             json,
             texts,
@@ -166,6 +186,8 @@ impl Tally {
             inherited,
             misdated,
             doubtful_offsets,
+            doubtful_orders,
+            doubtful_scales,
             keyless,
             misfits,
             titles,

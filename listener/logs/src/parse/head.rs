@@ -165,6 +165,14 @@ impl Head {
         Some(if is_sparks { read(&format!("20{time}")) } else { read(time) })
     }
 
+    /// A time like Spark's, as it would be meant if it began with the day and not the year.
+    pub fn time_with_day_first(&self, lines: &str) -> Option<String> {
+        let (start, end) = self.time.filter(|_| matches!(self.layout.parts, [Part::TimeLike(SPARK_TIME), ..]))?;
+        let text = examined(lines);
+        let time = text.get(start..end)?;
+        Some(format!("20{}/{}/{}{}", &time[6..8], &time[3..5], &time[..2], &time[8..]))
+    }
+
     /// The time together with a number after it that may be its offset, as in `05:06:07 +07 app started`. It may also
     /// begin the message, as in `05:06:07 +07 degrees`.
     pub fn time_with_doubtful_offset(&self, lines: &str) -> Option<String> {

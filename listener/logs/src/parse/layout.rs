@@ -92,7 +92,7 @@ const fn layout(name: &'static str, sequel: Sequel, parts: &'static [Part]) -> L
 
 /// The first that matches wins.
 #[rustfmt::skip]
-pub static LAYOUTS: [Layout; 28] = [
+pub static LAYOUTS: [Layout; 30] = [
     layout("Monolog",           Sequel::Joined,  &[Time, Text("] "), NameBefore('.'), Capitals, Text(":")]),
     layout("Celery",            Sequel::Joined,  &[Time, Text(": "), Capitals, Text("/")]),
     layout("PHP's log",         Sequel::Joined,  &[Time, Text("] PHP "), PHP]),
@@ -105,6 +105,8 @@ pub static LAYOUTS: [Layout; 28] = [
     layout("PostgreSQL",        Sequel::Joined,  &[Time, PostgresLevel]),
     layout("time and severity as a word", Sequel::Unknown, &[Time, Gap, LevelAsWord]),
     layout("time, names and severity", Sequel::Unknown, &[Time, LevelAfterColumns(3)]),
+    layout("Telegraf",          Sequel::Unknown, &[Time, Space, LETTER, Text("! ")]),
+    layout("Gitea",             Sequel::Unknown, &[Time, Space, Word, Text(" ["), LETTER, Text("] ")]),
     layout("time",              Sequel::Unknown, &[Time]),
     layout("MySQL's slow query", Sequel::Joined, &[Text(SLOW_QUERY_TIME), Time]),
     layout("MySQL's next slow query", Sequel::Joined, &[Text(SLOW_QUERY_USER)]),

@@ -201,7 +201,8 @@ pub struct Parser {
     service: Option<String>,
     pub(crate) pattern: Option<Regex>,
     keys: Keys,
-    times: TimeReader,
+    pub(crate) times: TimeReader,
+    inner: read::Inner,
     metlog: metlog::Reader,
     pub(crate) record: Record,
     /// The last line that was not Metlog JSON stated a time without a zone.
@@ -237,6 +238,7 @@ impl Parser {
             pattern,
             keys: Keys::default(),
             times: TimeReader::new(time_format.as_deref(), zone),
+            inner: read::Inner::default(),
             metlog: metlog::Reader::new(),
             record: Record::default(),
             is_local: false,

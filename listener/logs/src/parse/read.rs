@@ -1,4 +1,8 @@
 //! Fills a parser's record from text that is not Metlog JSON: by a pattern, in a format, or as it is.
+mod inner;
+
+pub use inner::Inner;
+
 use super::access::{self, combined, patterns};
 use super::head::{Head, Shown, without_colours};
 use super::options::{Format, Multiline};
@@ -196,6 +200,7 @@ impl Parser {
         };
         more.keyless += u64::from(keys.named().any(|(key, _)| record.fields.get(key).is_none()));
         let found = columns::extract(record, line, column_of, read_time, counts);
+        more.doubtful_scales += u64::from(found.has_doubtful_scale);
         access::complete(&mut record.fields);
         found
     }
@@ -215,7 +220,8 @@ impl Parser {
             // Unlike the line, JSON is the same for any separator, and privacy rules for fields reach into it.
             record.payload = request.unwrap_or_else(|| json::object(&record.fields));
         }
-        Some((found.time, found.severity))
+        let of_cell = || found.has_message.then(|| self.inner.severity(&record.payload, &self.keys, &self.times))?;
+        Some((found.time, found.severity.or_else(of_cell)))
     }
 
     fn read_json(&mut self, lines: &str, context: Context) -> Option<Stated> {
@@ -245,7 +251,7 @@ impl Parser {
         if let Some(stated) = format.allows(Format::Json).then(|| self.read_json(lines, context)).flatten() {
             return Some((Format::Json, stated));
         }
-        let Parser { record, scratch, times, counts, keys, format_name, .. } = self;
+        let Parser { record, scratch, times, counts, keys, inner, format_name, .. } = self;
         let runtime = context.is_in_container.then_some(context.now);
         let read_time = |text: &str| times.read_or(text, context.now, context.before, runtime);
         let (first, rest) = split_first(lines);
@@ -262,11 +268,13 @@ impl Parser {
         }
         record.fields.clear();
         if format.allows(Format::Syslog)
-            && let Some((stated, layout)) = syslog::read(first, format == Format::Syslog, context, times, record)
+            && let Some(((time, priority), layout)) =
+                syslog::read(first, format == Format::Syslog, context, times, record)
         {
             *shown = layout;
             // HAProxy usually logs through syslog.
             patterns::read(&record.payload, &mut record.fields);
+            let stated = (time, priority.or_else(|| inner.unpack(record, keys, times)));
             record.payload.push_str(rest);
             *format_name = "syslog";
             return Some((Format::Syslog, stated));
@@ -328,6 +336,9 @@ impl Parser {
         if let Some((head, local)) = head.zip(time.filter(|time| time.is_local)) {
             let with_offset = head.time_with_doubtful_offset(&text.lines).and_then(|time| read_time(&time));
             self.more.doubtful_offsets += u64::from(with_offset.is_some_and(|other| other.micros != local.micros));
+            let other_order = head.time_with_day_first(&text.lines).and_then(|time| read_time(&time));
+            let likelier = local.micros + 1..=self.times.latest(context.now);
+            self.more.doubtful_orders += u64::from(other_order.is_some_and(|other| likelier.contains(&other.micros)));
         }
         let inherited = previous.timestamp.map(|micros| Time { micros, is_local: false });
         let inherited = inherited.filter(|_| !is_message && !context.is_in_container);
@@ -335,7 +346,13 @@ impl Parser {
             previous.timestamp = time.map(|time| time.micros);
             // Go's `log`, and many a script, write no level even for a panic.
             let implied = || trace::has_stack_trace(split_first(&text.lines).1).then_some(Severity::ERROR);
-            previous.severity = severity.or_else(implied).map(Severity::number);
+            // `kubectl logs --timestamps` puts its time before a program's whole line.
+            let inner = || {
+                let (time, line) = text.lines.split_once(' ')?;
+                (time.ends_with('Z')).then(|| self.inner.severity(line, &self.keys, &self.times))?
+            };
+            previous.severity =
+                severity.map(Severity::number).or_else(inner).or_else(|| implied().map(Severity::number));
         } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
             previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
             previous.in_stack_trace = true;

@@ -68,6 +68,16 @@ pub fn of_nextcloud(text: &str) -> Option<Severity> {
     all.get(text.parse::<usize>().ok()?).copied()
 }
 
+/// Go's slog counts in fours from 0 for information. Its 4 is a warning in syslog too.
+pub fn of_slog(text: &str) -> Option<Severity> {
+    match text {
+        "-8" | "-4" => Some(Severity::DEBUG),
+        "0" => Some(Severity::INFORMATIONAL),
+        "8" => Some(Severity::ERROR),
+        _ => of_field(text),
+    }
+}
+
 /// Python counts from 10 for debugging to 50 for critical errors.
 pub fn of_python(text: &str) -> Option<Severity> {
     Some(match text.parse::<u8>().ok()? {

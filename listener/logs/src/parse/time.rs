@@ -117,6 +117,8 @@ pub struct TimeReader {
     is_usual: bool,
     /// For timestamps without a zone.
     zone: Zone,
+    /// When the file was last written, if the lines are a file's.
+    pub(crate) written_at: Option<i64>,
 }
 
 impl TimeReader {
@@ -127,7 +129,12 @@ impl TimeReader {
             Some(format) => compile(format).into_iter().collect(),
             None => USUAL.into_iter().filter_map(compile).collect(),
         };
-        TimeReader { formats, is_usual: format.is_none(), zone }
+        TimeReader { formats, is_usual: format.is_none(), zone, written_at: None }
+    }
+
+    /// The latest that a date without a year can be. Some archives and images date all their files 1970 or 1980.
+    pub(super) fn latest(&self, now: i64) -> i64 {
+        self.written_at.filter(|at| (TEN_DIGITS_SINCE..now).contains(at)).unwrap_or(now) + AHEAD_MICROSECONDS
     }
 
     /// Parses a time; `None` if the text is invalid or a listener would refuse it. `now` supplies a
@@ -163,7 +170,7 @@ impl TimeReader {
 
     /// The time of a syslog line, by the rules of [`TimeReader::read`]. Those of a socket assume that it was just sent.
     pub fn read_syslog(&self, time: syslog::Time, now: i64, previous: Option<i64>) -> Option<Time> {
-        let Some(local) = time.local(now + AHEAD_MICROSECONDS) else {
+        let Some(local) = time.local(self.latest(now)) else {
             return Some(Time { micros: time.resolve(&Utc, now)?, is_local: false });
         };
         // The first line of a request has none before it, but may have been written just now.
@@ -218,11 +225,11 @@ impl TimeReader {
         if parsed.year().or(parsed.year_mod_100()).or(parsed.isoyear()).is_some() {
             return resolve(&parsed);
         }
-        let latest_year = DateTime::from_timestamp_micros(now + AHEAD_MICROSECONDS)?.year();
+        let latest_year = DateTime::from_timestamp_micros(self.latest(now))?.year();
         (0..=YEARS_BACK).find_map(|back| {
             let mut parsed = parsed.clone();
             parsed.set_year(i64::from(latest_year - back)).ok()?;
-            resolve(&parsed).filter(|(time, _)| *time <= now + AHEAD_MICROSECONDS)
+            resolve(&parsed).filter(|(time, _)| *time <= self.latest(now))
         })
     }
 

@@ -15,7 +15,7 @@ static TIME: LazyLock<Regex> = LazyLock::new(|| {
           | \x20(?:UTC|GMT)[+-]\d\d?(?::?\d\d)?\b | \x20(?:ZONES)\b
           | \x20(?:Africa|America|Asia|Atlantic|Australia|Etc|Europe|Indian|Pacific)/[\w/+-]+ )?
       | [A-Z][a-z]{2}\x20[A-Z][a-z]{2}\x20[\x20\d]?\d\x20\d\d:\d\d:\d\d(?:\.\d+)? (?:\x20[AP]M)?
-        (?: \x20(?:ZONES|[A-Z]{3,5}|[+-]\d\d(?::?\d\d)?)\x20\d{4} | \x20\d{4} (?:\x20(?:ZONES|[+-]\d{4})\b)? )
+        (?: \x20(?:ZONES|[A-Z]{3,5}|[+-]\d\d(?::?\d\d)?)\x20\d{4} | \x20\d{4} (?:\x20(?:ZONES|[+-]\d\d:?\d\d)\b)? )
       | \d\d[01]\d[0-3]\d\x20[0-2]\d[0-5]\d[0-5]\d\b
       | 1\d{9}\.\d{3,9}\b | 1\.\d{6,}e\+09\b
       | \d\d:\d\d:\d\d (?:[.,]\d+)?
@@ -28,7 +28,7 @@ static YEAR_LAST: LazyLock<Regex> = LazyLock::new(|| {
     compile(
         r"(?x-u) ^(
         [A-Z][a-z]{2}\x20[\x20\d]?\d\x20\d\d:\d\d:\d\d(?:\.\d+)? (?:\x20[AP]M)? (?:\x20(?:ZONES))?
-        \x20(?:199\d|200[1-9]|20[1-3]\d) (?:\x20(?:ZONES|[+-]\d{4}))?
+        \x20(?:199\d|200[1-9]|20[1-3]\d) (?:\x20(?:ZONES|[+-]\d\d:?\d\d))?
     ) (?: [\s\]:,|] | $ )",
     )
 });
