@@ -566,27 +566,14 @@ def test_an_authoritys_certificate_on_a_gateway_is_explained(site, tmp_path):
     wait_for_problem(site.host("web", urls=urls, environment={"SSL_CERT_FILE": str(certificate)}), "CA:FALSE")
 
 
-def test_a_gateway_that_knows_no_streams_gets_them_in_each_message(site):
+def test_the_labels_of_a_stream_are_forwarded_once(site):
     gateway = site.gateway()
-    passed_on, label = gateway.proxy.handle, b"a-label-of-the-stream"
-
-    def copies(envelope):
-        return unpack(envelope)[1].count(label)
-
-    def handle(method, path, headers, body):
-        """Has a segment with streams stored, as by a newer gateway whose response is lost, and then refuses it."""
-        response = passed_on(method, path, headers, body)
-        if path.endswith("/segment") and copies(body) == 1:
-            return 422, b'{"error": {"kind": "undecodable", "message": "this gateway reads 0 messages"}}'
-        return response
-
-    gateway.proxy.handle = handle
     host = site.host("web", gateway)
-    for lines in ("ab", "cde"):
-        body = {"streams": [{"stream": {"pod": label.decode()}, "values": [[str(time.time_ns()), it] for it in lines]}]}
-        status, _ = request(host.intake, "/loki/api/v1/push", {"Content-Type": "application/json"}, json.dumps(body))
-        assert status == 204
-        all_stored(host)
-    assert [copies(body) for _, _, body in gateway.proxy.segments if copies(body)] == [1, 2, 3]
-    assert site.stored() == {"web": list("abcde")}, "both forms are the same segment"
-    assert site.stored(column="fields") == {"web": [[("pod", label.decode())]] * 5}
+    label = "a-label-of-the-stream"
+    body = {"streams": [{"stream": {"pod": label}, "values": [[str(time.time_ns()), line] for line in "abc"]}]}
+    status, _ = request(host.intake, "/loki/api/v1/push", {"Content-Type": "application/json"}, json.dumps(body))
+    assert status == 204
+    all_stored(host)
+    assert max(unpack(body)[1].count(label.encode()) for _, _, body in gateway.proxy.segments) == 1
+    assert site.stored() == {"web": list("abc")}
+    assert site.stored(column="fields") == {"web": [[("pod", label)]] * 3}

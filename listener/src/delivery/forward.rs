@@ -2,7 +2,7 @@
 //! their content.
 use super::store::history;
 use super::{BACKOFF, SinkStates, blocking, note, pass_over, set_aside, set_aside_unreadable, wait};
-use crate::journal::envelope::{self, Form};
+use crate::journal::envelope;
 use crate::pipeline::{Outbox, Syncer};
 use bytes::Bytes;
 use metlog_runtime::backoff::Backoff;
@@ -14,17 +14,16 @@ use metlog_sink::{Receipt, SinkError};
 use std::io;
 use std::sync::Arc;
 
-/// Forwards the next sealed segment; false if there is none. `form` changes for good once a gateway cannot read one.
+/// Forwards the next sealed segment; false if there is none.
 pub async fn segment(
     outbox: &Arc<Outbox>,
     syncer: &Arc<Syncer>,
     sink: &mut Forward,
-    form: &mut Form,
     states: &SinkStates,
 ) -> io::Result<bool> {
     let Some(number) = outbox.next_segment(NAME) else { return Ok(false) };
     let expected = outbox.expected(number);
-    let (is_refused, unreadable) = match send(outbox, syncer, number, sink, form, states).await {
+    let (is_refused, unreadable) = match send(outbox, syncer, number, sink, states).await {
         Ok(Ok(stored)) => (false, expected.saturating_sub(stored)),
         Ok(Err(error)) => {
             set_aside(outbox, number, NAME, expected, &format!("every gateway refused it: {error}"))?;
@@ -44,7 +43,6 @@ async fn send(
     syncer: &Arc<Syncer>,
     number: u64,
     sink: &mut Forward,
-    form: &mut Form,
     states: &SinkStates,
 ) -> io::Result<Result<u64, SinkError>> {
     // Every start and stop seals one, and must not wait for a gateway because of it.
@@ -57,10 +55,9 @@ async fn send(
         let syncer = syncer.clone();
         let messages = attempts.messages;
         let history = history(sink.owner(), number);
-        let packed_form = *form;
-        let packed = blocking(outbox, move |outbox| pack(outbox, &syncer, number, messages, history, packed_form));
+        let packed = blocking(outbox, move |outbox| pack(outbox, &syncer, number, messages, history));
         let envelope = Bytes::from(packed.await?);
-        match offer(outbox, envelope, &mut attempts, sink, form, states).await? {
+        match offer(outbox, envelope, &mut attempts, sink, states).await? {
             Offered::Stored => return Ok(Ok(messages)),
             Offered::Unstorable(error) => return Ok(Err(error)),
             Offered::Outdated => {}
@@ -82,7 +79,7 @@ enum Offered {
     Stored,
     /// Every gateway has refused it for good.
     Unstorable(SinkError),
-    /// The name, the count or the form has changed, so the segment must be packed again.
+    /// The name or the count has changed, so the segment must be packed again.
     Outdated,
 }
 
@@ -92,7 +89,6 @@ async fn offer(
     envelope: Bytes,
     attempts: &mut Attempts,
     sink: &mut Forward,
-    form: &mut Form,
     states: &SinkStates,
 ) -> io::Result<Offered> {
     let Attempts { number, messages, .. } = *attempts;
@@ -117,10 +113,6 @@ async fn offer(
                 return Ok(Offered::Outdated);
             }
         }
-        if refused.kinds.contains(&Kind::Undecodable) && *form == Form::Journaled {
-            *form = Form::Flat;
-            return Ok(Offered::Outdated);
-        }
         if refused.kinds.iter().all(|kind| *kind == Kind::Unstorable) {
             let error = SinkError::set_aside(refused);
             note(states, NAME, &Err(error.clone()));
@@ -141,15 +133,8 @@ async fn offer(
 ///
 /// A gateway may finish an attempt after the host has restarted and had the segment stored again, so both must have the
 /// same content. Without the sync, a power cut could change where the segment ends.
-pub fn pack(
-    outbox: &Outbox,
-    syncer: &Syncer,
-    number: u64,
-    messages: u64,
-    history: History,
-    form: Form,
-) -> io::Result<Vec<u8>> {
+pub fn pack(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64, history: History) -> io::Result<Vec<u8>> {
     // A disk that cannot sync is reported elsewhere, and is all the more reason to get the segment off it.
     syncer.sync();
-    envelope::pack(&outbox.cold(number)?, &outbox.stored_name(), messages, history, form)
+    envelope::pack(&outbox.cold(number)?, &outbox.stored_name(), messages, history)
 }

@@ -80,7 +80,6 @@ pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: Box<dyn Sin
 async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn Sink>, states: SinkStates) {
     let mut progress = outbox.watch();
     let mut cursor = (0, 0);
-    let mut form = Default::default();
     let mut probe = Probe::new();
     let look_interval = match sink.destination() {
         Destination::Parquet(store) => Some(store::look_interval(store)),
@@ -95,9 +94,7 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
         progress.borrow_and_update();
         let served = match (sink.role(), sink.destination()) {
             (Role::Windows, _) => windows(&outbox, &mut *sink, &states, &mut cursor).await,
-            (_, Destination::Gateways(gateways)) => {
-                forward::segment(&outbox, &syncer, gateways, &mut form, &states).await
-            }
+            (_, Destination::Gateways(gateways)) => forward::segment(&outbox, &syncer, gateways, &states).await,
             (_, Destination::Parquet(_) | Destination::Other) => segment(&outbox, &syncer, &mut *sink, &states).await,
         };
         match served {

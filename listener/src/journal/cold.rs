@@ -1,6 +1,5 @@
 //! A segment whose rows are only in the journal: its bytes and those of its start state, which stay readable after the
 //! files are deleted, and their decoding, which may happen in another process.
-use crate::journal::reader::Reader;
 use crate::journal::replay::{self, Collected, Sealed};
 use crate::journal::segment::Segment;
 use crate::journal::state_file;
@@ -75,10 +74,9 @@ impl Cold {
         super::origin::of(self.segment()?, self.sealed, messages, history)
     }
 
-    /// Passes on its bytes in pieces; those of the segment [without streams](super::flatten) if `is_flat`.
-    pub(super) fn write(&self, is_flat: bool, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-        let reader = if is_flat { Reader::new(self.segment()?)? } else { None };
-        let end = if reader.is_some() { self.state_bytes()? } else { self.bytes()? };
+    /// Passes on its bytes in pieces.
+    pub(super) fn write(&self, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+        let end = self.bytes()?;
         let mut piece = vec![0; PIECE_BYTES];
         let mut at = 0;
         while at < end {
@@ -91,7 +89,7 @@ impl Cold {
                 }
             }
         }
-        reader.map_or(Ok(()), |reader| super::flatten::write(reader, take))
+        Ok(())
     }
 
     pub(super) fn state_bytes(&self) -> io::Result<u64> {

@@ -27,8 +27,8 @@ pub struct Label {
     pub sealed: Option<Sealed>,
     #[serde(default)]
     pub history: History,
-    /// That of the host's file, if the segment is flat. Without it, a retry in the other form would look like another
-    /// segment with the same number.
+    /// That of the host's file. Older hosts send it with a segment that they have rewritten without streams, which
+    /// would otherwise look like another segment with the same number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprint: Option<Fingerprint>,
     pub state_bytes: u64,
@@ -37,7 +37,7 @@ pub struct Label {
 }
 
 impl Label {
-    /// The origin of the rows in the segment that follows it, which is the same for each [`Form`].
+    /// The origin of the rows in the segment that follows it.
     ///
     /// # Errors
     /// If the label has no fingerprint, and that is not a segment.
@@ -49,34 +49,11 @@ impl Label {
     }
 }
 
-/// How a segment is sent.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Form {
-    /// As the journal has it.
-    #[default]
-    Journaled,
-    /// [Without streams](super::flatten), which every gateway reads.
-    Flat,
-}
-
 /// Compresses a segment from its files, a piece at a time.
 ///
 /// # Errors
 /// If they cannot be read.
-pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History, form: Form) -> io::Result<Vec<u8>> {
-    let is_flat = form == Form::Flat;
-    let mut bytes = if is_flat { 0 } else { cold.bytes()? };
-    if is_flat {
-        cold.write(true, |piece| {
-            bytes += piece.len() as u64;
-            Ok(())
-        })?;
-    }
-    let fingerprint = match is_flat.then(|| cold.origin(messages, History::Own)).transpose() {
-        // What is not a segment is sent as it is, and refused by the gateway.
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
-        origin => origin?.map(|origin| origin.fingerprint),
-    };
+pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io::Result<Vec<u8>> {
     let label = Label {
         version: VERSION,
         listener: listener.to_owned(),
@@ -84,14 +61,14 @@ pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History, form: 
         messages,
         sealed: cold.sealed,
         history,
-        fingerprint,
+        fingerprint: None,
         state_bytes: cold.state_bytes()?,
-        bytes,
+        bytes: cold.bytes()?,
     };
     let mut frame = zstd::Encoder::new(Vec::new(), LEVEL)?;
     frame.include_checksum(true)?;
     writeln!(frame, "{}", serde_json::to_string(&label)?)?;
-    cold.write(is_flat, |piece| frame.write_all(piece))?;
+    cold.write(|piece| frame.write_all(piece))?;
     frame.finish()
 }
 
@@ -139,7 +116,7 @@ mod tests {
     use crate::journal::record::{Builder, Framing, code};
 
     /// The bytes of a segment with one record of logs as a gateway gets them, and the fingerprint that it finds.
-    fn received(datagram: &[u8], form: Form) -> (Vec<u8>, Fingerprint) {
+    fn received(datagram: &[u8]) -> (Vec<u8>, Fingerprint) {
         let framing = Framing::salted(0x0102_0304_0506_0708);
         let mut record = Builder::default();
         record.begin(code::LOGS);
@@ -149,7 +126,7 @@ mod tests {
         file.write_all(&framing.head()).unwrap();
         file.write_all(record.finish(framing, 1)).unwrap();
         let cold = Cold::stateless(file.path(), 1, Sealed { until: 0, serial: 0, by_start: false }).unwrap();
-        let envelope = pack(&cold, "host", 1, History::Own, form).unwrap();
+        let envelope = pack(&cold, "host", 1, History::Own).unwrap();
         let opened = Opened::new(&envelope).unwrap();
         let label = opened.label.clone();
         let segment = opened.content().unwrap().split_off(label.state_bytes as usize);
@@ -159,12 +136,9 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_depends_on_the_content_and_not_on_the_form() {
-        let (journaled, of_journaled) = received(b"one", Form::Journaled);
-        let (flat, of_flat) = received(b"one", Form::Flat);
-        assert_ne!(journaled, flat);
-        assert_eq!(of_journaled, of_flat);
-        assert_eq!(of_flat.bytes, journaled.len() as u64);
-        assert_ne!(of_flat, received(b"two", Form::Flat).1);
+    fn a_fingerprint_depends_on_the_content() {
+        let (segment, fingerprint) = received(b"one");
+        assert_eq!(fingerprint.bytes, segment.len() as u64);
+        assert_ne!(fingerprint, received(b"two").1);
     }
 }

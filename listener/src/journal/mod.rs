@@ -11,7 +11,6 @@ pub mod begin;
 pub(crate) mod cold;
 pub(crate) mod dump;
 pub(crate) mod envelope;
-mod flatten;
 pub(crate) mod ordered;
 pub(crate) mod origin;
 pub(crate) mod reader;

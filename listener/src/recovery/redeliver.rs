@@ -193,8 +193,7 @@ async fn write(
 ) -> Result<(), Unstored> {
     match store.destination() {
         Destination::Gateways(gateways) => {
-            let envelope = envelope::pack(cold, &batch.listener, messages, history, envelope::Form::Flat)
-                .map_err(SinkError::retry)?;
+            let envelope = envelope::pack(cold, &batch.listener, messages, history).map_err(SinkError::retry)?;
             gateways.send(envelope.into(), messages).await.map_err(|refused| {
                 if refused.kinds.contains(&Kind::Reused) { Unstored::Reused } else { SinkError::retry(refused).into() }
             })

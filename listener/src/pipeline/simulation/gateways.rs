@@ -101,21 +101,14 @@ impl World {
         let messages = self.pipeline.outbox.expected(number);
         match self.fault {
             Fault::UnsyncedEnvelope => {
-                envelope::pack(&outbox.cold(number).unwrap(), "test", messages, History::Own, Default::default())
-                    .unwrap()
+                envelope::pack(&outbox.cold(number).unwrap(), "test", messages, History::Own).unwrap()
             }
             // As if a gateway stored under a name of its own.
-            Fault::GatewaysName if self.random.random_range(0..2) == 0 => envelope::pack(
-                &outbox.cold(number).unwrap(),
-                "test.0123456789ab",
-                messages,
-                History::Own,
-                Default::default(),
-            )
-            .unwrap(),
+            Fault::GatewaysName if self.random.random_range(0..2) == 0 => {
+                envelope::pack(&outbox.cold(number).unwrap(), "test.0123456789ab", messages, History::Own).unwrap()
+            }
             _ => {
-                let envelope =
-                    pack(outbox, &self.pipeline.syncer, number, messages, History::Own, Default::default()).unwrap();
+                let envelope = pack(outbox, &self.pipeline.syncer, number, messages, History::Own).unwrap();
                 self.note_durable();
                 envelope
             }
