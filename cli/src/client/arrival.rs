@@ -8,7 +8,6 @@ use crate::config::PORT_QUERY;
 use crate::failure::Failure;
 use crate::output::plural::{counted, verb};
 use metlog_model::wire::limits::PORT_METLOG;
-use reqwest::{Response, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -31,11 +30,9 @@ pub struct Arrival {
 
 /// A sender as the server sees it. All zero for an unknown sender.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-pub struct Row {
+struct Row {
     /// Distinct datagrams accepted.
-    pub datagrams: u64,
-    /// Duplicate datagrams, which were not accepted again.
-    pub duplicates: u64,
+    datagrams: u64,
 }
 
 /// What the server counted when sending began.
@@ -98,42 +95,23 @@ impl Arrival {
     }
 
     /// How the server sees a sender.
-    ///
-    /// # Errors
-    /// If the server does not respond.
-    pub fn row(&self, sender: u64) -> Result<Row, Failure> {
-        #[derive(Deserialize)]
-        struct Named {
-            sender: String,
-            #[serde(flatten)]
-            row: Row,
-        }
-        let sender = format!("{sender:016x}");
-        // An older server returns all senders.
-        let rows: Vec<Named> = self.get("/api/senders", &[("sender", &sender)])?;
-        Ok(rows.into_iter().find(|row| row.sender == sender).map(|named| named.row).unwrap_or_default())
+    fn row(&self, sender: u64) -> Result<Row, Failure> {
+        let rows: Vec<Row> = self.get("/api/senders", &[("sender", &format!("{sender:016x}"))])?;
+        Ok(rows.first().copied().unwrap_or_default())
     }
 
-    /// The sender's sequence numbers, starting at `from`, that are on the server's disk; `None` if the server is too old
-    /// to tell.
+    /// The sender's sequence numbers, starting at `from`, that are on the server's disk.
     ///
     /// # Errors
     /// If the server does not respond.
-    pub fn synced(&self, sender: u64, from: u64) -> Result<Option<Vec<u64>>, Failure> {
+    pub fn synced(&self, sender: u64, from: u64) -> Result<Vec<u64>, Failure> {
         #[derive(Deserialize)]
         struct Synced {
-            synced: Option<Vec<u64>>,
+            synced: Vec<u64>,
         }
         let sender = format!("{sender:016x}");
-        let from = from.to_string();
-        let pairs = [("sender", sender.as_str()), ("synced_from", from.as_str())];
-        let response = self.runtime.block_on(self.server.get_with_timeout("/api/senders", &pairs))?;
-        // Older servers reject the parameter, or ignore it.
-        if response.status() == StatusCode::BAD_REQUEST {
-            return Ok(None);
-        }
-        let rows: Vec<Synced> = self.decode("/api/senders", response)?;
-        Ok(rows.into_iter().next().map_or(Some(Vec::new()), |row| row.synced))
+        let rows: Vec<Synced> = self.get("/api/senders", &[("sender", &sender), ("synced_from", &from.to_string())])?;
+        Ok(rows.into_iter().flat_map(|row| row.synced).collect())
     }
 
     /// Waits until everything has arrived or nothing more comes, and describes the outcome.
@@ -164,11 +142,8 @@ impl Arrival {
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str, pairs: &[(&str, &str)]) -> Result<T, Failure> {
-        self.decode(path, self.runtime.block_on(self.server.get_with_timeout(path, pairs))?)
-    }
-
-    fn decode<T: DeserializeOwned>(&self, path: &str, response: Response) -> Result<T, Failure> {
         self.runtime.block_on(async {
+            let response = self.server.get_with_timeout(path, pairs).await?;
             if !response.status().is_success() {
                 return Err(self.server.error(response).await);
             }
@@ -226,7 +201,7 @@ mod tests {
     fn check(sent: Sent, row: u64, received: u64, dropped: u64, expected: Option<&str>) {
         let before = Before { received: 1_000, dropped_by_kernel: 5 };
         let now = Before { received: 1_000 + received, dropped_by_kernel: 5 + dropped };
-        let row = Row { datagrams: row, ..Row::default() };
+        let row = Row { datagrams: row };
         assert_eq!(missing(&before, &sent, &row, &now).as_deref(), expected);
     }
 

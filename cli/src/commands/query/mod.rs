@@ -192,11 +192,7 @@ async fn on_server(
     query: &Statement<'_>,
     take: &mut impl Take,
 ) -> Result<(), Failure> {
-    let body = match is_strict {
-        true => json!({ "query": query.text, "strict": true }),
-        // An older server does not know this field.
-        false => json!({ "query": query.text }),
-    };
+    let body = json!({ "query": query.text, "strict": is_strict });
     let response = server.post("/api/sql", &body, Format::Arrow.media_type()).await?;
     received(server, response, query.place, take).await
 }

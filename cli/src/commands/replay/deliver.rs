@@ -1,9 +1,7 @@
 //! Sends a window of datagrams until the server confirms that each sequence number is in its journal, on disk.
-//!
-//! Older servers only count the distinct and duplicate datagrams of a sender; see [`Delivery::deliver_by_counts`].
 use super::{now, paced};
 use crate::arguments::ReplayOptions;
-use crate::client::arrival::{Arrival, Row};
+use crate::client::arrival::Arrival;
 use crate::client::transport::Transport;
 use crate::failure::Failure;
 use crate::output::logs;
@@ -16,10 +14,6 @@ use std::time::{Duration, Instant};
 const ROUND_BYTES: usize = 96 << 10;
 /// Datagrams in flight are considered lost once the server's response has not changed for this long.
 const QUIET: Duration = Duration::from_millis(50);
-/// Takes the place of [`QUIET`] when a late datagram could be mistaken for another.
-const QUIET_LONG: Duration = Duration::from_millis(300);
-/// Rounds without progress after which an older server's count is taken to have started over.
-const ROUNDS_IDLE_MAX: usize = 5;
 /// Each round starts this many datagrams further into the window, since network loss may follow a pattern.
 const TURN: usize = 7;
 /// Initial and maximum delay between attempts.
@@ -56,21 +50,14 @@ impl<'o> Delivery<'o> {
         };
         let mut retries = Retries::new(self.options);
         let mut synced = self.synced(window)?;
-        let mut is_untouched = !window.is_resumed;
         for round in 0.. {
-            let Some(missing) = synced.as_deref().map(missing_from) else {
-                self.deliver_by_counts(window, is_untouched)?;
-                break;
-            };
+            let missing = missing_from(&synced);
             if missing.is_empty() {
                 break;
             }
             let sent = self.send_round(window, &missing, round)?;
-            is_untouched = false;
-            let has_all = |synced: &Option<Vec<u64>>| {
-                synced.as_deref().map(missing_from).is_none_or(|missing| !sent.iter().any(|at| missing.contains(at)))
-            };
-            let before = std::mem::replace(&mut synced, settle(QUIET, || self.synced(window), has_all)?);
+            let has_all = |synced: &[u64]| missing_from(synced).iter().all(|at| !sent.contains(at));
+            let before = std::mem::replace(&mut synced, self.settle(window, has_all)?);
             if synced == before {
                 retries.wait(&self.not_receiving())?;
             } else {
@@ -78,41 +65,6 @@ impl<'o> Delivery<'o> {
             }
         }
         window.unnumbered.iter().for_each(|line| self.send(line.as_bytes()));
-        Ok(())
-    }
-
-    /// Each sequence number counts once, so the window has arrived when the count has grown by its size. Where that
-    /// is not certain, because the server has lost its count, the datagrams are confirmed one at a time.
-    fn deliver_by_counts(&mut self, window: &Window, is_untouched: bool) -> Result<(), Failure> {
-        let all: Vec<usize> = (0..window.batches.len()).collect();
-        let mut has = self.row()?.datagrams;
-        let mut idle = 0;
-        let due = if is_untouched { has } else { window.sequence } + all.len() as u64;
-        for round in 0.. {
-            if has == due {
-                return Ok(());
-            }
-            if has > due || has + (all.len() as u64) < due || idle >= ROUNDS_IDLE_MAX {
-                break;
-            }
-            self.send_round(window, &all, round)?;
-            let count = settle(QUIET, || Ok(self.row()?.datagrams), |count| *count >= due)?;
-            idle = if count == has { idle + 1 } else { 0 };
-            has = count;
-        }
-        let received = |this: &Self| this.row().map(|row| row.datagrams + row.duplicates);
-        for at in all {
-            let mut retries = Retries::new(self.options);
-            loop {
-                // Nothing else may be in flight, not even a copy that the network made of the previous datagram.
-                let before = settle(QUIET_LONG, || received(self), |_| false)?;
-                self.send_round(window, &[at], 0)?;
-                if settle(QUIET_LONG, || received(self), |count| *count > before)? > before {
-                    break;
-                }
-                retries.wait(&self.not_receiving())?;
-            }
-        }
         Ok(())
     }
 
@@ -157,43 +109,32 @@ impl<'o> Delivery<'o> {
         )
     }
 
-    fn synced(&self, window: &Window) -> Result<Option<Vec<u64>>, Failure> {
-        self.retry(|| self.arrival.synced(self.sender, window.sequence))
-    }
-
-    fn row(&self) -> Result<Row, Failure> {
-        self.retry(|| self.arrival.row(self.sender))
-    }
-
-    fn retry<T>(&self, request: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    /// The window's sequence numbers that are on the server's disk.
+    fn synced(&self, window: &Window) -> Result<Vec<u64>, Failure> {
         let mut retries = Retries::new(self.options);
         loop {
-            match request() {
-                Ok(response) => return Ok(response),
+            match self.arrival.synced(self.sender, window.sequence) {
+                Ok(synced) => return Ok(synced),
                 Err(failure) => retries.wait(&failure.to_string())?,
             }
         }
     }
-}
 
-/// Polls until the response is enough, or has not changed for a while.
-fn settle<T: PartialEq>(
-    quiet: Duration,
-    poll: impl Fn() -> Result<T, Failure>,
-    is_enough: impl Fn(&T) -> bool,
-) -> Result<T, Failure> {
-    let mut last = poll()?;
-    let mut changed = Instant::now();
-    let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
-    while !is_enough(&last) && changed.elapsed() <= quiet {
-        std::thread::sleep(backoff.next_wait());
-        let response = poll()?;
-        if response != last {
-            last = response;
-            changed = Instant::now();
+    /// Polls those numbers until they are enough, or have not changed for a while.
+    fn settle(&self, window: &Window, is_enough: impl Fn(&[u64]) -> bool) -> Result<Vec<u64>, Failure> {
+        let mut last = self.synced(window)?;
+        let mut changed = Instant::now();
+        let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
+        while !is_enough(&last) && changed.elapsed() <= QUIET {
+            std::thread::sleep(backoff.next_wait());
+            let response = self.synced(window)?;
+            if response != last {
+                last = response;
+                changed = Instant::now();
+            }
         }
+        Ok(last)
     }
-    Ok(last)
 }
 
 /// How long to keep trying without success.
