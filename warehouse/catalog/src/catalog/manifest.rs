@@ -75,6 +75,10 @@ impl Manifest {
 
     /// Brings what an earlier release stored into today's form.
     pub(super) fn upgraded(mut self) -> Manifest {
+        // During a join, earlier releases added an entry for each input, which replaces itself and has no copy.
+        for hour in self.hours.iter_mut() {
+            hour.merged.retain(|merged| merged.joined().all(|id| id != merged.id));
+        }
         for merged in self.hours.iter_mut().flat_map(|hour| &mut hour.merged) {
             if let Some(size) = merged.summary_size.take() {
                 merged.sides.insert(Side::Summary.name().to_owned(), StoredSide { id: merged.id, size, source: None });
@@ -369,6 +373,11 @@ impl StoredSide {
 }
 
 impl Merged {
+    /// The merged objects that it replaces, directly or not.
+    pub fn joined(&self) -> impl Iterator<Item = MergedId> {
+        self.cover.segments(layout::MERGED).map(MergedId::from_segment)
+    }
+
     /// True for a copy that nothing but time is known to keep from replacing its inputs.
     pub fn is_ready(&self) -> bool {
         self.state == State::Copy && !self.is_held
@@ -405,4 +414,23 @@ pub fn fingerprint<'l>(objects: impl IntoIterator<Item = &'l Listed>) -> Fingerp
     let mut fingerprint = Fingerprint::default();
     objects.into_iter().for_each(|object| fingerprint.add(&object.path, object.meta.size));
     fingerprint
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_entries_that_replace_themselves_are_skipped() {
+        let replacing_7 = |id: u64| {
+            let entry = serde_json::json!({
+                "id": id, "state": "replacing", "created_at": 0, "size": 64,
+                "inputs": Fingerprint::default(), "cover": {"metlog.merged": [[7, 7]]},
+            });
+            serde_json::from_value::<Merged>(entry).unwrap()
+        };
+        let mut stored = Manifest::default();
+        stored.hour_mut(Hour(3)).merged = vec![replacing_7(9), replacing_7(7)];
+        assert_eq!(stored.upgraded().hour(Hour(3)).merged, [replacing_7(9)]);
+    }
 }

@@ -8,7 +8,6 @@ mod lookup;
 mod losses;
 mod manifest;
 mod moves;
-mod stand_ins;
 mod survey;
 mod unpartitioned;
 
@@ -97,7 +96,7 @@ pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Resu
         return Err(Error::Manifest { key: key.to_owned(), reason: format!("it has format {format}; upgrade metlog") });
     };
     let stored_as = Some(StoredSide::version_of(meta));
-    let mut manifest = Manifest { version, stored_as, ..manifest.upgraded().without_stand_ins() };
+    let mut manifest = Manifest { version, stored_as, ..manifest.upgraded() };
     if integrity == Integrity::NoChecksum {
         manifest.note_unmarked_expiry();
     }
@@ -154,7 +153,7 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
     manifest.shrink_unmerged();
     let key = layout::manifest_key(table, day, manifest.version);
     let invalid = |error: serde_json::Error| Error::Manifest { key: key.clone(), reason: error.to_string() };
-    let content = serde_json::to_vec(&manifest.with_stand_ins(table, day)).map_err(invalid)?;
+    let content = serde_json::to_vec(manifest).map_err(invalid)?;
     if !storage.create(&key, add_to_json(content)).await? {
         return Err(Error::Conflict);
     }

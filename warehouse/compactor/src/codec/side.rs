@@ -92,7 +92,7 @@ impl Sides {
     }
 }
 
-/// The search index is inside the merged object. An empty entry in the manifest keeps earlier releases from building theirs.
+/// The search index is inside the merged object. An empty entry in the manifest says that none is missing.
 struct NoIndex;
 
 impl SideWriter for NoIndex {

@@ -2,7 +2,6 @@
 use super::Bug;
 use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
 use super::store::{Client, pause};
-use crate::catalog::{Manifest, State};
 use crate::error::{Error, Result};
 use crate::{Compactor, Mode, Role, Settings, layout};
 use bytes::Bytes;
@@ -133,38 +132,6 @@ impl Run {
             seen.sort_unstable();
             seen.dedup_by(|row, earlier| row == earlier && self.model.borrow().repeated_strays.contains(row));
             self.check("another engine", seen, &stored, &erased);
-        }
-    }
-
-    /// Checks that a release that knows no joins counts no row of merged objects twice, if it reads them right now.
-    pub(super) fn check_earlier_release(&self) {
-        let world = self.client.world();
-        let mut seen = Vec::new();
-        for day in [FIRST_HOUR, Hour(FIRST_HOUR.0 + 24)].map(layout::Day::from) {
-            let prefix = format!("catalog/messages/{}", day.date());
-            let Some((_, content)) = world.below(&prefix).last() else { continue };
-            if !std::str::from_utf8(content).is_ok_and(|text| text.contains("replacing")) {
-                continue;
-            }
-            let manifest: Manifest = serde_json::from_slice(content).unwrap();
-            let replacing = || manifest.merged_by_hour(day).filter(|(_, merged)| merged.state == State::Replacing);
-            for (hour, merged) in replacing() {
-                // It fails if a copy is missing, or has another size.
-                let copy = world.objects.get(&merged.id.copy_key(Table::Messages, hour));
-                let Some((_, copy)) = copy.filter(|(meta, _)| meta.size == merged.size) else { return };
-                seen.push(copy.clone());
-            }
-            let directory = day.directory("messages");
-            for (meta, bytes) in world.below(&directory) {
-                let id = meta.location.filename().and_then(layout::MergedId::parse);
-                let is_read = id.is_some_and(|id| replacing().all(|(_, merged)| merged.id != id));
-                seen.extend(is_read.then(|| bytes.clone()));
-            }
-        }
-        drop(world);
-        if seen.iter().all(|bytes| bytes[0] == 0) {
-            let rows = seen.iter().flat_map(|bytes| rows::decode(bytes)).collect();
-            self.check("an earlier release", rows, &BTreeSet::new(), &BTreeSet::new());
         }
     }
 

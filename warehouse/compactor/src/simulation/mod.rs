@@ -75,8 +75,6 @@ enum Bug {
     MergesDamage,
     /// The cover of a joined object lacks the objects that it replaces.
     ForgetsJoined,
-    /// Manifests lack the entries that keep earlier releases from reading those objects.
-    NoStandIns,
     /// A compactor that gives up a replacement does not announce its guards.
     UnannouncedGuards,
     /// On a full volume, an object is deleted although some of its rows are to stay.
@@ -216,7 +214,6 @@ fn interleave(run: &Run) {
                 break;
             }
         }
-        run.check_earlier_release();
         match run.below(8) {
             0 => run.count("kills", u64::from(processes[slot].take().is_some())),
             1 => stalled_until[slot] = turn + run.below(40),
@@ -331,7 +328,6 @@ fn simulation_finds_each_planted_bug() {
         (Bug::UncheckedReplacements, "failed without faults"),
         (Bug::MergesDamage, "not at all"),
         (Bug::ForgetsJoined, "twice"),
-        (Bug::NoStandIns, "an earlier release saw"),
         (Bug::FreesLiveRows, "not at all"),
         (Bug::SealsTooLittle, "not at all"),
     ] {

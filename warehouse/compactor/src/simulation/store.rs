@@ -138,8 +138,7 @@ fn tamper_with_manifest(bug: Bug, bytes: &[u8]) -> Bytes {
         return add_to_json(manifest.to_string());
     }
     for entries in hours.filter_map(|hour| hour.get_mut("merged")?.as_array_mut()) {
-        entries.retain(|entry| entry["cover"]["metlog.merged"][0][0] != entry["id"] || entry["size"] != 64);
-        for entry in entries.iter_mut().filter(|_| bug == Bug::ForgetsJoined) {
+        for entry in entries {
             entry["cover"].as_object_mut().unwrap().remove("metlog.merged");
         }
     }
@@ -152,7 +151,7 @@ fn tamper(bug: Option<Bug>, key: &str, bytes: Bytes) -> Bytes {
         (Some(Bug::OverlappingJobs), Some("offer")) | (Some(Bug::OverstatedResults), Some("result")) => {
             serde_json::from_slice(&bytes).unwrap()
         }
-        (Some(bug @ (Bug::ForgetsJoined | Bug::NoStandIns | Bug::UnmarkedExpiry | Bug::SealsTooLittle)), _)
+        (Some(bug @ (Bug::ForgetsJoined | Bug::UnmarkedExpiry | Bug::SealsTooLittle)), _)
             if key.starts_with("catalog/messages/") =>
         {
             return tamper_with_manifest(bug, &bytes);
