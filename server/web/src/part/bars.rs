@@ -1,5 +1,5 @@
 //! Horizontal bars by category, as a table with the number next to each bar.
-use crate::text::visible;
+use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 
 /// One category.
@@ -16,8 +16,9 @@ pub struct Bar {
 /// A table of bars. `heads` are the titles of its columns.
 pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Markup {
     let most = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
+    let label = format!("{} by {}", visible_plain(heads[1]), visible_plain(heads[0]));
     html! {
-        table.bars {
+        div.scroll tabindex="0" role="region" aria-label=(label) { table.bars {
             thead { tr { th scope="col" { (visible(heads[0])) } th.n scope="col" { (visible(heads[1])) } th aria-hidden="true" {} } }
             tbody {
                 @for bar in bars {
@@ -28,7 +29,7 @@ pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Markup {
                     }
                 }
             }
-        }
+        } }
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) fn sinks(status: &Snapshot) -> Markup {
     html! {
         section.card #sinks {
             div.card-head { h2 { "Sinks" } span.note { "where batches go" } }
-            table.bars {
+            div.scroll tabindex="0" role="region" aria-label="Sinks" { table.bars {
                 thead { tr { th scope="col" { "sink" } th scope="col" { "state" } th.n scope="col" { "lag" } th.n scope="col" { "waiting" } th.n scope="col" { "written" } th.n scope="col" { "failures" } } }
                 tbody { @for sink in &status.sinks { tr {
                     th scope="row" { (sink.sink) }
@@ -37,7 +37,7 @@ pub(super) fn sinks(status: &Snapshot) -> Markup {
                     td.n { (grouped(sink.written)) }
                     td.n { (grouped(sink.failures)) }
                 } } }
-            }
+            } }
             p.note { "Lag is how long the oldest journal segment has waited for the sink. While a sink is unavailable, the journal keeps its undelivered data." }
         }
     }

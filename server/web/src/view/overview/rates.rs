@@ -59,7 +59,7 @@ async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, Vi
         return Ok(block::empty("No messages in this time range.", ""));
     }
     Ok(html! {
-        table.bars {
+        div.scroll tabindex="0" role="region" aria-label={ "Messages by " (column) } { table.bars {
             thead { tr { th scope="col" { (column) } th.n scope="col" { "messages" } th.n scope="col" { "avg/s" } th.course scope="col" { "trend" } } }
             tbody { @for (name, (sum, course)) in found.into_iter().take(LISTED_MAX) { tr {
                 th scope="row" { a href=(request.link("/messages", &[("filter", &term(column, "=", &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
@@ -67,7 +67,7 @@ async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, Vi
                 td.n { (short(sum / seconds)) }
                 td.course { (spark(&every_bucket(&course, request, bucket), &format!("{name} over time"))) }
             } } }
-        }
+        } }
         @if total > LISTED_MAX { p.note { (total - LISTED_MAX) " more" } }
     })
 }
@@ -98,7 +98,7 @@ async fn by_table(request: &RequestContext) -> Result<Markup, ViewError> {
     let rows = request.query(&format!("select * from ({sql}) order by n desc")).await?;
     let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     Ok(html! {
-        table.bars {
+        div.scroll tabindex="0" role="region" aria-label="Rows by table" { table.bars {
             thead { tr { th scope="col" { "table" } th.n scope="col" { "rows" } th.n scope="col" { "avg/s" } th scope="col" { "newest" } } }
             tbody { @for row in rows.rows() { tr {
                 @let name = row["what"].text();
@@ -108,7 +108,7 @@ async fn by_table(request: &RequestContext) -> Result<Markup, ViewError> {
                 // Whole seconds suffice to show whether anything is arriving.
                 td.t { @match row["newest"].time() { Some(at) => { (time(at - at.rem_euclid(1_000_000))) } None => { span.null { "none" } } } }
             } } }
-        }
+        } }
     })
 }
 

@@ -140,7 +140,7 @@ fn table(head: &str, unit: &str, found: Vec<(Markup, [u64; 2])>) -> Markup {
         return block::empty("No data in this time range.", "");
     }
     html! {
-        table.bars {
+        div.scroll tabindex="0" role="region" aria-label={ (unit) " by " (head) } { table.bars {
             thead { tr { th scope="col" { (head) } th.n scope="col" { (unit) } th.n scope="col" { "before" } th.n scope="col" { "change" } } }
             tbody { @for (what, [now, before]) in &found { tr {
                 @let (words, is_much) = growth(*now, *before);
@@ -149,7 +149,7 @@ fn table(head: &str, unit: &str, found: Vec<(Markup, [u64; 2])>) -> Markup {
                 td.n { (grouped(*before)) }
                 td.n { @if is_much { strong { "! " (words) } } @else { (words) } }
             } } }
-        }
+        } }
         @if found.len() == ROWS_MAX { p.note { "The first " (ROWS_MAX) "." } }
     }
 }
