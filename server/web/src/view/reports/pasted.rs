@@ -1,26 +1,33 @@
 //! An alerting rule in Prometheus's YAML, pasted in place of a query, as the fields of the form.
 //!
-//! This reads the part of YAML that rule files use: nested keys with plain, quoted or block values. Anything else is
-//! an error, so that no part of a rule is dropped unseen.
+//! Whatever has no field is an error, so that no part of a rule is dropped unseen.
 use super::draft::Fields;
 use super::form::ANY;
 use metlog_reports::statement::Language;
+use saphyr_parser::{Event, Parser};
 
 /// Why a rule cannot be taken over.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(super) enum Error {
-    #[error("The pasted rule cannot be read at `{0}`. Write each key on a line of its own.")]
-    Syntax(String),
+    #[error("The pasted rule cannot be read in line {line}: {reason}.")]
+    Syntax { line: usize, reason: String },
     #[error("Paste one rule at a time.")]
     Several,
     #[error("The pasted rule has `{0}`, which metlog's alerts do not have.")]
     Unsupported(String),
 }
 
-/// A key with its value, which is empty if other keys are nested in it.
-struct Entry<'t> {
-    indent: usize,
-    key: &'t str,
+impl Error {
+    fn syntax(line: usize, reason: &str) -> Error {
+        Error::Syntax { line, reason: reason.to_owned() }
+    }
+}
+
+/// A key whose value is text. Numbers stay as they were written, as in Prometheus: `1.10` is not `1.1`.
+struct Entry {
+    /// The key that it is nested in; empty at the top.
+    section: String,
+    key: String,
     value: String,
 }
 
@@ -31,34 +38,33 @@ pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
     if !has_key("expr:") || !(has_key("alert:") || has_key("record:")) {
         return Ok(None);
     }
-    let entries = entries(text)?;
-    if entries.iter().filter(|entry| entry.key == "expr").count() > 1 {
+    let entries = entries(&with_first_line_indented(text))?;
+    let is_query = |entry: &&Entry| entry.key == "expr" && !has_only_text(&entry.section);
+    if entries.iter().filter(is_query).count() > 1 {
         return Err(Error::Several);
     }
     let mut adopted = fields.clone();
     let mut labels = Vec::new();
     let mut description = Vec::new();
-    let mut section: Option<&Entry<'_>> = None;
     for entry in &entries {
-        section = section.filter(|section| entry.indent > section.indent);
         let value = entry.value.trim();
-        match (section.map(|section| section.key), entry.key) {
-            (Some("labels"), "severity") => {
+        match (entry.section.as_str(), entry.key.as_str()) {
+            ("labels", "severity") => {
                 adopted.set("alert.severity", value);
                 // Only a label replaces that of a series.
                 labels.push(format!("severity={value}"));
             }
-            (Some("labels"), name) => labels.push(format!("{name}={value}")),
-            (Some(_), "runbook_url") => adopted.set("alert.runbook", value),
-            (Some(_), _) => description.push(value.split_whitespace().collect::<Vec<_>>().join(" ")),
-            (None, "labels" | "annotations") if value.is_empty() || value == "{}" => section = Some(entry),
-            (None, "labels" | "annotations") => return Err(Error::Syntax(format!("{}: {value}", entry.key))),
-            (None, "alert") => adopted.set("title", fields.text("title").as_deref().unwrap_or(value)),
-            (None, "expr") => adopted.set("sql", value),
-            (None, "for") => adopted.set("alert.for", if value == "0" { "0s" } else { value }),
-            (None, "interval") => adopted.set("alert.every", value),
-            (None, "groups" | "name" | "rules") => (),
-            (None, key) => return Err(Error::Unsupported(key.to_owned())),
+            ("labels", name) => labels.push(format!("{name}={value}")),
+            ("annotations", "runbook_url") => adopted.set("alert.runbook", value),
+            ("annotations", _) => description.push(value.split_whitespace().collect::<Vec<_>>().join(" ")),
+            (_, "labels" | "annotations") if value.is_empty() => (),
+            (_, "alert") => adopted.set("title", fields.text("title").as_deref().unwrap_or(value)),
+            (_, "expr") => adopted.set("sql", value),
+            (_, "for") => adopted.set("alert.for", if value == "0" { "0s" } else { value }),
+            (_, "interval") => adopted.set("alert.every", value),
+            (_, "name") => (),
+            (_, key) if has_only_text(key) => return Err(Error::Unsupported(format!("{key}: {value}"))),
+            (_, key) => return Err(Error::Unsupported(key.to_owned())),
         }
     }
     adopted.set("language", Language::Promql.key());
@@ -71,58 +77,52 @@ pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
     Ok(Some(adopted))
 }
 
-fn entries(text: &str) -> Result<Vec<Entry<'_>>, Error> {
-    let indent_of = |line: &str| line.len() - line.trim_start_matches(' ').len();
-    let mut lines = text.lines().peekable();
-    let mut entries = Vec::new();
-    while let Some(line) = lines.next() {
-        let rest = line.trim_start_matches([' ', '-']);
-        if rest.trim().is_empty() || rest.starts_with('#') {
-            continue;
-        }
-        let unreadable = || Error::Syntax(line.trim().to_owned());
-        let (key, first) = rest.split_once(':').ok_or_else(unreadable)?;
-        let indent = line.len() - rest.len();
-        let first = first.trim();
-        let mut parts = vec![first];
-        if !matches!(key, "groups" | "rules" | "labels" | "annotations") {
-            // The first line of what was pasted often lacks the indentation of the others.
-            let is_first = entries.is_empty() && matches!(key, "alert" | "name");
-            let continues = |next: &&str| !is_first && (next.trim().is_empty() || indent_of(next) > indent);
-            parts.extend(std::iter::from_fn(|| lines.next_if(continues)).map(str::trim));
-        }
-        entries.push(Entry {
-            indent,
-            key: key.trim_matches(['"', '\'']),
-            value: scalar(&parts).ok_or_else(unreadable)?,
-        });
-    }
-    Ok(entries)
+/// True for the sections whose keys the user chooses.
+fn has_only_text(section: &str) -> bool {
+    matches!(section, "labels" | "annotations")
 }
 
-/// The value that these lines spell.
-fn scalar(lines: &[&str]) -> Option<String> {
-    let folded = lines.join(" ");
-    let folded = folded.trim();
-    let is_end = |rest: &str| rest.trim().is_empty() || rest.trim().starts_with('#');
-    match folded.chars().next() {
-        Some('|' | '>') => Some(lines[1..].join("\n")),
-        Some('"') => {
-            let mut strings = serde_json::Deserializer::from_str(folded).into_iter::<String>();
-            let value = strings.next()?.ok()?;
-            is_end(&folded[strings.byte_offset()..]).then_some(value)
-        }
-        Some('\'') => {
-            let masked = folded[1..].replace("''", "\0");
-            let (value, rest) = masked.split_once('\'')?;
-            is_end(rest).then(|| value.replace('\0', "'"))
-        }
-        Some('&' | '*' | '!') => None,
-        _ => {
-            let plain = lines.iter().filter(|line| !line.starts_with('#')).filter_map(|line| line.split(" #").next());
-            Some(plain.collect::<Vec<_>>().join(" "))
+/// A selection in an editor often begins at the name of a rule or group, and lacks the indentation before it.
+fn with_first_line_indented(text: &str) -> String {
+    let column_of_key = |line: &str| line.len() - line.trim_start_matches([' ', '-']).len();
+    let mut lines = text.lines().filter(|line| !line.trim().is_empty() && !line.trim().starts_with('#'));
+    let first = lines.next().unwrap_or_default();
+    let is_name = ["alert:", "record:", "name:"].iter().any(|key| first[column_of_key(first)..].starts_with(key));
+    let second = lines.next().filter(|line| is_name && line.contains(':')).unwrap_or_default();
+    " ".repeat(column_of_key(second).saturating_sub(column_of_key(first))) + text
+}
+
+/// The entries at every depth, in their order.
+fn entries(text: &str) -> Result<Vec<Entry>, Error> {
+    let mut entries = Vec::new();
+    // The lists and maps that are open: the key of each, and whether it is a map.
+    let mut open: Vec<(String, bool)> = Vec::new();
+    let mut pending_key = None;
+    for event in Parser::new_from_str(text) {
+        let (event, span) = event.map_err(|error| Error::syntax(error.marker().line(), error.info()))?;
+        let refuse = |reason: &str| Err(Error::syntax(span.start.line(), reason));
+        let (section, is_in_map) = open.last().cloned().unwrap_or_default();
+        match event {
+            Event::Scalar(value, ..) => match pending_key.take() {
+                Some(key) => entries.push(Entry { section, key, value: value.into_owned() }),
+                None if is_in_map => pending_key = Some(value.into_owned()),
+                None if value.is_empty() => (),
+                None => return refuse("expected a key and its value"),
+            },
+            Event::MappingStart(..) | Event::SequenceStart(..) => {
+                let key = pending_key.take();
+                let is_section = |key: &str| matches!(key, "groups" | "rules") || has_only_text(key);
+                if has_only_text(&section) || (is_in_map && !key.as_deref().is_some_and(is_section)) {
+                    return refuse("expected text; put it in quotes if it begins with a bracket");
+                }
+                open.push((key.unwrap_or_default(), matches!(event, Event::MappingStart(..))));
+            }
+            Event::MappingEnd | Event::SequenceEnd => drop(open.pop()),
+            Event::Alias(_) => return refuse("replace the alias with its value"),
+            _ => (),
         }
     }
+    Ok(entries)
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
         let fields = adopted(text).unwrap().unwrap();
         for (name, value) in [
             ("title", "Slow"),
-            ("sql", "a{b=\"c: d\"}\n> 0.5"),
+            ("sql", "a{b=\"c: d\"}\n  > 0.5"),
             ("language", "promql"),
             ("alert.comparison", "any"),
             ("alert.threshold", ""),
@@ -166,6 +166,18 @@ mod tests {
             adopted(&format!("{rule}  keep_firing_for: 5m")),
             Err(Error::Unsupported("keep_firing_for".to_owned()))
         );
-        assert_eq!(adopted(&format!("{rule}  labels: {{a: b}}")), Err(Error::Syntax("labels: {a: b}".to_owned())));
+        for third in ["for: [1m]", "labels: [a]", "labels: {a: {b: c}}", "labels: {a: &x b, c: *x}", "for: a: b"] {
+            let result = adopted(&format!("{rule}  {third}"));
+            assert!(matches!(result, Err(Error::Syntax { line: 3, .. })), "{third}: {result:?}");
+        }
+    }
+
+    #[test]
+    fn values_mean_what_they_do_in_yaml() {
+        let text = "alert: \"caf\\xe9\"\nexpr: >-\n  up\n  == 0\nlabels: {version: 1.10, expr: no}\nannotations:\n";
+        let fields = adopted(text).unwrap().unwrap();
+        assert_eq!(fields.get("title"), "café");
+        assert_eq!(fields.get("sql"), "up == 0");
+        assert_eq!(fields.get("alert.labels"), "version=1.10\nexpr=no");
     }
 }
