@@ -60,6 +60,10 @@ jobs:
         run: |
           mkdir /opt/metlog
           for archive in dist/*/*-linux.tar.gz; do tar -xzf "$archive" --strip-components=1 -C /opt/metlog; done
+      - if: contains(inputs.stages, 'promql')
+        run: |
+          git clone --depth 1 --branch v3.14.0 https://github.com/prometheus/prometheus /opt/prometheus
+          echo METLOG_TEST_PROMQL_SCRIPTS=/opt/prometheus/promql/promqltest/testdata >> "$GITHUB_ENV"
       - env:
           BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
         # A run that was started by hand, or by a forced push, has no base.

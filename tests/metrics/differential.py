@@ -74,7 +74,7 @@ count({0})
 @contextlib.contextmanager
 def receiver(directory, configuration):
     directory.mkdir()
-    with prometheus(CACHE / "prometheus/prometheus", directory, configuration, "--web.enable-otlp-receiver") as peer:
+    with prometheus(CACHE / "go/prometheus/prometheus", directory, configuration, "--web.enable-otlp-receiver") as peer:
         peer.otlp = f"{peer.url}/api/v1/otlp/v1/metrics"
         yield peer
 
@@ -247,7 +247,7 @@ def exporter(directory):
     """Yields a Prometheus that scrapes a statsd_exporter, whose UDP port is its `statsd`."""
     port = free_port(socket.SOCK_DGRAM)
     command = [
-        CACHE / "statsd_exporter/statsd_exporter",
+        CACHE / "go/statsd_exporter/statsd_exporter",
         f"--statsd.listen-udp=127.0.0.1:{port}",
         "--statsd.listen-tcp=",
     ]

@@ -15,7 +15,7 @@ from manual_reader import ROOT, Reader
 from metlog_process import free_port, until
 from remote_write import api, prometheus, server, url_of
 
-PROMETHEUS = Path(os.environ["METLOG_CACHE"]) / "prometheus/prometheus"
+PROMETHEUS = Path(os.environ["METLOG_CACHE"]) / "go/prometheus/prometheus"
 TEXT = r"""# HELP wait_seconds The \\ wait,\nin "seconds".
 # TYPE wait_seconds histogram
 wait_seconds_bucket{le="0.00001"} 1

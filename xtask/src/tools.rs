@@ -21,7 +21,7 @@ pub enum Tool {
     Node(&'static str),
     /// The jars that `tests/environments/java/NAME/pom.xml` depends on.
     Jars(&'static str),
-    /// A directory with the program of `tests/environments/go/NAME`.
+    /// A directory with the program of `tests/environments/go/NAME/main.go`, or else the tools of the `go.mod` there.
     Go(&'static str),
     /// A named directory with these packages from conda-forge.
     Conda(&'static str, &'static [&'static str]),
@@ -34,7 +34,7 @@ pub const NODE: Tool = Tool::System("node", "nodejs");
 pub const NPM: Tool = Tool::System("npm", "npm");
 pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
 /// Debian's is too old for current modules.
-pub const GO: Tool = Tool::Conda("go", &["go-nocgo=1.26.3"]);
+const GO: Tool = Tool::Conda("go", &["go-nocgo=1.26.3"]);
 pub const CHROMIUM: Tool = Tool::System("chromium", "chromium");
 pub const ZOOKEEPER: Tool = Tool::System("/usr/share/java/zookeeper.jar", "zookeeper");
 pub const IP: Tool = Tool::System("ip", "iproute2");
@@ -110,16 +110,7 @@ impl Tool {
                     run(Command::new("mvn").args(["-q", "-B", "-f", &pom, "dependency:copy-dependencies", &into]))
                 })
             }
-            Tool::Go(name) => {
-                let source = root().join("tests/environments/go").join(name);
-                once(&path, &(read(source.join("go.mod"))? + &read(source.join("main.go"))?), || {
-                    GO.install()?;
-                    // Optimising it would take longer than its test runs.
-                    let mut build = GO.command("go");
-                    build.arg("build").arg("-C").arg(&source).args(["-gcflags=all=-N -l", "-o"]).arg(path.join(name));
-                    run(build.env("GOWORK", "off").env("CGO_ENABLED", "0"))
-                })
-            }
+            Tool::Go(name) => go_programs(&path, &root().join("tests/environments/go").join(name)),
             Tool::Conda(_, packages) => once(&path, &packages.join(" "), || {
                 if !is_installed("micromamba") {
                     return Err(format!("install micromamba, which installs {} from conda-forge", packages.join(", ")));
@@ -131,6 +122,23 @@ impl Tool {
             Tool::Root => Err("this stage needs root".to_owned()),
         }
     }
+}
+
+/// Builds the module in `source` if it is a program, and otherwise the tools that it depends on.
+fn go_programs(directory: &Path, source: &Path) -> TaskResult {
+    let main = read(source.join("main.go")).ok();
+    let arguments = match main {
+        // Optimising it would take longer than its test runs.
+        Some(_) => ["-gcflags=all=-N -l", "."],
+        // The tag leaves the clouds' service discovery out of Prometheus.
+        None => ["-tags=remove_all_sd", "tool"],
+    };
+    once(directory, &(read(source.join("go.mod"))? + &main.unwrap_or_default()), || {
+        GO.install()?;
+        let mut build = GO.command("go");
+        build.args(["build", "-C"]).arg(source).arg("-o").arg(directory.join("")).args(arguments);
+        run(build.env("GOWORK", "off").env("CGO_ENABLED", "0"))
+    })
 }
 
 /// Creates a Python environment with the packages of a requirements file.

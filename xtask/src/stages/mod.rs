@@ -134,7 +134,7 @@ pub const STAGES: &[Stage] = &[
     ci("lint", Static, lint::NEEDS, |_| lint::check()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
     Stage { obstacle: lint::missing_advisories, ..full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()) },
-    full("promql", Source, &[promql::GO], |_| promql::test()),
+    Stage { obstacle: promql::missing_scripts, ..full("promql", Source, &[], |_| promql::test()) },
     full("toy", Source, &[], |_| toy()),
     full("crates", Source, &[], |_| packages::check()),
     full("targets", Source, &[], |_| packages::check_targets()),

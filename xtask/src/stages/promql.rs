@@ -1,19 +1,28 @@
-//! Runs the test scripts of Prometheus's own evaluator against ours.
+//! Runs the test scripts of Prometheus's own evaluator against ours. `docs/prometheus.md` has the results.
 use crate::TaskResult;
-use crate::command::{output, run};
-use crate::tools::Tool;
+use crate::command::run;
 use crate::workspace::cargo_test;
-use std::path::Path;
+use std::ffi::OsString;
 
-/// It only downloads, so any version will do.
-pub const GO: Tool = Tool::System("go", "golang-go");
+/// The variable that names the directory of the scripts.
+const SCRIPTS: &str = "METLOG_TEST_PROMQL_SCRIPTS";
 
-/// Prometheus 3.14.0. `docs/prometheus.md` has the results for this version.
-pub const MODULE: &str = "github.com/prometheus/prometheus@v0.314.0";
+fn scripts() -> Option<OsString> {
+    std::env::var_os(SCRIPTS).filter(|directory| !directory.is_empty())
+}
+
+fn advice() -> String {
+    format!("set {SCRIPTS} to the directory promql/promqltest/testdata of Prometheus 3.14.0")
+}
+
+/// Why the stage is skipped, if it is.
+pub fn missing_scripts() -> Option<String> {
+    scripts().is_none().then(advice)
+}
 
 pub fn test() -> TaskResult {
-    output(GO.command("go").args(["mod", "download", MODULE]))?;
-    let modules = output(GO.command("go").args(["env", "GOMODCACHE"]))?;
-    let scripts = Path::new(modules.trim()).join(MODULE).join("promql/promqltest/testdata");
-    run(cargo_test(&["--lib", "prometheus_scripts_pass", "--", "--ignored"]).env("METLOG_TEST_PROMQL_SCRIPTS", scripts))
+    let named = scripts().ok_or_else(advice)?;
+    // The test runs in its crate's directory, where a relative path would mean something else.
+    let scripts = std::fs::canonicalize(&named).map_err(|error| format!("{SCRIPTS}: {}: {error}", named.display()))?;
+    run(cargo_test(&["--lib", "prometheus_scripts_pass", "--", "--ignored"]).env(SCRIPTS, scripts))
 }
