@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from metlog_process import Metlog, all_stored, balanced
 from s3_server import run_seaweedfs
+from shifted_clock import Clock
 
 
 def path_from(variable):
@@ -47,6 +48,12 @@ def seaweedfs(conda_program, tmp_path):
     """The endpoint of an S3 server."""
     with run_seaweedfs(conda_program("seaweedfs", "weed"), tmp_path) as endpoint:
         yield endpoint
+
+
+@pytest.fixture
+def clock(tmp_path_factory):
+    """A wall clock that the test sets. Start metlog with `environment=clock.environment`."""
+    return Clock(tmp_path_factory.mktemp("clock"))
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ import urllib.parse
 
 from metlog_process import until
 from saved_reports import COUNTS, NEW, WITHIN, dashboard, minutes_ago, post, save, send
+from shifted_clock import LAST_MINUTE
 from web_pages import card, chart, links, rows, text
 
 BY_LOGGER = {
@@ -20,9 +21,9 @@ BY_LOGGER = {
 }
 
 
-def test_big_number_has_a_trend_and_is_never_stale(start_metlog):
-    metlog = start_metlog()
-    send(metlog, [minutes_ago(90)] * 2 + [minutes_ago(30)] * 2 + [minutes_ago(20)])
+def test_big_number_has_a_trend_and_is_never_stale(start_metlog, clock):
+    metlog = start_metlog(environment=clock.environment)
+    send(metlog, [LAST_MINUTE - 60 * minutes for minutes in [90, 90, 30, 30, 20]])
     number = {"sql": COUNTS, "chart.type": "number"}
     path = dashboard(
         metlog,
@@ -30,10 +31,11 @@ def test_big_number_has_a_trend_and_is_never_stale(start_metlog):
         save(metlog, NEW, number | {"title": "Latest"}),
         save(metlog, NEW, number | {"title": "Total", "chart.summary": "sum", "chart.unit": "bytes"}),
     )
-    assert text(card(metlog, path, "one")).endswith("n critical 3 +50 % , was 2")
-    assert re.search(r"n – no value since .* when it was 1 ", text(card(metlog, path, "latest")))
-    total = card(metlog, path, "total")
-    assert "n 3 B total" in text(total) and total.count('<path class="line"') == 2
+    for now in clock.sweep():
+        assert text(card(metlog, path, "one")).endswith("n critical 3 +50 % , was 2"), now
+        assert re.search(r"n – no value since .* when it was 1 ", text(card(metlog, path, "latest"))), now
+        total = card(metlog, path, "total")
+        assert "n 3 B total" in text(total) and total.count('<path class="line"') == 2, now
 
 
 def test_promql_panel_has_a_legend_thresholds_variables_and_a_rate_interval(start_metlog):

@@ -8,6 +8,7 @@ import urllib.parse
 import pytest
 from metlog_process import Receiver, until
 from saved_reports import COUNTS, NEW, WITHIN, dashboard, minutes_ago, save, send
+from shifted_clock import LAST_MINUTE
 from web_pages import card, chart
 
 
@@ -62,20 +63,21 @@ def test_missing_row_is_zero_only_for_a_count_without_an_alert(start_metlog, val
     assert [values[:2] for values in drawn["values"]] == [[1, 1], [1, missing]]
 
 
-def test_alert_finds_the_value_of_its_chart_in_any_range(start_metlog):
-    metlog = start_metlog()
-    minute = minutes_ago(2)
+def test_alert_finds_the_value_of_its_chart_in_any_range(start_metlog, clock):
+    metlog = start_metlog(environment=clock.environment)
+    minute = LAST_MINUTE - 120
     send(metlog, [minute + second for second in range(45)])
     rule = {"alert.comparison": ">", "alert.threshold": "10", "alert.window": "10m"}
     path = save(metlog, NEW, {"title": "Counts", "sql": COUNTS, "from": "-1h"} | rule)
     until("it fires", lambda: [alert["value"] for alert in alerts(metlog)] == [45])
 
-    for start in ["-15m", "-1h", "-24h"]:
-        page = metlog.get(f"{path}?from={start}").decode()
-        drawn = chart(page)
-        assert (max(filter(None, drawn["values"][0])), drawn["threshold"]) == (45, 10)
-        assert [began for began, _ in drawn["firing"]] == [minute]
-        assert 'id="alert-state"' in page and 'id="alert-values"' not in page
+    for now in clock.sweep():
+        for start in ["-15m", "-1h", "-24h"]:
+            page = metlog.get(f"{path}?from={start}").decode()
+            drawn = chart(page)
+            assert (max(filter(None, drawn["values"][0])), drawn["threshold"]) == (45, 10), now
+            assert [began for began, _ in drawn["firing"]] == [minute], now
+            assert 'id="alert-state"' in page and 'id="alert-values"' not in page
 
 
 def test_notification_links_to_its_value_and_the_past_is_replayed(start_metlog):

@@ -20,7 +20,7 @@ class Hosts:
         """An agent that reports to `metlog`, with these keys of [mesh]."""
         shim, clock, config = (self.folder / name for name in ("clock.so", f"{node.name}.clock", f"{node.name}.toml"))
         if not shim.exists():
-            subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", shim, pathlib.Path(__file__).with_name("clock.c"), "-ldl"], check=True)
+            subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", shim, pathlib.Path(__file__).parents[2] / "support/clock.c", "-ldl"], check=True)
         clock.write_bytes(bytes(8))
         keys |= dict(name=node.name, zone="dc", rack=f"rack{node.rack}", listen=f"{node.address}:{network.PORT}", interval=f"{INTERVAL}s",
                      to=f"{network.LISTENER}:{metlog.metlog}", timeout=f"{TIMEOUT * 1000:.0f}ms", first_source_port=network.FIRST_SOURCE_PORT)

@@ -1,4 +1,4 @@
-/* Preloaded into an agent: shifts its wall clock by the seconds in the file $CLOCK_OFFSET (an int64, read live).
+/* Preloaded into a program: shifts its wall clock by the seconds in the file $CLOCK_OFFSET (an int64, read live).
  * Time namespaces leave the wall clock alone, and libfaketime leaves the kernel's packet timestamps alone; this shifts both. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
