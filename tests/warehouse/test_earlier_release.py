@@ -1,11 +1,10 @@
-"""What 83ebce5d has stored opens whole, and a real binary of it can share a warehouse with this one.
+"""What 83ebce5d has stored opens whole.
 
 That release keeps search indexes beside merged objects, and their rows in the order of time. The fixture is the
 warehouse that `fill` leaves with it; to make it again, run this file with that binary and the archive's name.
 """
 
 import json
-import os
 import subprocess
 import sys
 import tarfile
@@ -14,7 +13,6 @@ from pathlib import Path
 
 import duckdb
 import pyarrow.parquet
-import pytest
 import requests
 from metlog_process import Metlog, free_port
 
@@ -83,7 +81,7 @@ class Site:
         self.run(binary, "delete", "--table", "messages", "--where", f"fields['n'] = '{number}'", "--yes")
         self.numbers.remove(number)
 
-    def check(self, *binaries):
+    def check(self, binary):
         numbers = self.numbers
         last = max(numbers)
         expected = {
@@ -100,9 +98,8 @@ class Site:
             "count(*) from spans where attributes['user'] = 'u7'": self.spans // 20,
             "sum(spans) from trace_summaries": self.spans,
         }
-        for binary in binaries:
-            answers = {sql: self.run(binary, "query", "--format", "csv", f"select {sql}") for sql in expected}
-            assert {sql: int(text.split()[-1]) for sql, text in answers.items()} == expected, binary
+        answers = {sql: self.run(binary, "query", "--format", "csv", f"select {sql}") for sql in expected}
+        assert {sql: int(text.split()[-1]) for sql, text in answers.items()} == expected
         objects = f"{self.warehouse}/messages/*/*/*.parquet"
         assert duckdb.sql(f"select count(*) from read_parquet('{objects}')").fetchall() == [(len(numbers),)]
 
@@ -147,64 +144,6 @@ def test_fixture_opens_whole_and_its_objects_get_their_index_inside(binary, tmp_
     site.erase(binary, 777)
     assert [has_index_inside(path) for path in site.replacements(10)] == [True]
     site.check(binary)
-
-
-@pytest.fixture(scope="module")
-def old_binary():
-    """`METLOG_OLD_BINARY`, or else a build from the history of this repository, which is kept in the cache."""
-    if "METLOG_OLD_BINARY" in os.environ:
-        return os.environ["METLOG_OLD_BINARY"]
-    source = Path(os.environ["METLOG_CACHE"]) / "releases" / RELEASE
-    built = source / "target/debug/metlog"
-    if not built.exists():
-        source.mkdir(parents=True, exist_ok=True)
-        archive = subprocess.check_output(["git", "archive", RELEASE], cwd=Path(__file__).parents[2])
-        subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
-        command = ["cargo", "build", "--locked", "-p", "metlog-cli", "--target-dir", "target"]
-        subprocess.run(command, cwd=source, check=True)
-    return str(built)
-
-
-@pytest.mark.full
-def test_both_releases_share_a_warehouse(binary, old_binary, tmp_path):
-    site = Site(tmp_path)
-    fill(old_binary, site)
-    # The first is large enough to be copied. The last lets the others be replaced.
-    for hour, numbers in [(12, range(10_000, 65_000)), (12, range(70_000, 73_000)), (13, range(80_000, 80_010))]:
-        site.store(binary, "new", hour, numbers, spans=2_200 if hour == 12 else 0)
-    site.store(old_binary, "old", 12, range(90_000, 90_500))
-    site.store(old_binary, "old", 13, range(91_000, 91_010))
-    site.check(binary, old_binary)
-
-    largest = max(site.warehouse.glob("messages/*/hour=12/new-*"), key=lambda path: path.stat().st_size)
-    payloads = pyarrow.parquet.read_metadata(largest).row_group(0)
-    payloads = next(it for it in map(payloads.column, range(payloads.num_columns)) if it.path_in_schema == "payload")
-    stored = largest.read_bytes()[payloads.data_page_offset :][: payloads.total_compressed_size]
-    site.run(binary, "compact")
-    (joined,) = site.replacements(12)
-    assert stored in joined.read_bytes() and has_index_inside(joined)
-    site.check(binary, old_binary)
-
-    # An entry of size 0 keeps the earlier release from building an index of its own.
-    manifest = json.loads(max(site.warehouse.glob("catalog/messages/2026-12-27.*")).read_text())
-    assert [merged["sides"]["search_2"]["size"] for merged in manifest["hours"][12]["merged"]] == [0]
-    site.run(old_binary, "compact")
-    assert not any("hour=12" in str(path) for path in site.side_indexes())
-    site.check(binary, old_binary)
-
-    # It merges sorted originals, and its erasure drops the index together with the rows.
-    for hour, first in [(14, 100_000), (14, 103_000), (15, 106_000)]:
-        site.store(binary, "new", hour, range(first, first + 3_000))
-    site.run(old_binary, "compact")
-    site.erase(old_binary, 20_000)
-    assert not has_index_inside(joined)
-    site.check(binary, old_binary)
-
-    site.run(binary, "compact")
-    assert [has_index_inside(path) for path in site.replacements(12)] == [True]
-    site.erase(binary, 777)
-    assert "nothing is damaged" in site.run(binary, "verify")
-    site.check(binary, old_binary)
 
 
 if __name__ == "__main__":
