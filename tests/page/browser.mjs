@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Accessibility } from "./accessibility.mjs";
 
 const CHROMIUM = ["/usr/bin/chromium-headless-shell", "/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
 const FLAGS = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-proxy-server", "--host-resolver-rules=MAP metlog.test 127.0.0.1"];
@@ -15,7 +16,7 @@ export class Browser {
     const require = createRequire(join(modules, "x.js"));
     const { chromium } = require("playwright-core");
     const browser = new Browser();
-    browser.axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
+    browser.accessibility = new Accessibility(require.resolve("axe-core/axe.min.js"));
     browser.server = server;
     browser.shots = shots;
     browser.faults = [];
@@ -56,35 +57,28 @@ export class Browser {
     const { reports, hacked, images } = await page.evaluate(() => ({ reports: window.reports, hacked: window.hacked, images: document.querySelectorAll("img[src='x'], a[href^='javascript:']").length }));
     if (reports.length > 0) this.faults.push(`${name}: content security policy: ${reports.join("; ")}`);
     if (hacked !== undefined || images > 0) this.faults.push(`${name}: text of others became more than text`);
-    for (const scheme of ["light", "dark"]) {
-      await page.emulateMedia({ colorScheme: scheme });
-      for (const [size, viewport] of Object.entries(SIZES)) {
+    // The themes differ only in their colours, so one of them shows whether the page fits.
+    for (const [size, viewport] of Object.entries(SIZES)) {
+      await resize(page, viewport);
+      const wide = await tooWide(page);
+      if (wide.length > 0) this.faults.push(`${name}: too wide (${size}): ${wide.join(", ")}`);
+      for (const colorScheme of this.shots ? ["dark", "light"] : []) {
+        await page.emulateMedia({ colorScheme });
         await resize(page, viewport);
-        const fits = () => page.evaluate(() => document.documentElement.scrollWidth <= document.documentElement.clientWidth + 1);
-        for (let tries = 0; tries < 600 && !(await fits()); tries += 1) await page.waitForTimeout(100);
-        const wide = await page.evaluate(() => {
-          const end = document.documentElement.clientWidth;
-          if (document.documentElement.scrollWidth <= end + 1) return [];
-          const beyond = [...document.querySelectorAll("body *")].filter((element) => element.getBoundingClientRect().right > end + 1 && !element.closest(".scroll, nav"));
-          return beyond.slice(0, 4).map((element) => `${element.tagName}.${element.getAttribute("class")}`);
-        });
-        if (wide.length > 0) this.faults.push(`${name}: too wide (${size}): ${wide.join(", ")}`);
-        if (this.shots) await page.screenshot({ path: join(this.shots, `${name}-${scheme}-${size}.png`), fullPage: true });
+        await page.screenshot({ path: join(this.shots, `${name}-${colorScheme}-${size}.png`), fullPage: true });
       }
-      await this.axeOf(page, `${name} (${scheme})`);
     }
+    await this.axeOf(page, `${name} (light)`);
+    await page.emulateMedia({ colorScheme: "dark" });
+    await resize(page, SIZES.narrow);
+    await this.axeOf(page, `${name} (dark)`, { onlyColours: true });
     await page.emulateMedia({ colorScheme: "light" });
     await resize(page, SIZES.wide);
     await page.evaluate(() => window.releaseRefresh());
   }
 
-  async axeOf(page, name) {
-    // Evaluated by the debugger, which the page's policy does not hold back.
-    if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(this.axe);
-    const { violations } = await page.evaluate(() => window.axe.run(document, { resultTypes: ["violations"] }));
-    for (const { id, impact, nodes } of violations.filter(({ impact }) => ["serious", "critical"].includes(impact))) {
-      this.faults.push(`${name}: axe ${impact} ${id}: ${nodes.slice(0, 3).map(({ target, failureSummary }) => `${target} ${failureSummary.split("\n")[1] ?? ""}`).join(" | ")}`);
-    }
+  async axeOf(page, name, options) {
+    for (const fault of await this.accessibility.faults(page, options)) this.faults.push(`${name}: ${fault}`);
   }
 
   assertClean() {
@@ -107,6 +101,20 @@ export class Browser {
     await this.context.close();
     rmSync(this.profile, { recursive: true, force: true });
   }
+}
+
+/** The elements that keep the page wider than its window. */
+async function tooWide(page) {
+  const fits = () => page.evaluate(() => document.documentElement.scrollWidth <= document.documentElement.clientWidth + 1);
+  for (let tries = 0; tries < 100; tries += 1) {
+    if (await fits()) return [];
+    await page.evaluate(() => new Promise(requestAnimationFrame));
+  }
+  return page.evaluate(() => {
+    const end = document.documentElement.clientWidth;
+    const beyond = [...document.querySelectorAll("body *")].filter((element) => element.getBoundingClientRect().right > end + 1 && !element.closest(".scroll, nav"));
+    return beyond.slice(0, 4).map((element) => `${element.tagName}.${element.getAttribute("class")}`);
+  });
 }
 
 /** Fails unless something is so. */

@@ -7,9 +7,20 @@
 // is kept as pictures, light and dark, wide and narrow, to be looked at.
 import { mkdirSync, readdirSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { Browser } from "./browser.mjs";
 import { Server } from "./server.mjs";
+
+/** The time limit of each view. */
+const VIEW_SECONDS = 300;
+
+class OutOfTime extends Error {}
+
+function withinLimit(work) {
+  const late = sleep(VIEW_SECONDS * 1000).then(() => { throw new OutOfTime(`not done after ${VIEW_SECONDS} s; the views after it are not tested`); });
+  return Promise.race([work, late]);
+}
 
 const here = dirname(fileURLToPath(import.meta.url));
 const [binary, modules, ...rest] = process.argv.slice(2);
@@ -25,15 +36,18 @@ try {
   for (const file of wanted) {
     const name = file.slice(0, -4);
     const began = Date.now();
+    const took = () => `${((Date.now() - began) / 1000).toFixed(1)} s`;
     try {
       const { default: check } = await import(pathToFileURL(join(here, "views", file)));
-      await check(browser, server);
+      await withinLimit(check(browser, server));
       browser.assertClean();
-      console.log(`ok    ${name} (${((Date.now() - began) / 1000).toFixed(1)} s)`);
+      console.log(`ok    ${name} (${took()})`);
     } catch (error) {
       failed += 1;
-      console.log(`FAIL  ${name}: ${error.stack ?? error}`);
+      console.log([`FAIL  ${name} (${took()}): ${error.stack ?? error}`, ...browser.faults.splice(0)].join("\n      "));
       await browser.picture(`failed-${name}`);
+      // It cannot be cancelled, and would go on using the server and the browser.
+      if (error instanceof OutOfTime) break;
     } finally {
       await browser.closePages();
     }

@@ -27,6 +27,14 @@ export const HOSTILE = {
   close: "</textarea></title></style></svg><script>window.hacked = 1</script>",
 };
 
+/** Starts a server that ends with this process at the latest: a view that runs out of time does not stop its own. */
+function launch(...command) {
+  const child = spawn(...command);
+  const kill = () => child.kill("SIGKILL");
+  process.on("exit", kill);
+  return child.once("exit", () => process.off("exit", kill));
+}
+
 export class Server {
   /** Starts it as the demo is. */
   static async startDemo(binary) {
@@ -39,7 +47,7 @@ export class Server {
     writeFileSync(config, `${LISTENER}[query]\ntime_max = "2m"\n[statsd]\nflush_interval = "1s"\n[sink.parquet]\nroll_after = "5s"\n[web]\nreports = "${server.reports}"\n`);
     appendFileSync(config, await server.startReceivers());
     const any = "127.0.0.1:0";
-    server.process = spawn(binary, ["up", "--demo", "--config", config, "--data", join(server.folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: server.folder, stdio: ["ignore", "pipe", "inherit"] });
+    server.process = launch(binary, ["up", "--demo", "--config", config, "--data", join(server.folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: server.folder, stdio: ["ignore", "pipe", "inherit"] });
     let text = "";
     server.process.stdout.on("data", (more) => { text += more; });
     await server.until("the server is up", () => /web UI +(http\S+)/.test(text));
@@ -111,7 +119,7 @@ export class Server {
 
   /** A `metlog serve` over the warehouse of this server, while something is done with its address. */
   async serving(work) {
-    const reading = spawn(this.binary, ["serve", "--warehouse", `file://${join(this.folder, "data/warehouse")}`, "--http", "127.0.0.1:0"], { cwd: this.folder, stdio: ["ignore", "pipe", "inherit"] });
+    const reading = launch(this.binary, ["serve", "--warehouse", `file://${join(this.folder, "data/warehouse")}`, "--http", "127.0.0.1:0"], { cwd: this.folder, stdio: ["ignore", "pipe", "inherit"] });
     let text = "";
     reading.stdout.on("data", (more) => { text += more; });
     try {
@@ -131,7 +139,7 @@ export class Server {
     const config = join(folder, "metlog.toml");
     writeFileSync(config, `${LISTENER}[access]\nhosts = ["metlog.test"]\n[[access.users]]\nname = "ann"\n${line}loggers = ["sync"]\n`);
     const any = "127.0.0.1:0";
-    const guarded = spawn(this.binary, ["up", "--config", config, "--data", join(folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: folder, stdio: ["ignore", "pipe", "inherit"] });
+    const guarded = launch(this.binary, ["up", "--config", config, "--data", join(folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: folder, stdio: ["ignore", "pipe", "inherit"] });
     let text = "";
     guarded.stdout.on("data", (more) => { text += more; });
     try {

@@ -12,6 +12,9 @@ export default async function overview(browser, server) {
   await holdRefresh(page);
   await Promise.all([page.waitForEvent("load"), page.locator(".state").getByRole("link", { name: "Pipeline" }).click()]);
   for (const text of ["shop.web", "checkout", "messages", "metrics", "parquet"]) check((await page.locator("main").textContent()).includes(text), `${text} is there`);
+  // The page must also fit with the long figures of a busy or lagging listener.
+  await holdRefresh(page);
+  await page.locator("table.bars td.n").evaluateAll((cells) => { for (const cell of cells) cell.textContent = "123,456,789,012"; });
   await browser.judge(page, "pipeline");
   check((await page.locator(".flow .stage .count").allTextContents()).every((count) => /\d/.test(count)), "every stage has a count");
   await holdRefresh(page);
