@@ -2,7 +2,7 @@
 use crate::calendar::Calendar;
 use crate::exceptions::{self, Run};
 use crate::parameter::{self, Filled, Value, of_range};
-use crate::range::Range;
+use crate::range::{Micros, Range};
 use crate::saved::Library;
 use metlog_engine::{Error, Permissions, Query};
 use metlog_promql::Timing;
@@ -126,15 +126,21 @@ impl Prepared {
     }
 
     /// The query with its table of new exceptions, if it names that. `run` has the permissions that it will run with.
+    /// For an alert, the exceptions of rows that have arrived late since `backlogs_since` are new too.
     ///
     /// # Errors
     /// If they cannot be read.
-    pub async fn with_exceptions(&self, run: Run<'_>, library: &Library) -> Result<Prepared, Error> {
+    pub async fn with_exceptions(
+        &self,
+        run: Run<'_>,
+        library: &Library,
+        backlogs_since: Option<Micros>,
+    ) -> Result<Prepared, Error> {
         let sql = &self.filled.sql;
         if self.timing.is_some() || !parameter::names(sql).contains(&exceptions::PARAMETER) {
             return Ok(self.clone());
         }
-        let table = exceptions::table(run, library, &self.range).await?;
+        let table = exceptions::table(run, library, &self.range, backlogs_since).await?;
         let filled = parameter::fill_with(sql, |name| (name == exceptions::PARAMETER).then(|| table.clone()));
         Ok(Prepared { filled, ..self.clone() })
     }

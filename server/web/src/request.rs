@@ -178,7 +178,11 @@ impl RequestContext {
         make: fn(String, &Permissions) -> Query,
     ) -> Result<Query, Error> {
         let library = self.site.alerts.as_ref().map(|alerts| alerts.library().clone()).unwrap_or_default();
-        prepared.in_zone(self.calendar()).with_exceptions(&self.runner(), &library).await?.query(make, &self.rights)
+        prepared
+            .in_zone(self.calendar())
+            .with_exceptions(&self.runner(), &library, None)
+            .await?
+            .query(make, &self.rights)
     }
 
     /// [`RequestContext::query`], for code that knows nothing of pages.

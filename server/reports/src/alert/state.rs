@@ -253,6 +253,9 @@ pub struct State {
     pub version: u32,
     /// Keyed by rule name.
     pub rules: BTreeMap<String, RuleState>,
+    /// Since when exceptions that arrive late are announced. The file of an earlier release gets the time of the
+    /// upgrade, which thus raises no alert.
+    pub backlogs_since: Option<Micros>,
 }
 
 /// One notification: all of a rule's firing alerts, and the resolved ones that the webhook has not accepted.
@@ -281,7 +284,7 @@ impl Group {
 impl State {
     /// An empty state.
     pub fn new() -> State {
-        State { version: VERSION, rules: BTreeMap::new() }
+        State { version: VERSION, rules: BTreeMap::new(), backlogs_since: Some(0) }
     }
 
     /// Completes alerts from an earlier release, which took title and severity from the rule whenever it posted.

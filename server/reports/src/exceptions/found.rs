@@ -53,6 +53,10 @@ pub struct Exception {
     pub version: String,
     /// Its last occurrence in the time range.
     pub last: Micros,
+    /// When the first of the occurrences that were read reached a listener.
+    pub(super) first_arrival: Micros,
+    /// When the last of those in the time range did.
+    pub(super) last_arrival: Micros,
     /// What an editor decided.
     pub mark: Option<Mark>,
     /// See [`Group::parts`].
@@ -66,6 +70,7 @@ impl Exception {
     }
 
     fn occurred_earlier(&mut self, other: &Exception) {
+        self.first_arrival = self.first_arrival.min(other.first_arrival);
         if other.first < self.first {
             self.first = other.first;
             self.version.clone_from(&other.version);
@@ -88,6 +93,7 @@ impl Exception {
     fn add(&mut self, other: Exception) {
         self.occurred_earlier(&other);
         self.count += other.count;
+        self.last_arrival = self.last_arrival.max(other.last_arrival);
         self.add_names(&other);
         for (at, count) in other.trend {
             *self.trend.entry(at).or_default() += count;
@@ -170,6 +176,13 @@ pub async fn find(run: Run<'_>, range: &Range, bucket: Option<&str>) -> Result<V
     Ok(joined(Groups::by_source(failures)))
 }
 
+/// Where the rows of a period begin that arrived only after it, or its end if there are none.
+pub(super) async fn backlog_start(run: Run<'_>, period: std::ops::Range<Micros>) -> Result<Micros, Error> {
+    let batches = run(rows::earliest_late(&period, period.end)).await?;
+    let columns = batches.iter().filter_map(|batch| batch.column(0).as_primitive_opt::<TimestampMicrosecondType>());
+    Ok(columns.flat_map(|times| times.iter().flatten()).min().unwrap_or(period.end))
+}
+
 /// Each exception once, although a message, a span and the span's parent may all report it.
 fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
     let mut all = BTreeMap::new();
@@ -236,6 +249,7 @@ fn sql(source: Source, condition: &str, bucket: Option<&str>, text: &str) -> Str
     format!(
         "select service, exception_group(payload, fields) as exception, cast(is_error as int) as failed, {at} as at, \
          {} as is_logged, count(*) as n, min(timestamp) as earliest, max(timestamp) as latest, {} as named, \
+         min(received_at) as first_arrival, max(received_at) as last_arrival, \
          {text} as said from ({}) group by {keys}",
         u8::from(source == Source::Messages),
         version::normalised("arg_min(version, timestamp)"),
@@ -268,6 +282,8 @@ fn read(batches: &[RecordBatch]) -> Result<Vec<Counted>, Error> {
         let counts = numbers("n")?;
         let firsts = times("earliest")?;
         let lasts = times("latest")?;
+        let first_arrivals = times("first_arrival")?;
+        let last_arrivals = times("last_arrival")?;
         for row in (0..batch.num_rows()).filter(|row| !groups.value(*row).is_empty()) {
             let group: Group = serde_json::from_str(groups.value(row)).map_err(|error| internal(&error))?;
             let is_logged = are_logged.value(row) == 1;
@@ -288,6 +304,8 @@ fn read(batches: &[RecordBatch]) -> Result<Vec<Counted>, Error> {
                 first: firsts.value(row),
                 version: versions.value(row).to_owned(),
                 last: lasts.value(row),
+                first_arrival: first_arrivals.value(row),
+                last_arrival: last_arrivals.value(row),
                 mark: None,
             };
             all.push(Counted { exception, is_error: are_errors.value(row) == 1 });

@@ -14,7 +14,7 @@ use crate::range::{Micros, Range};
 use crate::saved::Library;
 use metlog_engine::{Error, ErrorKind};
 use metlog_model::sql::string;
-use metlog_model::time::HOUR;
+use metlog_model::time::DAY;
 
 /// The parameter that stands for a table of the new and regressed exceptions in the time range.
 pub const PARAMETER: &str = "new_exceptions";
@@ -22,8 +22,9 @@ pub const PARAMETER: &str = "new_exceptions";
 /// The path of an exception's page, which takes `service` and `id`.
 pub const PAGE: &str = "/exceptions/one";
 
-const DAY: Micros = 24 * HOUR;
 const HISTORY: Micros = 7 * DAY;
+/// Rows that arrive up to this late are a backlog, whose exceptions nobody has heard of. Older ones are an import.
+const BACKLOG_MAX: Micros = DAY;
 
 /// What an exception needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,6 +71,19 @@ impl Exception {
         }
     }
 
+    /// Its status for an alert, which also goes by the rows that have arrived late since a time.
+    fn status_on_arrival(&self, range: &Range, backlogs_since: Option<Micros>) -> Status {
+        let Some(since) = backlogs_since else { return self.status(range) };
+        let is_in_range = |at: Micros| (range.start.max(since)..range.end).contains(&at);
+        match self.status(range) {
+            Status::Ongoing if is_in_range(self.first_arrival) && self.first >= range.start - BACKLOG_MAX => {
+                Status::New
+            }
+            Status::Regressed if self.last < range.start && !is_in_range(self.last_arrival) => Status::Ongoing,
+            status => status,
+        }
+    }
+
     /// True if this is its ID, or one of its names or former IDs.
     pub fn is_called(&self, text: &str) -> bool {
         self.id == text || self.names.contains(text) || self.former_ids.contains_key(text)
@@ -81,15 +95,24 @@ pub fn history_start(range: &Range) -> Micros {
     (range.start - HISTORY).div_euclid(DAY) * DAY
 }
 
-/// The new and regressed exceptions of a range.
+/// The new and regressed exceptions of a range, and of a backlog that arrived in it and after `backlogs_since`.
 ///
 /// # Errors
 /// If rows or marks cannot be read: without them, any exception might be new.
-pub(crate) async fn news(run: Run<'_>, library: &Library, range: &Range) -> Result<Vec<Exception>, Error> {
-    let mut all = find(run, range, None).await?;
-    add_history(run, &mut all, history_start(range)..range.start).await?;
+pub(crate) async fn news(
+    run: Run<'_>,
+    library: &Library,
+    range: &Range,
+    backlogs_since: Option<Micros>,
+) -> Result<Vec<Exception>, Error> {
+    let start = match backlogs_since {
+        Some(_) => found::backlog_start(run, range.start - BACKLOG_MAX..range.start).await?,
+        None => range.start,
+    };
+    let mut all = find(run, &Range { start, ..range.clone() }, None).await?;
+    add_history(run, &mut all, history_start(range)..start).await?;
     add_marks(library, &mut all).await.map_err(|error| Error::new(ErrorKind::Storage, error.to_string()))?;
-    all.retain(|exception| exception.status(range).is_news());
+    all.retain(|exception| exception.status_on_arrival(range, backlogs_since).is_news());
     Ok(all)
 }
 
@@ -97,9 +120,14 @@ pub(crate) async fn news(run: Run<'_>, library: &Library, range: &Range) -> Resu
 ///
 /// # Errors
 /// Those of [`news`].
-pub(crate) async fn table(run: Run<'_>, library: &Library, range: &Range) -> Result<String, Error> {
+pub(crate) async fn table(
+    run: Run<'_>,
+    library: &Library,
+    range: &Range,
+    backlogs_since: Option<Micros>,
+) -> Result<String, Error> {
     let row = |exception: &Exception| {
-        let status = exception.status(range).name();
+        let status = exception.status_on_arrival(range, backlogs_since).name();
         let texts = [&*exception.service, &exception.first_name, status, &exception.version].map(string);
         format!(", ({}, {}, {})", texts.join(", "), exception.count, string(&exception.id))
     };
@@ -107,6 +135,6 @@ pub(crate) async fn table(run: Run<'_>, library: &Library, range: &Range) -> Res
     Ok(format!(
         "(select * from (values ('', '', '', '', 0, ''){}) \
          as found (service, exception, status, version, occurrences, id) where occurrences > 0)",
-        news(run, library, range).await?.iter().map(row).collect::<String>()
+        news(run, library, range, backlogs_since).await?.iter().map(row).collect::<String>()
     ))
 }

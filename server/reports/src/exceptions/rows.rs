@@ -45,11 +45,11 @@ pub(super) fn failed_request(period: &Range<Micros>) -> String {
 }
 
 /// The rows that meet a condition, with the same columns for either source: `timestamp`, `service`, `version`, `host`,
-/// `trace`, `is_error`, and the `payload` and `fields` that the functions for exceptions take.
+/// `received_at`, `trace`, `is_error`, and the `payload` and `fields` that the functions for exceptions take.
 pub(super) fn select(source: Source, condition: &str) -> String {
     match source {
         Source::Messages => format!(
-            "select timestamp, {OF_MESSAGE} as service, {} as version, hostname as host, {} as trace, \
+            "select timestamp, received_at, {OF_MESSAGE} as service, {} as version, hostname as host, {} as trace, \
              {IS_ERROR} as is_error, payload, fields from messages \
              where severity <= 4 and {} and {condition}",
             version::of_message(),
@@ -57,12 +57,29 @@ pub(super) fn select(source: Source, condition: &str) -> String {
             may_have_one_sql()
         ),
         Source::Spans => format!(
-            "select timestamp, service, {} as version, coalesce(resource_attributes['host.name'], '') as host, \
+            "select timestamp, received_at, service, {} as version, coalesce(resource_attributes['host.name'], '') as host, \
              trace_id as trace, true as is_error, '' as payload, exception_fields(events) as fields \
              from spans where status = 'error' and {condition}",
             version::OF_SPAN
         ),
     }
+}
+
+/// The `earliest` time in a period of the rows that may report an exception, and that arrived at `since` or later. It
+/// may be a few minutes early. The time of arrival is compared last, so that cached aggregates serve the rest.
+pub(super) fn earliest_late(period: &Range<Micros>, since: Micros) -> String {
+    let both = [Source::Messages, Source::Spans].map(|source| {
+        format!(
+            "select min(timestamp) as earliest, max(received_at) as arrived from ({}) \
+             group by time_bucket(interval '5 minutes', timestamp)",
+            select(source, &within(period))
+        )
+    });
+    format!(
+        "select min(earliest) as earliest from ({}) where arrived >= {}",
+        both.join(" union all "),
+        timestamp(since)
+    )
 }
 
 /// True for a row of [`select`], or a message, that reports the exception with this ID.

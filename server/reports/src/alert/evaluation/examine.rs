@@ -4,7 +4,7 @@
 //! last evaluation and that one. *Early* windows come after it, and lack the rows that are still on their way.
 use crate::alert::instances::{compared_column, instances};
 use crate::alert::rule::{Comparison, Rule};
-use crate::alert::runner::Alerts;
+use crate::alert::runner::{Alerts, lock};
 use crate::alert::state::{Certainty, Examined, Finding};
 use crate::exceptions::{self, Exception};
 use crate::parameter;
@@ -135,12 +135,16 @@ impl Examination<'_> {
         Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure, notes })
     }
 
+    fn backlogs_since(&self) -> Option<Micros> {
+        lock(&self.alerts.state).backlogs_since
+    }
+
     /// If they cannot be read, the alerts go without their texts.
     async fn new_exceptions(&self, start: Micros) -> Vec<Exception> {
         let query = self.rule.prepare(self.now);
         let range = Range { from: String::new(), to: String::new(), start, end: self.now };
         let run = |sql: String| self.rows(query.with_sql(&sql), Arc::default()).boxed();
-        exceptions::news(&run, self.alerts.library(), &range).await.unwrap_or_default()
+        exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }
 
     async fn rows_with_exceptions(
@@ -149,7 +153,7 @@ impl Examination<'_> {
         gap: &Arc<OnceLock<String>>,
     ) -> Result<Vec<RecordBatch>, Error> {
         let run = |sql: String| self.rows(query.with_sql(&sql), Arc::clone(gap)).boxed();
-        let whole = query.with_exceptions(&run, self.alerts.library()).await?;
+        let whole = query.with_exceptions(&run, self.alerts.library(), self.backlogs_since()).await?;
         self.rows(whole, Arc::clone(gap)).await
     }
 

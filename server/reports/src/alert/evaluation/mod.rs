@@ -76,6 +76,7 @@ impl Alerts {
         self.schedule.started.get_or_init(|| now);
         self.schedule.keep(&names);
         let mut state = lock(&self.state);
+        state.backlogs_since.get_or_insert(now);
         state.keep_rules(&names, now);
         for RuleError { name, message } in &found.errors {
             let is_known = state.rules.get(name).is_some_and(|known| known.error.as_ref() == Some(message));
