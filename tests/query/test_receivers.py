@@ -4,6 +4,7 @@ import hashlib
 import json
 import re
 import subprocess
+import time
 
 import pytest
 import requests
@@ -150,3 +151,43 @@ def test_alertmanager_gets_alerts_tests_and_silences(start_metlog, alertmanager,
     until("its end is passed on", lambda: notified()[-1] == ("Errors", "resolved"))
     submit(metlog, "/alerts/test", {"receiver": "pager"})
     until("the test is passed on", lambda: notified()[-1] == ("Test notification", "firing"))
+
+
+def test_pagerduty_gets_each_event_once_and_slack_its_pause(start_metlog):
+    attempts = []
+
+    def throttle(_):
+        attempts.append(time.monotonic())
+        return (429, {"Retry-After": "6"}, b"rate_limited") if len(attempts) == 1 else (200, {}, b"ok")
+
+    def refuse_the_second(_):
+        return (500 if len(pager.requests) == 1 else 202), {}, b""
+
+    key = "0123456789abcdef" * 2
+    with Stub(throttle) as slack, Stub(refuse_the_second) as pager:
+        extra = f'[[alert.receivers]]\nname = "chat"\ntype = "slack"\nurl = "http://{slack.address}/"\n'
+        extra += f'[[alert.receivers]]\nname = "pager"\ntype = "pagerduty"\nurl = "http://{pager.address}/v2/enqueue"\n'
+        metlog = start_metlog(extra=f'{extra}routing_key = "{key}"\n{ACCESS}', token="root")
+        assert '<option value="chat" selected>' in request(metlog, "/alerts/new").text
+        sql = "select unnest(['a', 'b', 'c']) as service, 1 as n"
+        both = {"alert.receiver": "chat", "alert.also": "pager", "alert.severity": "page"}
+        submit(metlog, "/alerts/new", RULE | both | {"sql": sql})
+        until("Slack's reason is shown", lambda: "rate_limited" in metlog.log(), 60)
+        until("both have it", lambda: len(attempts) == 2 and len(pager.requests) == 4, 60)
+        assert attempts[1] - attempts[0] >= 6
+
+        [rule] = rules(metlog)
+        form = f"/reports/{rule['rule']}/edit"
+        assert len(rule["alerts"]) == 3 and 'name="alert.also" value="pager" checked' in request(metlog, form).text
+        submit(metlog, form, {"action": "delete", "version": "1"})
+        until("they resolve", lambda: len(pager.requests) == 7, 60)
+        submit(metlog, "/alerts/test", {"receiver": "pager"})
+
+    *events, test = [json.loads(sent.body) for sent in pager.requests]
+    assert [event["event_action"] for event in events] == ["trigger"] * 4 + ["resolve"] * 3
+    assert [event["payload"]["source"] for event in events[:4]] == ["a", "b", "c", "b"]
+    keys = [event["dedup_key"] for event in events]
+    assert keys[:3] == keys[4:] and len(set(keys)) == 3 and {event["routing_key"] for event in events} == {key}
+    payload = events[0]["payload"]
+    assert (payload["summary"], payload["severity"]) == ("Errors: 1, threshold > 0 (service=a)", "critical")
+    assert test["payload"]["summary"].startswith("Test notification from root")

@@ -15,10 +15,12 @@ pub enum ReceiverKind {
     Alertmanager,
     /// A message for an incoming webhook.
     Slack,
+    /// An event for the Events API v2.
+    PagerDuty,
 }
 
 /// A receiver as it is configured.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct ReceiverConfig {
     /// What rules call it.
     pub name: String,
@@ -28,6 +30,8 @@ pub struct ReceiverConfig {
     pub url: String,
     /// Sent with each request.
     pub headers: Vec<(String, String)>,
+    /// PagerDuty's integration key; empty for other kinds.
+    pub routing_key: String,
 }
 
 impl fmt::Debug for ReceiverConfig {

@@ -5,6 +5,8 @@ use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
 use std::net::SocketAddr;
 use toml::de::DeValue;
 
+const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
+
 /// Where alert notifications go.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AlertConfig {
@@ -30,8 +32,18 @@ impl std::fmt::Debug for AlertConfig {
     }
 }
 
-/// Reads the section. The web UI is served at the first address in `listen`.
-pub fn read(root: &mut Section<'_>, listen: &[SocketAddr]) -> AlertConfig {
+/// Where others find the web UI that is served at the first address in `listen`.
+pub fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
+    let scheme = if is_tls { "https" } else { "http" };
+    match listen.first() {
+        Some(address) if address.ip().is_unspecified() => format!("{scheme}://{hostname}:{}", address.port()),
+        Some(address) => format!("{scheme}://{address}"),
+        None => String::new(),
+    }
+}
+
+/// Reads the section. Links lead to `own_url`, unless it names another.
+pub fn read(root: &mut Section<'_>, own_url: String) -> AlertConfig {
     let mut section = root.section("alert");
     let webhook = section.read("webhook", http_url);
     let headers = headers(&mut section);
@@ -47,24 +59,28 @@ pub fn read(root: &mut Section<'_>, listen: &[SocketAddr]) -> AlertConfig {
         }
         entry.finish();
     }
-    let url = section
-        .read("url", http_url)
-        .unwrap_or_else(|| listen.first().map_or_else(String::new, |address| format!("http://{address}")));
+    let url = section.read("url", http_url).unwrap_or(own_url);
     section.finish();
     AlertConfig { webhook, headers, receivers, url: url.trim_end_matches('/').to_owned() }
 }
 
 fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {
-    use ReceiverKind::{Alertmanager, Slack, Webhook};
-    let kinds = [("webhook", Webhook), ("alertmanager", Alertmanager), ("slack", Slack)];
+    use ReceiverKind::{Alertmanager, PagerDuty, Slack, Webhook};
+    let kinds = [("webhook", Webhook), ("alertmanager", Alertmanager), ("slack", Slack), ("pagerduty", PagerDuty)];
     let name = section.read("name", receiver_name);
     let kind = section.read("type", values::choice(&kinds));
     let url = section.read("url", http_url);
     let headers = headers(section);
-    for key in ["name", "url"].into_iter().filter(|key| !section.has(key)) {
+    let routing_key = section.read("routing_key", values::text).unwrap_or_default();
+    let is_pagerduty = kind == Some(PagerDuty);
+    if section.has("routing_key") && !is_pagerduty {
+        section.problem("routing_key", "needs `type = \"pagerduty\"`");
+    }
+    let url = url.or_else(|| is_pagerduty.then(|| PAGERDUTY_URL.to_owned()));
+    for key in ["name", if is_pagerduty { "routing_key" } else { "url" }].into_iter().filter(|key| !section.has(key)) {
         section.problem(key, "is required");
     }
-    Some(ReceiverConfig { name: name?, kind, url: url?, headers })
+    Some(ReceiverConfig { name: name?, kind, url: url?, headers, routing_key })
 }
 
 /// Readers see it, so it must not be a URL that was put in the wrong place.
@@ -98,9 +114,16 @@ mod tests {
     use crate::config::tests::problems;
 
     #[test]
+    fn links_name_the_host_in_place_of_all_addresses() {
+        assert_eq!(super::own_url(&["0.0.0.0:5580".parse().unwrap()], "web-1", true), "https://web-1:5580");
+    }
+
+    #[test]
     fn mistakes_in_receivers_are_explained_without_their_addresses() {
         for (text, expected) in [
             ("receivers = [{ url = 'http://h/hunter2' }]", "receivers[0].name: is required"),
+            ("receivers = [{ name = 'a', type = 'pagerduty' }]", "routing_key: is required"),
+            ("receivers = [{ name = 'a', url = 'http://h', routing_key = 'hunter2' }]", "routing_key: needs `type"),
             ("receivers = [{ name = 'a' }]", "receivers[0].url: is required"),
             ("receivers = [{ name = 'http://h/hunter2', url = 'http://h' }]", "name: must be letters"),
             ("receivers = [{ name = 'a', url = 'h/hunter2' }]", "url: must be http://"),

@@ -280,12 +280,12 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level);
     let query = query::read(&mut root, &context.addresses);
     let web = web::read(&mut root, &context.folder);
-    let alert = alert::read(&mut root, &query.listen);
     let mesh = mesh::read(&mut root, &context.hostname, context.addresses.listen_offset);
     let fleet = fleet::read(&mut root);
     check_addresses(document, &listener, &query, &mesh, fleet.as_ref());
     let (access, groups) = access::read(&mut root);
     access::check(document, &access, &groups, &query);
+    let alert = alert::read(&mut root, alert::own_url(&query.listen, &context.hostname, access.tls.is_some()));
     let services = services::read(&mut root);
     root.finish();
     let unused = program::check(document, context, &sinks, &warehouse, &mesh);

@@ -5,6 +5,7 @@
 //! pending, firing or resolved, and `payload` formats that as Alertmanager does. These are pure; time is an argument.
 //! In the tasks of `runner`, `evaluation` runs the rules by their `schedule`, and `notify` sends each `receiver` what
 //! is due and no `silence` holds back. `state_file` persists the state, and `saved` adds the rules that users saved.
+//! A rule's `route` names its receivers, and `pacing` spaces the requests to each.
 //!
 //! **Invariants.** An alert is recorded before it is posted, and is resent until its receiver accepts it, even after a
 //! restart. It resolves with the labels, and at the receiver, that it fired with.
@@ -15,8 +16,10 @@ mod details;
 mod evaluation;
 mod instances;
 mod notify;
+mod pacing;
 mod payload;
 mod receiver;
+mod route;
 mod rule;
 mod runner;
 mod saved;
@@ -33,8 +36,9 @@ pub use details::Details;
 pub use instances::{Evaluation, EvaluationError, Labels, compared_column, instances, values};
 pub use notify::TestError;
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus, Receivers, UnusableReceiver};
+pub use route::Route;
 pub use rule::RULES_MAX;
-pub use rule::{Rule, RuleError, receiver_of};
+pub use rule::{Rule, RuleError, receivers_of};
 pub use runner::{Alerts, Config, Seen};
 pub use saved::SavedRules;
 pub use shared::NotificationLog;

@@ -1,5 +1,6 @@
 //! Sends each receiver the notifications that are due, and test notifications.
-use super::receiver::{DEFAULT_RECEIVER, Receiver, ReceiverError, ReceiverStatus};
+use super::pacing::Pacing;
+use super::receiver::{DEFAULT_RECEIVER, Receiver, ReceiverError, ReceiverKind, ReceiverStatus};
 use super::runner::{Alerts, lock};
 use super::shared::{Notification, NotificationLog, Turn};
 use super::state::{Audience, Group};
@@ -7,6 +8,7 @@ use crate::range::Micros;
 use futures::future::join_all;
 use metlog_engine::Permissions;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Why a test notification was not accepted.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +26,10 @@ pub enum TestError {
 
 /// What restricted users are told instead of an error, which may name hosts.
 const HIDDEN: &str = "the receiver did not accept it";
+/// Slack takes one message a second.
+const SLACK_PAUSE: Duration = Duration::from_secs(1);
+/// So many of a rule's events go to PagerDuty before the other rules have their turn.
+const EVENTS_MAX: usize = 10;
 
 impl Alerts {
     pub(super) fn receivers(&self) -> Vec<Arc<Receiver>> {
@@ -54,7 +60,11 @@ impl Alerts {
         // A server without receivers leaves notifying to the others.
         for (rule, state) in lock(&self.state).rules.iter().filter(|_| !receivers.is_empty()) {
             errors.extend(
-                state.unknown_receiver.iter().map(|name| format!("{name}, which {rule} names, is not configured")),
+                state
+                    .route
+                    .unknown_receiver
+                    .iter()
+                    .map(|name| format!("{name}, which {rule} names, is not configured")),
             );
         }
         (!errors.is_empty()).then(|| errors.join("; "))
@@ -100,7 +110,10 @@ impl Alerts {
     pub async fn tell(&self, now: Micros) -> bool {
         self.forget_unsendable();
         let receivers = self.receivers();
-        join_all(receivers.iter().map(|receiver| self.tell_one(receiver, now))).await.into_iter().all(|it| it)
+        let mut pacings = Vec::from_iter(receivers.iter().map(|_| Pacing::default()));
+        let rounds =
+            Vec::from_iter(receivers.iter().zip(&mut pacings).map(|(to, pacing)| self.tell_one(to, pacing, now)));
+        join_all(rounds).await.into_iter().all(|it| it)
     }
 
     /// Drops the resolved alerts that have no receiver.
@@ -109,52 +122,86 @@ impl Alerts {
     }
 
     /// Like [`Alerts::tell`], for one receiver.
-    pub(super) async fn tell_one(&self, receiver: &Receiver, now: Micros) -> bool {
+    pub(super) async fn tell_one(&self, receiver: &Receiver, pacing: &mut Pacing, mut now: Micros) -> bool {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();
         let to = Audience { receiver: &receiver.name, repeat, expires };
-        let mut failure = None;
-        for rule in self.due_and_unsilenced(to, now).await {
-            let Err(error) = self.notify(receiver, to, &rule, now).await else { continue };
-            tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification was not delivered");
-            failure = Some(error.to_string());
-            // A receiver that rejects one rule's notification may still accept the others'.
-            if !matches!(error, ReceiverError::Status(_)) {
-                break;
+        let mut rules = pacing.ready(self.due_and_unsilenced(to, now).await).into_iter().peekable();
+        while let Some(rule) = rules.next().filter(|_| !pacing.is_paused()) {
+            match self.notify(receiver, pacing, to, &rule, now).await {
+                None => continue,
+                Some(Ok(())) => pacing.succeeded(&rule),
+                Some(Err(error)) => {
+                    tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification was not delivered");
+                    pacing.failed(&rule, &error);
+                }
+            }
+            if receiver.kind == ReceiverKind::Slack && rules.peek().is_some() {
+                tokio::time::sleep(SLACK_PAUSE).await;
+                now += SLACK_PAUSE.as_micros() as Micros;
             }
         }
-        let is_delivered = failure.is_none();
-        lock(&receiver.status).error = failure;
-        is_delivered
+        while let Some(group) = pacing.next_resolutions(now) {
+            if let Err(error) = receiver.post(&group, now).await {
+                pacing.failed(&group.rule, &error);
+            }
+        }
+        lock(&receiver.status).error = pacing.error();
+        pacing.error().is_none()
     }
 
-    /// Posts one rule's notification, unless that is up to another server.
+    /// Posts one rule's notification; `None` if there is none, or that is up to another server.
     async fn notify(
         &self,
         receiver: &Receiver,
+        pacing: &mut Pacing,
         to: Audience<'_>,
         rule: &str,
         now: Micros,
-    ) -> Result<(), ReceiverError> {
+    ) -> Option<Result<(), ReceiverError>> {
         let log = self.shared_log().filter(|_| !receiver.is_alertmanager());
         let mut claim = None;
         if let Some(log) = log {
             let every = lock(&self.rules).iter().find(|it| it.name == rule).map_or(0, |it| it.every);
             let due = Notification { webhook: &receiver.identity, to, rule, every, now };
-            let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return Ok(()) };
+            let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return None };
             claim = claimed;
         }
-        let Some(group) = lock(&self.state).prepare(rule, to.receiver) else { return Ok(()) };
+        let group = lock(&self.state).prepare(rule, to.receiver)?;
         self.save();
-        let posted = receiver.post(&group, now).await;
-        if posted.is_ok() {
-            lock(&self.state).accepted(&group, now);
+        if receiver.is_alertmanager() {
+            pacing.repeat_resolutions(group.clone(), now);
+        }
+        let mut accepted = Group { rule: rule.to_owned(), ..Group::default() };
+        let mut posted = Ok(());
+        for part in requests(receiver, group, to, now) {
+            match receiver.post(&part, now).await {
+                Ok(()) => accepted.alerts.extend(part.alerts),
+                Err(error) => posted = Err(error),
+            }
+            if posted.as_ref().is_err_and(ReceiverError::concerns_all) {
+                break;
+            }
+        }
+        let accepted = Some(accepted).filter(|group| !group.alerts.is_empty());
+        if let Some(group) = &accepted {
+            lock(&self.state).accepted(group, now);
             self.save();
         }
         if let Some((log, claim)) = log.zip(claim) {
-            log.end(claim, posted.is_ok().then_some(&group), now).await;
+            log.end(claim, accepted.as_ref(), now).await;
             self.hand_over(now).await;
         }
-        posted
+        Some(posted)
     }
+}
+
+/// What each request of a notification holds. PagerDuty takes one alert at a time, so it gets only those that are due.
+fn requests(receiver: &Receiver, group: Group, to: Audience<'_>, now: Micros) -> Vec<Group> {
+    if receiver.kind != ReceiverKind::PagerDuty {
+        return vec![group];
+    }
+    let Group { rule, title, alerts } = group;
+    let due = alerts.into_iter().filter(|(_, tracked)| tracked.is_due(to, now)).take(EVENTS_MAX);
+    due.map(|alert| Group { rule: rule.clone(), title: title.clone(), alerts: [alert].into() }).collect()
 }

@@ -1,4 +1,5 @@
-//! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; and as a message for Slack.
+//! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; as a message for Slack;
+//! and as an event for PagerDuty.
 use super::silence::Silence;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
 use crate::exceptions::PAGE;
@@ -15,6 +16,8 @@ const NO_END: &str = "0001-01-01T00:00:00Z";
 /// How many alerts a message lists, and how many characters of each. Slack cuts a text at 40,000.
 const SLACK_LINES_MAX: usize = 20;
 const SLACK_CHARACTERS_MAX: usize = 350;
+/// PagerDuty's limit for a summary.
+const SUMMARY_BYTES_MAX: usize = 1_024;
 
 fn labels(group: &Group, tracked: &Tracked) -> Map<String, Value> {
     let mut labels: Map<String, Value> =
@@ -95,7 +98,7 @@ pub fn for_webhook(url: &str, group: &Group) -> Value {
         let labels = labels(group, tracked);
         json!({
             "status": status(alert.phase), "fingerprint": fingerprint(&labels), "labels": labels,
-            "annotations": annotations(tracked), "startsAt": rfc3339(alert.since),
+            "annotations": annotations(tracked), "startsAt": rfc3339(tracked.fired.unwrap_or(alert.since)),
             "endsAt": alert.until.map_or_else(|| NO_END.to_owned(), rfc3339),
             "generatorURL": link(url, group, &[tracked]),
         })
@@ -116,7 +119,7 @@ pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
         json!({
-            "labels": labels(group, tracked), "annotations": annotations(tracked), "startsAt": rfc3339(alert.since),
+            "labels": labels(group, tracked), "annotations": annotations(tracked), "startsAt": rfc3339(tracked.fired.unwrap_or(alert.since)),
             "endsAt": rfc3339(alert.until.unwrap_or(end)), "generatorURL": link(url, group, &[tracked]),
         })
     };
@@ -134,19 +137,57 @@ pub fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
     })
 }
 
+/// True for control characters, and for those that change the direction of the text after them.
+fn is_unprintable(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// An alert's summary, threshold and labels.
+fn headline(tracked: &Tracked) -> String {
+    let Alert { labels, summary, .. } = &tracked.alert;
+    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let labels = if labels.is_empty() { String::new() } else { format!(" ({})", labels.join(", ")) };
+    let threshold = tracked.context.as_ref().and_then(|it| it.threshold.as_ref());
+    let threshold = threshold.map(|threshold| format!(", threshold {threshold}")).unwrap_or_default();
+    format!("{summary}{threshold}{labels}").replace(is_unprintable, " ")
+}
+
+/// The body for PagerDuty's Events API v2, for a group of one alert.
+pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
+    let Some(tracked) = group.alerts.values().next() else { return Value::Null };
+    let labels = labels(group, tracked);
+    let dedup_key = format!("metlog-{}", fingerprint(&labels));
+    if tracked.alert.phase == Phase::Resolved {
+        return json!({ "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "resolve" });
+    }
+    let severity = match tracked.severity() {
+        "page" | "critical" => "critical",
+        known @ ("warning" | "info") => known,
+        _ => "error",
+    };
+    let summary = headline(tracked);
+    let named = ["hostname", "instance", "service"].iter().filter_map(|name| tracked.alert.labels.get(*name));
+    let source = named.map(String::as_str).find(|name| !name.is_empty()).unwrap_or("metlog");
+    json!({
+        "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "trigger",
+        "client": "metlog", "client_url": link(url, group, &[tracked]),
+        "payload": {
+            "summary": &summary[..summary.floor_char_boundary(SUMMARY_BYTES_MAX)], "severity": severity,
+            "source": source, "timestamp": rfc3339(tracked.fired.unwrap_or(tracked.alert.since)),
+            "custom_details": { "labels": labels, "annotations": annotations(tracked) },
+        },
+    })
+}
+
 /// The body for Slack's incoming webhook: a line for each alert, what has changed first, their descriptions,
 /// and a link.
 pub fn for_slack(url: &str, group: &Group) -> Value {
     let line = |tracked: &&Tracked| {
-        let Alert { labels, summary, phase, .. } = &tracked.alert;
-        let state =
-            if *phase == Phase::Resolved { "RESOLVED".to_owned() } else { format!("FIRING, {}", tracked.severity()) };
-        let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        let labels = if labels.is_empty() { String::new() } else { format!(" ({})", labels.join(", ")) };
-        let threshold = tracked.context.as_ref().and_then(|it| it.threshold.as_ref());
-        let threshold = threshold.map(|threshold| format!(", threshold {threshold}")).unwrap_or_default();
-        let line = format!("[{state}] {summary}{threshold}{labels}");
-        line.chars().take(SLACK_CHARACTERS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect::<String>()
+        let state = match tracked.alert.phase {
+            Phase::Resolved => "RESOLVED".to_owned(),
+            _ => format!("FIRING, {}", tracked.severity().replace(is_unprintable, " ")),
+        };
+        format!("[{state}] {}", headline(tracked)).chars().take(SLACK_CHARACTERS_MAX).collect::<String>()
     };
     let mut alerts: Vec<&Tracked> = group.alerts.values().collect();
     alerts.sort_by_key(|tracked| tracked.alert.told.is_some());
@@ -157,7 +198,7 @@ pub fn for_slack(url: &str, group: &Group) -> Value {
     for context in alerts.iter().take(SLACK_LINES_MAX).filter_map(|tracked| tracked.context.as_ref()) {
         let runbook = context.runbook.as_ref().map(|url| format!("Runbook: {url}"));
         for text in [&context.description].into_iter().chain(&runbook) {
-            let line = text.replace(char::is_control, " ");
+            let line = text.replace(is_unprintable, " ");
             if !line.is_empty() && !lines.contains(&line) {
                 lines.push(line);
             }

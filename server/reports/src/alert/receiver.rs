@@ -1,20 +1,24 @@
-//! The receivers of notifications: webhooks, Alertmanagers and Slack. Their addresses are secrets, and never leave here.
-use super::payload::{for_alertmanager, for_slack, for_webhook, silence_for_alertmanager};
+//! The receivers of notifications: webhooks, Alertmanagers, Slack and PagerDuty. Their addresses are secrets, and
+//! never leave here.
+use super::payload::{for_alertmanager, for_pagerduty, for_slack, for_webhook, silence_for_alertmanager};
 use super::runner::{Config, lock};
 use super::silence::Silence;
 use super::state::Group;
 use crate::range::Micros;
+use chrono::{DateTime, Utc};
 use metlog_model::time::{HOUR, SECOND};
 pub use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
 use metlog_runtime::error::with_causes;
 use metlog_store::secret::{redact, register_header, register_url};
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
-use reqwest::{RequestBuilder, Response, Url};
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest wait that a receiver can ask for.
+const WAIT_MAX: Duration = Duration::from_secs(3_600);
 /// How often alerts that are still firing are resent.
 const REPEAT: Micros = 4 * HOUR;
 /// Alertmanager expires alerts that are not resent.
@@ -56,9 +60,29 @@ pub enum ReceiverError {
     /// There was no response, for this reason.
     #[error("{0}")]
     Transport(String),
-    /// The response was not a success. Its body is left out, because it may repeat the request.
-    #[error("it returned {0}")]
-    Status(reqwest::StatusCode),
+    /// The response was not a success.
+    #[error("it returned {status}{reason}")]
+    Status {
+        status: StatusCode,
+        /// Such as `: channel_is_archived`. Any other body is left out, because it may repeat the request.
+        reason: String,
+        retry_after: Option<Duration>,
+    },
+}
+
+impl ReceiverError {
+    /// How long the receiver asked to be left alone.
+    pub(super) fn retry_after(&self) -> Option<Duration> {
+        if let ReceiverError::Status { retry_after, .. } = self { *retry_after } else { None }
+    }
+
+    /// False if the receiver may still accept other notifications.
+    pub(super) fn concerns_all(&self) -> bool {
+        match self {
+            ReceiverError::Status { status, retry_after: None, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
+            _ => true,
+        }
+    }
 }
 
 impl From<reqwest::Error> for ReceiverError {
@@ -87,7 +111,8 @@ impl Receivers {
     pub fn new(config: &Config, named: &[ReceiverConfig]) -> Result<Receivers, UnusableReceiver> {
         let name = DEFAULT_RECEIVER.to_owned();
         let headers = config.headers.clone();
-        let default = config.webhook.clone().map(|url| ReceiverConfig { name, kind: None, url, headers });
+        let default =
+            config.webhook.clone().map(|url| ReceiverConfig { name, url, headers, ..ReceiverConfig::default() });
         let open = |it: &ReceiverConfig| {
             let unusable = |cause| UnusableReceiver { name: it.name.clone(), cause };
             Receiver::new(it, &config.url).map(Arc::new).map_err(unusable)
@@ -106,10 +131,11 @@ impl std::fmt::Debug for Receivers {
 pub(super) struct Receiver {
     pub(super) name: String,
     pub(super) kind: ReceiverKind,
-    /// Its URL as configured, by which servers know that they notify the same receiver.
+    /// Its URL and key as configured, by which servers know that they notify the same receiver.
     pub(super) identity: String,
     pub(super) status: Mutex<ReceiverStatus>,
     url: Url,
+    routing_key: String,
     /// This server's URL, for links.
     external_url: String,
     client: reqwest::Client,
@@ -137,7 +163,8 @@ impl Receiver {
         Ok(Receiver {
             name: config.name.clone(),
             kind,
-            identity: config.url.clone(),
+            identity: format!("{}{}", config.url, config.routing_key),
+            routing_key: config.routing_key.clone(),
             status: Mutex::new(ReceiverStatus { name: config.name.clone(), kind, error: None, test: None }),
             url,
             external_url: external_url.to_owned(),
@@ -165,6 +192,7 @@ impl Receiver {
             ReceiverKind::Webhook => for_webhook(&self.external_url, group),
             ReceiverKind::Alertmanager => for_alertmanager(&self.external_url, group, now + LIFETIME_ALERTMANAGER),
             ReceiverKind::Slack => for_slack(&self.external_url, group),
+            ReceiverKind::PagerDuty => for_pagerduty(&self.external_url, group, &self.routing_key),
         };
         send(self.client.post(self.url.clone()).json(&body)).await.map(drop)
     }
@@ -192,8 +220,23 @@ impl Receiver {
 }
 
 async fn send(request: RequestBuilder) -> Result<Response, ReceiverError> {
-    let response = request.send().await?;
-    if response.status().is_success() { Ok(response) } else { Err(ReceiverError::Status(response.status())) }
+    let mut response = request.send().await?;
+    let status = response.status();
+    if status.is_success() {
+        return Ok(response);
+    }
+    let header = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+    let retry_after = header.and_then(requested_wait);
+    let body = response.chunk().await.ok().flatten().unwrap_or_default();
+    let is_code = body.len() < 64 && body.contains(&b'_') && body.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
+    let reason = if is_code { format!(": {}", redact(&String::from_utf8_lossy(&body))) } else { String::new() };
+    Err(ReceiverError::Status { status, reason, retry_after })
+}
+
+/// Reads `Retry-After`, which is seconds or a date.
+fn requested_wait(text: &str) -> Option<Duration> {
+    let until_date = || (DateTime::parse_from_rfc2822(text).ok()?.to_utc() - Utc::now()).to_std().ok();
+    text.parse().ok().map(Duration::from_secs).or_else(until_date).map(|wait| wait.min(WAIT_MAX))
 }
 
 #[cfg(test)]
@@ -210,7 +253,8 @@ mod tests {
             ("https://hooks.slack.com/services/T/B/X", None, Slack, "/services/T/B/X"),
             ("http://h/services/T/B/X", Some(Slack), Slack, "/services/T/B/X"),
         ] {
-            let config = ReceiverConfig { name: "r".into(), kind: configured, url: url.into(), headers: Vec::new() };
+            let config =
+                ReceiverConfig { name: "r".into(), kind: configured, url: url.into(), ..ReceiverConfig::default() };
             let receiver = Receiver::new(&config, "").unwrap();
             assert_eq!((receiver.kind, receiver.url.path()), (kind, posts_to), "{url}");
         }

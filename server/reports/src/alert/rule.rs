@@ -2,6 +2,7 @@
 use super::defaults::{self, length};
 use super::details::Details;
 use super::instances::label_name;
+use crate::number::rounded;
 use crate::parameter::{INTERVAL, RATE_INTERVAL, Value as Literal, bucket_seconds};
 use crate::range::{Micros, Range, moment};
 use crate::statement::{Language, Prepared, Statement};
@@ -141,9 +142,8 @@ impl Rule {
         if let Some(key) = alert.keys().find(|key| !KEYS.contains(&key.as_str())) {
             return Err(wrong(format!("alert.{key}: unknown key; available: {}", KEYS.join(", "))));
         }
-        for key in ["receiver", "runbook"] {
-            text_of(alert, "alert.", key).map_err(invalid)?;
-        }
+        text_of(alert, "alert.", "runbook").map_err(invalid)?;
+        receiver_names(alert).map_err(invalid)?;
         check_labels(alert).map_err(invalid)?;
         let sql = text_of(&report, "", "sql").map_err(invalid)?.filter(|sql| !sql.trim().is_empty());
         let promql = text_of(&report, "", "promql").map_err(invalid)?.filter(|promql| !promql.trim().is_empty());
@@ -226,6 +226,15 @@ impl Rule {
         self.prepare_between(now - self.window, now)
     }
 
+    /// A value with as few digits as still show on which side of the threshold it is.
+    pub fn format_value(&self, value: f64) -> String {
+        let side = |number: f64| number.partial_cmp(&self.threshold);
+        let mut texts = std::iter::once(rounded(value)).chain((1..16).map(|places| format!("{value:.places$}")));
+        let is_close = |shown: f64| (shown - value).abs() <= 0.005 * value.abs();
+        let found = texts.find(|text| text.parse().is_ok_and(|shown| side(shown) == side(value) && is_close(shown)));
+        found.unwrap_or_else(|| value.to_string())
+    }
+
     /// Its threshold, as a file has it: `> 5` or `any`.
     pub fn condition(&self) -> String {
         match self.comparison {
@@ -235,11 +244,18 @@ impl Rule {
     }
 }
 
-/// The receiver that a report's rule names. It is no field of [`Rule`], because programs build that with a literal.
-pub fn receiver_of(text: &str) -> Option<String> {
+/// The receivers that a report's rule names. They are no field of [`Rule`], because programs build that with a literal.
+pub fn receivers_of(text: &str) -> Vec<String> {
     // Few rules name one, and all are read every second.
-    let report: Table = text.contains("receiver").then(|| text.parse().ok())??;
-    Some(report.get("alert")?.get("receiver")?.as_str()?.to_owned())
+    let report: Option<Table> = text.contains("receiver").then(|| text.parse().ok()).flatten();
+    report.and_then(|report| receiver_names(report.get("alert")?.as_table()?).ok()).unwrap_or_default()
+}
+
+fn receiver_names(alert: &Table) -> Result<Vec<String>, InvalidKey> {
+    let Some(value) = alert.get("receiver") else { return Ok(Vec::new()) };
+    let names = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    let wrong = |name: &Value| InvalidKey::NotText { path: "alert.receiver".to_owned(), value: name.clone() };
+    names.iter().map(|name| name.as_str().map(str::to_owned).ok_or_else(|| wrong(name))).collect()
 }
 
 /// The rules of one round.
@@ -250,7 +266,7 @@ pub struct Rules {
     /// The others.
     pub errors: Vec<RuleError>,
     /// The receivers that rules name, by rule.
-    pub receivers: BTreeMap<String, String>,
+    pub receivers: BTreeMap<String, Vec<String>>,
     /// By rule.
     pub details: BTreeMap<String, Details>,
 }
@@ -258,7 +274,7 @@ pub struct Rules {
 impl Rules {
     /// Adds a rule that was read from this text.
     pub fn add(&mut self, rule: Rule, text: &str) {
-        self.receivers.extend(receiver_of(text).map(|receiver| (rule.name.clone(), receiver)));
+        self.receivers.insert(rule.name.clone(), receivers_of(text));
         self.details.insert(rule.name.clone(), Details::of(text));
         self.valid.push(rule);
     }
@@ -392,6 +408,12 @@ mod tests {
         assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
         assert_eq!(rule.window, 86_400_000_000, "what the report shows");
         assert_eq!(read("threshold = 5").unwrap().comparison, Comparison::Above);
+    }
+
+    #[test]
+    fn a_value_is_not_rounded_past_its_threshold() {
+        let rule = read("threshold = \"< 99.99\"").unwrap();
+        assert_eq!([99.96, 99.98951, 12.345].map(|value| rule.format_value(value)), ["99.96", "99.9895", "12.3"]);
     }
 
     #[test]

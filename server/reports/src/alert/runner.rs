@@ -1,4 +1,5 @@
 //! Keeps the rules' state, and runs the background tasks.
+use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use super::rule::{Rule, read_folder};
 use super::saved::SavedRules;
@@ -15,7 +16,6 @@ use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::peers::Peers;
 use metlog_engine::{Permissions, Pool, PoolConfig, Query, memory_within};
-use metlog_runtime::backoff::Backoff;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -24,8 +24,6 @@ use tokio::sync::watch;
 
 /// How often to check for due rules, changed rule files and notifications to send.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The waits after a receiver's failures.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 
 /// Runs SQL, and returns either all of its rows or why it cannot.
 pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
@@ -208,9 +206,13 @@ impl Alerts {
             title: known.title.clone(),
             evaluated: known.evaluated,
             error: known.error.clone(),
-            alerts: (known.alerts.values().filter(|tracked| silenced || tracked.is_silenced != Some(true)))
-                .map(|tracked| tracked.alert.clone())
-                .collect(),
+            alerts: (known
+                .without_copies()
+                .alerts
+                .values()
+                .filter(|tracked| silenced || tracked.is_silenced != Some(true)))
+            .map(|tracked| tracked.alert.clone())
+            .collect(),
         };
         let mut all: Vec<Seen> = lock(&self.state).rules.iter().map(seen).collect();
         all.sort_by_key(|seen| seen.rule == OUTAGE);
@@ -222,7 +224,7 @@ impl Alerts {
         let states = lock(&self.state).rules.clone();
         let rules = lock(&self.rules);
         let rule = |name: &str| rules.iter().find(|rule| rule.name == name).cloned();
-        states.into_iter().map(|(name, state)| (name.clone(), state, rule(&name))).collect()
+        states.into_iter().map(|(name, state)| (name.clone(), state.without_copies(), rule(&name))).collect()
     }
 
     /// Like [`Alerts::snapshot`], but only of the rules whose data this user may read.
@@ -305,20 +307,16 @@ async fn check_sharing_periodically(alerts: Weak<Alerts>) {
 /// One task for each receiver, so that one that fails does not delay the others. It outlasts the receiver, so that no two
 /// tasks ever notify the same.
 async fn notify_periodically(alerts: Weak<Alerts>, name: String) {
-    let mut backoff = BACKOFF;
+    let mut pacing = Pacing::default();
     loop {
         let Some(alerts) = alerts.upgrade() else { return };
         let mut replacements = alerts.receivers.subscribe();
-        let wait = match alerts.receiver(&name) {
-            Some(receiver) if alerts.tell_one(&receiver, now()).await => {
-                backoff.reset();
-                POLL_INTERVAL
-            }
-            _ => backoff.next_wait(),
-        };
+        if let Some(receiver) = alerts.receiver(&name).filter(|_| !pacing.is_paused()) {
+            alerts.tell_one(&receiver, &mut pacing, now()).await;
+        }
         drop(alerts);
-        if tokio::time::timeout(wait, replacements.changed()).await.is_ok() {
-            backoff.reset();
+        if tokio::time::timeout(POLL_INTERVAL, replacements.changed()).await.is_ok() {
+            pacing = Pacing::default();
         }
     }
 }

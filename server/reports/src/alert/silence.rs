@@ -2,7 +2,6 @@
 //!
 //! They are saved items, so all servers of a warehouse share them. If they cannot be read, the last known ones apply.
 use super::instances::Labels;
-use super::receiver::DEFAULT_RECEIVER;
 use super::runner::{Alerts, lock};
 use super::saved::REMOTE_INTERVAL;
 use super::state::{Audience, RuleState};
@@ -197,10 +196,12 @@ impl Alerts {
             library.change(Kind::Silence, &item.name, item.version, None, &Permissions::everything()).await?;
         }
         let mut copy = None;
-        let mut warning = None;
-        // It would go on reminding of the alerts that it has.
-        let receiver = self.receiver(state.receiver.as_deref().unwrap_or(DEFAULT_RECEIVER));
-        if let Some(alertmanager) = receiver.filter(|receiver| receiver.is_alertmanager()) {
+        // An Alertmanager would go on reminding of the alerts that it has.
+        let receivers = state.route.names().filter_map(|name| self.receiver(name));
+        let alertmanagers = Vec::from_iter(receivers.filter(|receiver| receiver.is_alertmanager()));
+        let mut warning = (alertmanagers.len() > 1)
+            .then(|| "Only the rule's first Alertmanager gets the silence: create it in the others too.".to_owned());
+        if let Some(alertmanager) = alertmanagers.first() {
             match alertmanager.create_silence(&silence, now).await {
                 Ok(id) => copy = Some((alertmanager.name.clone(), id)),
                 Err(error) => {

@@ -8,6 +8,7 @@ pub use inherited::Inherited;
 
 use super::instances::{INSTANCES_MAX, Labels};
 use super::receiver::DEFAULT_RECEIVER;
+use super::route::Route;
 use super::rule::{DEFAULT_SEVERITY, Rule};
 use crate::exceptions::Exception;
 use crate::number::rounded;
@@ -89,6 +90,9 @@ pub struct Tracked {
     /// When it fired, if that was for a missed window, and it was over by the present one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
+    /// When it stopped being pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) fired: Option<Micros>,
 }
 
 /// What a notification says besides an alert's value and labels.
@@ -145,6 +149,7 @@ impl Tracked {
             context: None,
             seen_until: now,
             found_late: None,
+            fired: None,
         }
     }
 
@@ -177,12 +182,16 @@ impl Tracked {
         self.alert.phase = phase;
         self.alert.until = (phase == Phase::Resolved).then_some(now);
         let Alert { labels, summary, .. } = self.alert.clone();
-        history.push_front(Transition { at: now, phase, labels, summary });
+        let transition = Transition { at: now, phase, labels, summary };
+        // Its copy for another receiver may have just done the same.
+        if history.front() != Some(&transition) {
+            history.push_front(transition);
+        }
         history.truncate(HISTORY_MAX);
     }
 
     /// True if the receiver has not accepted its phase, or needs a reminder. No silence holds back a resolution.
-    fn is_due(&self, Audience { receiver, repeat, expires }: Audience<'_>, now: Micros) -> bool {
+    pub(super) fn is_due(&self, Audience { receiver, repeat, expires }: Audience<'_>, now: Micros) -> bool {
         match (self.alert.phase, self.alert.told) {
             _ if self.receiver() != receiver || self.is_withheld() => false,
             (Phase::Pending, _) => false,
@@ -224,10 +233,9 @@ pub struct RuleState {
     pub history: VecDeque<Transition>,
     /// True if all of this comes from the saved rule of its name, and nothing from a file's, which reads all loggers.
     pub is_of_saved_rule: bool,
-    /// Where its new alerts go; `None` for the default receiver.
-    pub receiver: Option<String>,
-    /// The receiver that it names, if this server has no such one.
-    pub unknown_receiver: Option<String>,
+    /// Where its new alerts go. It has each of them once for every receiver.
+    #[serde(flatten)]
+    pub route: Route,
     /// Why its last result was partial.
     pub gap: Option<String>,
     /// What its last result said about itself, such as that numbers were compared as text.
@@ -316,10 +324,16 @@ impl State {
         known.value = None;
         let labels = Labels::from([("problem".to_owned(), "rule_cannot_be_evaluated".to_owned())]);
         let new = Tracked::new(labels, &known.title, rule.map_or(DEFAULT_SEVERITY, |rule| &rule.severity), now);
-        let key = format!("{BROKEN}{}", known.receiver.as_deref().unwrap_or_default());
-        let tracked = known.alerts.entry(key).or_insert(Tracked { receiver: known.receiver.clone(), ..new });
-        tracked.alert.summary = format!("{} cannot be evaluated: {why}", known.title);
-        tracked.enter(Phase::Firing, now, &mut known.history);
+        for receiver in known.route.receivers() {
+            let key = format!("{BROKEN}{}", receiver.as_deref().unwrap_or_default());
+            let tracked = known.alerts.entry(key).or_insert(Tracked { receiver: receiver.clone(), ..new.clone() });
+            tracked.alert.summary = format!("{} cannot be evaluated: {why}", known.title);
+            // A failure must last as long as a breach.
+            if tracked.alert.phase != Phase::Pending || rule.is_none_or(|rule| now - tracked.alert.since >= rule.hold) {
+                tracked.fired.get_or_insert(now);
+                tracked.enter(Phase::Firing, now, &mut known.history);
+            }
+        }
     }
 
     /// Keeps only these rules, resolving the alerts of all others.
@@ -327,7 +341,7 @@ impl State {
         for (_, known) in self.rules.iter_mut().filter(|(name, _)| *name != OUTAGE && !names.contains(&name.as_str())) {
             known.error = None;
             known.value = None;
-            known.unknown_receiver = None;
+            known.route.unknown_receiver = None;
             known.gap = None;
             known.examined = None;
             known.resolve_all_but(&BTreeSet::new(), now);
@@ -394,6 +408,14 @@ impl State {
 }
 
 impl RuleState {
+    /// The state as users see it: with each alert once, however many receivers it has.
+    pub(super) fn without_copies(&self) -> RuleState {
+        let mut shown = self.clone();
+        let mut seen = BTreeSet::new();
+        shown.alerts.retain(|_, it| seen.insert((it.alert.labels.clone(), it.title.clone(), it.alert.phase as u8)));
+        shown
+    }
+
     /// Adds its exception to each alert whose labels name one of these. An exception's text differs from one occurrence
     /// to the next, so as a label it would start a new alert each time.
     pub(super) fn describe_exceptions(&mut self, all: &[Exception]) {

@@ -32,7 +32,9 @@ pub fn register_one(path: &[&str], text: &str) {
         ["sink", "parquet", "options", name] => register_option(name, text),
         ["sink", "parquet", "url"] => register_option("url", text),
         ["sink", "forward", "gateways"] | ["alert", "webhook"] | ["alert", "receivers", "url"] => register_url(text),
-        [.., "token" | "bearer_token" | "password"] | ["listener", "keys", _] | ["privacy", "rules", "key"] => {
+        [.., "token" | "bearer_token" | "password" | "routing_key"]
+        | ["listener", "keys", _]
+        | ["privacy", "rules", "key"] => {
             register(text);
         }
         _ => (),

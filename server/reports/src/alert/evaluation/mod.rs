@@ -3,6 +3,7 @@ mod examine;
 
 use super::details::Details;
 use super::receiver::DEFAULT_RECEIVER;
+use super::route::Route;
 use super::rule::{Rule, RuleError, Rules, read_folder};
 use super::runner::{Alerts, lock};
 use super::schedule::Schedule;
@@ -21,8 +22,7 @@ pub(super) struct Job {
     rule: Rule,
     details: Details,
     user: Permissions,
-    /// The receiver in use and the unknown one.
-    route: (Option<String>, Option<String>),
+    route: Route,
 }
 
 /// Ends a rule's evaluation in the schedule, even one that panics or is cancelled.
@@ -97,13 +97,9 @@ impl Alerts {
             if self.saved_rules.contains(&rule.name) && previous != Some(rule) {
                 self.schedule.request(&rule.name);
             }
-            // An alert for an unknown receiver goes to the default one.
-            let route = match found.receivers.get(&rule.name).filter(|name| *name != DEFAULT_RECEIVER) {
-                Some(name) if self.receiver(name).is_none() => (None, Some(name.clone())),
-                name => (name.cloned(), None),
-            };
-            let is_rerouted = |own: &RuleState| (own.receiver.clone(), own.unknown_receiver.clone()) != route;
-            let is_due = state.rules.get(&rule.name).is_none_or(|own| is_due(rule, own, now) || is_rerouted(own));
+            let named = found.receivers.get(&rule.name).map_or(&[][..], Vec::as_slice);
+            let route = Route::new(named, |name| self.receiver(name).is_some());
+            let is_due = state.rules.get(&rule.name).is_none_or(|own| is_due(rule, own, now) || own.route != route);
             if self.schedule.begin(&rule.name, is_due) {
                 let details = found.details.get(&rule.name).cloned().unwrap_or_default();
                 jobs.push(Job { rule: rule.clone(), details, user, route });
@@ -141,7 +137,7 @@ impl Alerts {
         let mut state = lock(&self.state);
         let is_new = !state.rules.contains_key(&rule.name);
         let own = state.rules.entry(rule.name.clone()).or_default();
-        (own.receiver, own.unknown_receiver) = route.clone();
+        own.route = route.clone();
         match outcome {
             Ok(Outcome { findings, gap, examined, skipped, exceptions }) => {
                 own.gap = gap;

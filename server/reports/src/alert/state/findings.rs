@@ -3,7 +3,6 @@ use super::{BROKEN, Context, Phase, RuleState, Tracked};
 use crate::alert::details::Details;
 use crate::alert::instances::Evaluation;
 use crate::alert::rule::{Comparison, Rule};
-use crate::number::rounded;
 use crate::range::Micros;
 use metlog_engine::Measure;
 use metlog_model::time::MINUTE;
@@ -55,9 +54,10 @@ impl RuleState {
         let time_in_question = rule.time_in_question(measure, end);
         let caveat = gap.map(|why| format!(" (partial result: {why})")).unwrap_or_default();
         let mut kept = BTreeSet::new();
-        for (labels, value) in evaluation.breaches {
-            let new =
-                Tracked { receiver: self.receiver.clone(), ..Tracked::new(labels, &rule.title, &rule.severity, end) };
+        let receivers = Vec::from_iter(self.route.receivers().cloned());
+        let copies = evaluation.breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
+        for ((labels, &value), receiver) in copies {
+            let new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
             kept.insert(new.key());
             let tracked = self.alerts.entry(new.key()).or_insert(new);
             if tracked.is_newer_than(end, now) {
@@ -66,7 +66,7 @@ impl RuleState {
             tracked.seen_until = end;
             let alert = &mut tracked.alert;
             alert.value = Some(value);
-            alert.summary = format!("{}: {}{caveat}", rule.title, rounded(value));
+            alert.summary = format!("{}: {}{caveat}", rule.title, compared.format_value(value));
             tracked.context = Some(Context {
                 description: details.describe(&alert.labels, value),
                 threshold: threshold.clone(),
@@ -77,6 +77,7 @@ impl RuleState {
             // If it is resolved, the webhook has not accepted that yet, so to receivers it may still be firing.
             if alert.phase == Phase::Resolved || (alert.phase == Phase::Pending && end - alert.since >= rule.hold) {
                 tracked.found_late = Some(now);
+                tracked.fired.get_or_insert(end);
                 tracked.enter(Phase::Firing, now, &mut self.history);
             }
             tracked.found_late.take_if(|_| !was_missed);

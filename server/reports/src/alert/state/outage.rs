@@ -19,8 +19,11 @@ impl State {
             }
             return;
         };
-        let receivers: BTreeSet<Option<String>> =
-            affected.iter().map(|known| known.receiver.clone().filter(|_| !has_default_receiver)).collect();
+        let receivers: BTreeSet<Option<String>> = affected
+            .iter()
+            .flat_map(|known| known.route.receivers())
+            .map(|name| name.clone().filter(|_| !has_default_receiver))
+            .collect();
         let outage = self.rules.entry(OUTAGE.to_owned()).or_default();
         TITLE.clone_into(&mut outage.title);
         for receiver in receivers {

@@ -1,5 +1,6 @@
 //! Rules with receivers of their own, test notifications, and silences.
 use super::*;
+use crate::alert::pacing::Pacing;
 use crate::alert::runner::RunQueryAs;
 use crate::alert::{ReceiverConfig, ReceiverKind, SavedRules, Silence, SilenceError, TestError};
 use crate::saved::{self, Kind, Library};
@@ -43,7 +44,7 @@ impl Server {
             state: directory.path().join("alerts.json"),
         };
         let url = format!("{}{path}", team.url);
-        let receivers = [ReceiverConfig { name: "team".into(), kind: Some(kind), url, headers: Vec::new() }];
+        let receivers = [ReceiverConfig { name: "team".into(), kind: Some(kind), url, ..ReceiverConfig::default() }];
         let saved = SavedRules::new(library.clone(), |name| Some(editor(name, "sync")));
         Server {
             alerts: Alerts::resume(config, run_query, saved, &receivers).unwrap(),
@@ -212,4 +213,57 @@ async fn restricted_users_reach_only_the_silences_of_their_rules() {
     assert_eq!(server.step(10, &["sync"]).await, NOTHING);
     std::fs::write(server.directory.path().join(format!("reports/{own}.toml")), RULE).unwrap();
     assert_eq!(server.step(20, &["sync"]).await, ["default firing: sync firing"], "a file is not hers to silence");
+}
+
+#[tokio::test]
+async fn each_of_several_receivers_is_told_by_itself_and_users_see_one_alert() {
+    let server = Server::webhooks(&library()).await;
+    write_rule(server.directory.path(), &format!("{RULE}receiver = ['team', 'default', 'team']\n"));
+    server.team.status.store(503, Ordering::SeqCst);
+    assert_eq!(server.step(0, &["a"]).await, ["default firing: a firing"]);
+    server.team.status.store(200, Ordering::SeqCst);
+    assert_eq!(server.step(10, &["a"]).await, ["team firing: a firing"]);
+    assert_eq!(server.alerts.seen()[0].alerts.len(), 1);
+    assert_eq!(server.step(20, &[]).await, ["default resolved: a resolved", "team resolved: a resolved"]);
+    assert_eq!(server.alerts.snapshot()[0].1.history.len(), 2);
+}
+
+#[tokio::test]
+async fn alertmanager_gets_a_resolution_for_five_minutes_unless_the_alert_returns() {
+    let server = Server::new(&library(), ReceiverKind::Alertmanager, "").await;
+    server.route_to("team");
+    let team = server.alerts.receiver("team").unwrap();
+    let mut pacing = Pacing::default();
+    let mut resolved = Vec::new();
+    for minute in 0..8 {
+        *server.breaching.lock().unwrap() = match minute {
+            0 => vec!["a", "b"],
+            1 | 2 => Vec::new(),
+            _ => vec!["b"],
+        };
+        server.alerts.evaluate_due(minute * 60 * SECOND).await;
+        server.alerts.tell_one(&team, &mut pacing, minute * 60 * SECOND).await;
+        let bodies = server.team.taken();
+        let alerts = bodies.iter().flat_map(|body| body.as_array().unwrap());
+        let ended = alerts.filter(|alert| alert["endsAt"].as_str().unwrap().contains("T00:01:00"));
+        resolved.push(ended.map(|alert| alert["labels"]["logger"].as_str().unwrap()).collect::<String>());
+    }
+    assert_eq!(resolved, ["", "ab", "ab", "a", "a", "a", "", ""]);
+}
+
+#[test]
+fn a_rule_that_fails_waits_as_long_as_one_in_breach() {
+    let rule = rule("threshold = 5\nfor = \"10m\"");
+    let mut state = crate::alert::state::State::new();
+    for (second, is_firing) in [(0, false), (599, false), (600, true)] {
+        state.failed(&rule.name, Some(&rule), "no such column", second * SECOND);
+        assert_eq!(state.is_firing("default"), is_firing);
+    }
+}
+
+#[test]
+fn the_receiver_in_a_released_state_is_kept() {
+    let state: crate::alert::RuleState =
+        serde_json::from_str(r#"{"receiver":"team","unknown_receiver":null}"#).unwrap();
+    assert_eq!(Vec::from_iter(state.route.names()), ["team"]);
 }

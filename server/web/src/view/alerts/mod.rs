@@ -109,7 +109,9 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                         }
                     }
                     td.n { @match state.value {
-                        Some(value) => { span title=(value) { (rounded(value)) } }
+                        Some(value) => { span title=(value) {
+                            (rule.as_ref().map_or_else(|| rounded(value), |rule| rule.format_value(value)))
+                        } }
                         None => { span.null { @if is_unknown(state) { "unknown" } @else { "no rows" } } }
                     } }
                     td.t { @if let Some(rule) = rule {
@@ -118,11 +120,7 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                     } }
                     td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }
                     td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
-                    td.t { @match (&state.receiver, &state.unknown_receiver) {
-                        (Some(receiver), _) => { (visible(receiver)) }
-                        (None, Some(unknown)) => { (visible(unknown)) " " span.badge.warn { "not configured" } }
-                        (None, None) => { @if has_default { (DEFAULT_RECEIVER) } @else { span.null { "none" } } }
-                    } }
+                    td.t { (receivers::of_rule(&state.route, has_default)) }
                     @if request.rights.can_edit() { td.t.action { (silences::link(request, name, &Labels::new())) } }
                 } } }
             } }

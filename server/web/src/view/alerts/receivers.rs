@@ -6,7 +6,7 @@ use crate::view::reports::draft::Fields;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{Alerts, ReceiverKind, TestError};
+use metlog_reports::alert::{Alerts, DEFAULT_RECEIVER, ReceiverKind, Route, TestError};
 
 pub(super) const TEST: &str = "/alerts/test";
 
@@ -28,6 +28,7 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
                         ReceiverKind::Webhook => "webhook",
                         ReceiverKind::Alertmanager => "Alertmanager",
                         ReceiverKind::Slack => "Slack",
+                        ReceiverKind::PagerDuty => "PagerDuty",
                     } }
                     td.wide { (outcome(receiver.error.as_deref(), "none waiting")) }
                     td.wide { @match &receiver.test {
@@ -41,6 +42,17 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
             } }
         }
     } }
+}
+
+/// Whom a rule notifies.
+pub(super) fn of_rule(route: &Route, has_default: bool) -> Markup {
+    let names = Vec::from_iter(route.names().filter(|name| has_default || *name != DEFAULT_RECEIVER));
+    html! {
+        (visible(&names.join(", ")))
+        @if let Some(unknown) = &route.unknown_receiver {
+            @if !names.is_empty() { ", " } (visible(unknown)) " " span.badge.warn { "not configured" }
+        } @else if names.is_empty() { span.null { "none" } }
+    }
 }
 
 fn outcome(error: Option<&str>, success: &str) -> Markup {

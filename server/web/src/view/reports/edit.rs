@@ -12,8 +12,8 @@ use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, receiver_of};
-use metlog_reports::number::{counted, rounded, span};
+use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, receivers_of};
+use metlog_reports::number::{counted, span};
 use metlog_reports::range::{Range, moment};
 use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
@@ -180,8 +180,9 @@ async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft
             Ok(report.text)
         };
     };
-    if let Some(name) =
-        receiver_of(&report.text).filter(|name| name != DEFAULT_RECEIVER && !receivers(request).contains(name))
+    if let Some(name) = receivers_of(&report.text)
+        .into_iter()
+        .find(|name| name != DEFAULT_RECEIVER && !receivers(request).contains(name))
     {
         return Err(vec![format!("alert.receiver: `{name}` is not in this server's configuration")]);
     }
@@ -278,7 +279,7 @@ async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, Vi
                 Language::Promql => { " Now, " }
             }
             @match worst {
-                Some(worst) => { "the worst value is " strong { (rounded(worst)) } "." }
+                Some(worst) => { "the worst value is " strong { (rule.format_value(worst)) } "." }
                 None => { "the query returns no values, so nothing fires until it does." }
             }
         }

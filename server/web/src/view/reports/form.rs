@@ -3,15 +3,19 @@
 use super::draft::Fields;
 use super::file::{self, CHART_KINDS, Parameter, ParameterType, Report, SUMMARIES};
 use maud::{Markup, html};
-use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule};
+use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule, receivers_of};
 use metlog_reports::statement::Language;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use toml::{Table, Value};
 
 /// Shorter than most reports' ranges, so that an alert resolves soon after its cause.
 pub(super) const WINDOW: &str = "5m";
 const CHART_KEYS: [&str; 9] = ["time", "name", "rows", "columns", "unit", "legend", "warning", "critical", "summary"];
-const ALERT_KEYS: [&str; 7] = ["column", "window", "for", "every", "severity", "receiver", "runbook"];
+const ALERT_KEYS: [&str; 6] = ["column", "window", "for", "every", "severity", "runbook"];
+/// The field for a rule's first receiver, and the one that is repeated for each further one.
+const RECEIVER: &str = "alert.receiver";
+const ALSO: &str = "alert.also";
 const PARAMETER_TYPES: [(&str, &str); 4] =
     [("text", "text"), ("number", "number"), ("boolean", "true or false"), ("interval", "duration")];
 /// The comparison that needs no threshold.
@@ -96,7 +100,11 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
     }
     let alert = |threshold: String| {
         let keys = ALERT_KEYS.map(|key| (key, text(&format!("alert.{key}"))));
-        table(keys.into_iter().chain([("threshold", Some(threshold.into())), ("labels", labels)]))
+        table(keys.into_iter().chain([
+            ("threshold", Some(threshold.into())),
+            ("labels", labels),
+            ("receiver", chosen_receivers(fields)),
+        ]))
     };
     let threshold = match fields.get("alert.comparison") {
         ANY => Some(ANY.to_owned()),
@@ -114,6 +122,18 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         alert: threshold.map(alert),
     };
     parse(&toml::to_string(&file).map_err(|error| vec![error.to_string()])?)
+}
+
+fn further_receivers(fields: &Fields) -> impl Iterator<Item = &str> {
+    fields.0.iter().filter(|(key, _)| key == ALSO).map(|(_, name)| name.as_str())
+}
+
+/// The name of the alert's receiver, or a list if it has several.
+fn chosen_receivers(fields: &Fields) -> Option<Value> {
+    let chosen = fields.text(RECEIVER);
+    let first = chosen.as_deref().unwrap_or(DEFAULT_RECEIVER);
+    let all = Vec::from_iter([first].into_iter().chain(further_receivers(fields).filter(|name| *name != first)));
+    if all.len() > 1 { Some(all.into()) } else { chosen.as_deref().map(Value::from) }
 }
 
 /// The alert's own labels, as a table.
@@ -173,6 +193,9 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
         let labels: Vec<String> =
             Details::of(text).labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
         fields.set("alert.labels", labels.join("\n"));
+        let mut receivers = receivers_of(text).into_iter();
+        fields.set(RECEIVER, receivers.next().unwrap_or_default());
+        fields.0.extend(receivers.map(|name| (ALSO.to_owned(), name)));
         // As written, not as parsed.
         let file: Table = text.parse().unwrap_or_default();
         for key in ALERT_KEYS {
@@ -214,16 +237,32 @@ fn options<T: PartialEq + Default + Copy>(
     known.iter().map(|(_, value, words)| (name_in(known, *value), *words)).collect()
 }
 
-/// The fields besides title, description and time range. `receivers` are the names of the configured ones.
-pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
+/// The controls that choose among the configured receivers.
+fn notify(fields: &Fields, receivers: &[String]) -> Markup {
     let has_default = receivers.iter().any(|name| name == DEFAULT_RECEIVER);
     let mut choices = vec![("", if has_default { DEFAULT_RECEIVER } else { "nobody" })];
-    let chosen = fields.get("alert.receiver");
+    let chosen = fields.get(RECEIVER);
     // Another server may have the chosen one, and saving must not drop it unseen.
     let unknown = Some(chosen).filter(|chosen| !chosen.is_empty() && receivers.iter().all(|name| name != chosen));
     let names = receivers.iter().map(String::as_str).chain(unknown).filter(|name| *name != DEFAULT_RECEIVER);
     choices.extend(names.map(|name| (name, name)));
+    let further = Vec::from_iter(further_receivers(fields));
+    let offered = BTreeSet::from_iter(receivers.iter().map(String::as_str).chain(further.iter().copied()));
+    html! {
+        (fields.select("Notify", RECEIVER, &choices))
+        @if offered.len() > 1 || !further.is_empty() { @for name in offered {
+            label.check { input type="checkbox" name=(ALSO) value=(name) checked[further.contains(&name)]; "and " (name) }
+        } }
+    }
+}
+
+/// The fields besides title, description and time range. `receivers` are the names of the configured ones.
+pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
     let mut fields = fields.clone();
+    // A new alert should reach somebody.
+    if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
+        fields.set(RECEIVER, receivers.first().cloned().unwrap_or_default());
+    }
     if fields.find("alert.window").is_none() {
         fields.set("alert.window", WINDOW);
     }
@@ -266,7 +305,7 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
                 (fields.input("Wait before firing", "alert.for", "0s"))
                 (fields.input("Check every", "alert.every", "60s"))
                 (fields.input("Severity", "alert.severity", "warning"))
-                (fields.select("Notify", "alert.receiver", &choices))
+                (notify(&fields, receivers))
                 (fields.input("Runbook", "alert.runbook", "https://…"))
                 (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
             }

@@ -1,0 +1,45 @@
+//! Which receivers get a rule's alerts.
+use metlog_read::receiver::DEFAULT_RECEIVER;
+use serde::{Deserialize, Serialize};
+
+/// Where a rule's new alerts go. `None` stands for the default receiver.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Route {
+    /// The first is apart from the others, since the state files of earlier releases have only that.
+    receiver: Option<String>,
+    more_receivers: Vec<Option<String>>,
+    /// The receivers that the rule names and this server lacks, with commas between them.
+    pub unknown_receiver: Option<String>,
+}
+
+impl Route {
+    /// For the names in a rule. The default receiver stands in for those that do not exist.
+    pub(super) fn new(names: &[String], exists: impl Fn(&str) -> bool) -> Route {
+        let mut receivers = Vec::new();
+        let mut unknown = Vec::new();
+        for name in names {
+            let is_named = name != DEFAULT_RECEIVER;
+            if is_named && !exists(name) {
+                unknown.push(name.as_str());
+            }
+            let receiver = (is_named && exists(name)).then(|| name.clone());
+            if !receivers.contains(&receiver) && (receiver.is_some() || exists(DEFAULT_RECEIVER)) {
+                receivers.push(receiver);
+            }
+        }
+        let mut receivers = receivers.into_iter();
+        let unknown_receiver = (!unknown.is_empty()).then(|| unknown.join(", "));
+        Route { receiver: receivers.next().flatten(), more_receivers: receivers.collect(), unknown_receiver }
+    }
+
+    /// At least one.
+    pub(super) fn receivers(&self) -> impl Iterator<Item = &Option<String>> {
+        std::iter::once(&self.receiver).chain(&self.more_receivers)
+    }
+
+    /// The names of its receivers. The default one need not exist.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.receivers().map(|name| name.as_deref().unwrap_or(DEFAULT_RECEIVER))
+    }
+}
