@@ -72,11 +72,12 @@ fn tabs(request: &RequestContext) -> Markup {
     let among = [("service", "service"), ("operation", "name")];
     let among = among.iter().filter_map(|(key, column)| Some(term(column, "=", request.get(key)?)));
     let among = request.get("base").map_or_else(|| Vec::from_iter(among).join(" "), str::to_owned);
+    let nanos = |key: &str| metlog_traces::jaeger::duration(request.get(key)?).ok();
     let selected = [
         request.get("filter").map(|filter| format!("({filter})")),
         request.get("errors").map(|_| "status=error".to_owned()),
-        request.get("min").map(|duration| term("duration", ">=", duration)),
-        request.get("max").map(|duration| term("duration", "<=", duration)),
+        nanos("min").map(|nanos| format!("duration_nanos>={nanos}")),
+        nanos("max").map(|nanos| format!("duration_nanos<={nanos}")),
     ];
     let selected = Vec::from_iter(selected.into_iter().flatten()).join(" ");
     let searched = [("base", among.as_str()), ("filter", selected.as_str())];
