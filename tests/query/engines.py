@@ -4,10 +4,11 @@
 
 No Hive runs here. Hive's own SerDe before version 4 is run by Spark, which is told to leave its own Parquet reader
 alone. For Hive 4, Spark stands in with that dialect's statements and its own reader: that shows that they are good
-Hive DDL and that the declared types fit the files, not that Hive 4's reader takes them. The statements for
-DataFusion are run in `query/engine/src/tests/ddl.rs`.
+Hive DDL and that the declared types fit the files, not that Hive 4's reader takes them. Sessions of plain DataFusion,
+DuckDB and Spark also stay open while a warehouse grows and is merged.
 """
 import json, os, subprocess, sys, types, urllib.request
+from open_session import check_open_session
 from metlog_process import balanced, free_port, running, until
 from wire import wire_datagram
 
@@ -97,9 +98,17 @@ def datafusion(metlog):
     return check(ask, "datafusion")
 
 
+def plain_datafusion(metlog):
+    from datafusion import SessionContext
+    context = SessionContext()
+    check_open_session(metlog.binary, "datafusion", lambda sql: [list(row.values()) for row in context.sql(sql).to_pylist()])
+    return "an open context follows the warehouse"
+
+
 def duckdb(metlog):
     import duckdb
     with duckdb.connect() as connection:
+        check_open_session(metlog.binary, "duckdb", lambda sql: connection.execute(sql).fetchall())
         for statement in statements(metlog, "duckdb"):
             connection.execute(statement)
         ask = lambda query: connection.execute(query).fetchall()[0][0]
@@ -124,6 +133,11 @@ def spark_session(metlog, name, **options):
 def in_spark(metlog, dialect, **options):
     session = spark_session(metlog, dialect, **options)
     try:
+        if dialect == "spark":
+            session.sql("create database changing")
+            session.sql("use changing")
+            check_open_session(metlog.binary, "spark", lambda sql: session.sql(sql).collect())
+            session.sql("use default")
         for statement in statements(metlog, dialect):
             session.sql(statement)
         first = session.sql("select cast(min(timestamp) as string) from messages where type = 't'").collect()[0][0]
@@ -155,7 +169,7 @@ def main(binary):
         context, metlog = filled(binary)
     engine = sys.argv[2] if len(sys.argv) > 2 else None
     passed = failed = 0
-    for function in (datafusion, duckdb, spark, hive, hive4):
+    for function in (datafusion, plain_datafusion, duckdb, spark, hive, hive4):
         if engine not in (None, function.__name__):
             continue
         if function in (spark, hive, hive4) and engine is None:
