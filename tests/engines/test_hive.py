@@ -1,5 +1,7 @@
 """Hive 4 reads the tables with the statements of `metlog ddl`, and merges sketches with `clients/java`."""
 
+import contextlib
+import functools
 import json
 import os
 import re
@@ -7,14 +9,15 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from manual_reader import Reader
+from manual_reader import ROOT, Reader
+from path_guide import PAGE, open_guide
+from s3_server import CREDENTIALS
 from sample_warehouse import RECENT_DAY, SKETCH_JAR, SampleWarehouse, split_statements
 
 
-@pytest.fixture(scope="module")
-def hive(binary, jars, tmp_path_factory):
+@contextlib.contextmanager
+def run_hive(binary, jars, directory):
     """Hive on a host in Los Angeles, with the options for its JVM that `metlog ddl` names."""
-    directory = tmp_path_factory.mktemp("hive")
     settings = {
         "javax.jdo.option.ConnectionURL": "jdbc:derby:memory:metastore;create=true",
         "datanucleus.schema.autoCreateAll": "true",
@@ -31,13 +34,13 @@ def hive(binary, jars, tmp_path_factory):
         "hive.exec.counters.pull.interval": "20",
     }
     opened = [f"--add-opens=java.base/java.{name}=ALL-UNNAMED" for name in ("net", "util", "util.concurrent.atomic")]
-    path = f"{jars('hive')}/hive-exec-4.1.0.jar:{jars('hive')}/*:{SKETCH_JAR}"
+    path = f"{directory}:{jars('hive')}/hive-exec-4.1.0.jar:{jars('hive')}/*:{SKETCH_JAR}"
     command = ["java", "-Xmx1g", *opened, "-cp", path, Path(__file__).with_name("Hive.java")]
     command += [f"{key}={value}" for key, value in settings.items()]
     ddl = subprocess.check_output([binary, "ddl", "--dialect=hive4", f"--warehouse=file://{directory}"], text=True)
     options = [it for it in os.environ["JAVA_TOOL_OPTIONS"].split() if not it.startswith("-D")]
     options += re.findall(r"-D[\w.]+=\w+", ddl)
-    environment = {**os.environ, "TZ": "America/Los_Angeles", "JAVA_TOOL_OPTIONS": " ".join(options)}
+    environment = {**os.environ, **CREDENTIALS, "TZ": "America/Los_Angeles", "JAVA_TOOL_OPTIONS": " ".join(options)}
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
     with (
         open(directory / "hive.log", "wb") as log,
@@ -54,6 +57,12 @@ def hive(binary, jars, tmp_path_factory):
             yield execute
         finally:
             driver.kill()
+
+
+@pytest.fixture(scope="module")
+def hive(binary, jars, tmp_path_factory):
+    with run_hive(binary, jars, tmp_path_factory.mktemp("hive")) as execute:
+        yield execute
 
 
 @pytest.fixture(scope="module")
@@ -89,20 +98,36 @@ def test_repair_adds_new_hours_once(hive, warehouse):
     assert hive("select count(payload) from messages") == [["622"]]
 
 
-def test_guide(binary, hive, tmp_path):
-    def beeline(arguments):
-        # Each call is a new session, with Hive's default.
-        hive("set hive.vectorized.execution.enabled=true")
-        *_, flag, value = arguments
-        script = {"-e": lambda: value, "-f": lambda: (tmp_path / value).read_text()}[flag]()
-        rows = [row for statement in split_statements(script) for row in hive(statement)]
-        return "".join("\t".join(row) + "\n" for row in rows)
+def beeline(hive, directory, arguments):
+    # Each call is a new session, with Hive's default.
+    hive("set hive.vectorized.execution.enabled=true")
+    *_, flag, value = arguments
+    script = {"-e": lambda: value, "-f": lambda: (directory / value).read_text()}[flag]()
+    rows = [row for statement in split_statements(script) for row in hive(statement)]
+    return "".join("\t".join(row) + "\n" for row in rows)
 
+
+def test_guide_to_graphite_and_a_bucket(binary, jars, seaweedfs, tmp_path_factory):
+    page = (ROOT / "docs" / PAGE).read_text().replace("http://127.0.0.1:8333", seaweedfs)
+    settings = dict(re.findall(r"\| `(fs\.s3a\.\S+)` \| `(\S+)` \|", page))
+    assert settings["fs.s3a.endpoint"] == seaweedfs
+    directory = tmp_path_factory.mktemp("hive")
+    properties = [f"<property><name>{key}</name><value>{value}</value></property>" for key, value in settings.items()]
+    (directory / "core-site.xml").write_text(f"<configuration>{''.join(properties)}</configuration>")
+    with open_guide(binary, seaweedfs, tmp_path_factory) as reader, run_hive(binary, jars, directory) as hive:
+        reader.stand_ins["beeline"] = functools.partial(beeline, hive, reader.directory)
+        reader.follow("Query with DataFusion")
+        reader.skip("Query with Hive")
+        reader.follow()
+
+
+def test_guide(binary, hive, tmp_path):
     hive("create database guide")
     hive("use guide")
     try:
         paths = {"/srv/metlog": tmp_path}
-        with Reader(binary, "guides/hive.md", tmp_path, paths=paths, stand_ins={"beeline": beeline}) as reader:
+        stand_ins = {"beeline": functools.partial(beeline, hive, tmp_path)}
+        with Reader(binary, "guides/hive.md", tmp_path, paths=paths, stand_ins=stand_ins) as reader:
             reader.follow()
     finally:
         hive("use default")

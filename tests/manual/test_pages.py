@@ -1,10 +1,7 @@
 """The first page and the guides work as written: `manual_reader.py` runs their commands and compares the output."""
 
-import contextlib
 import json
-import os
 import re
-import socket
 import subprocess
 import textwrap
 import tomllib
@@ -12,24 +9,10 @@ from pathlib import Path
 
 import pytest
 import requests
+from graphite_server import graphite_program, run_carbon, serving
 from manual_reader import ROOT, Reader, matches
 from metlog_process import free_port, until
 from s3_server import CREDENTIALS, create_bucket
-
-
-@contextlib.contextmanager
-def serving(command, port, directory):
-    def is_listening():
-        assert process.poll() is None, Path(log.name).read_text()
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
-
-    with open(directory / "peer.log", "wb") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
-        try:
-            until(f"{command[0]} listens", is_listening, 60)
-            yield
-        finally:
-            process.terminate()
 
 
 def test_output_must_match_whole_except_for_ellipses():
@@ -45,7 +28,7 @@ def test_every_page_is_in_the_index():
 
 def test_every_guide_is_followed():
     files = [*Path(__file__).parent.glob("test_*.py"), ROOT / "tests/engines/test_hive.py"]
-    files.append(ROOT / "tests/prometheus/beside_prometheus.py")
+    files += [ROOT / "tests/prometheus/beside_prometheus.py", ROOT / "tests/support/path_guide.py"]
     tests = "".join(file.read_text() for file in files)
     for guide in (ROOT / "docs/guides").iterdir():
         assert f'"guides/{guide.name}"' in tests
@@ -84,22 +67,15 @@ def test_commands_that_need_only_metlog(binary, tmp_path, page):
 
 
 def test_statsd_guide_feeds_carbon(binary, tmp_path):
-    programs, carbon, port = Path(os.environ["METLOG_CACHE"]) / "python/graphite/bin", tmp_path / "carbon", free_port()
-    settings = {f"{name}_DIR": carbon for name in ["STORAGE", "LOCAL_DATA", "CONF", "LOG", "PID"]}
-    settings |= {"ENABLE_TAGS": False, "MAX_CREATES_PER_MINUTE": "inf"}
-    for name, number in {"LINE_RECEIVER": port, "PICKLE_RECEIVER": free_port(), "CACHE_QUERY": free_port()}.items():
-        settings |= {f"{name}_INTERFACE": "127.0.0.1", f"{name}_PORT": number}
+    carbon = tmp_path / "carbon"
     carbon.mkdir()
-    (carbon / "carbon.conf").write_text("[cache]\n" + "".join(f"{key} = {value}\n" for key, value in settings.items()))
-    (carbon / "storage-schemas.conf").write_text("[all]\npattern = .*\nretentions = 10s:1h\n")
 
     def values(name):
-        command = [programs / "whisper-fetch.py", "--json", carbon / f"{name.replace('.', '/')}.wsp"]
+        command = [graphite_program("whisper-fetch.py"), "--json", carbon / f"whisper/{name.replace('.', '/')}.wsp"]
         output = subprocess.run(command, capture_output=True, check=False).stdout
         return [value for value in json.loads(output)["values"] if value] if output else []
 
-    command = [programs / "carbon-cache.py", f"--config={carbon}/carbon.conf", "--nodaemon", "start"]
-    with serving(command, port, carbon), Reader(binary, "guides/statsd.md", tmp_path, ports={2003: port}) as reader:
+    with run_carbon(carbon) as port, Reader(binary, "guides/statsd.md", tmp_path, ports={2003: port}) as reader:
         reader.follow()
         until("carbon has the counter", lambda: values("stats_counts.logins") == [2])
         until("carbon has the timer", lambda: values("stats.timers.login_time.mean") == [100])

@@ -129,6 +129,10 @@ class Reader:
                 (self.directory / name[1]).write_text(step["code"])
         assert not up_to, f"the page has no heading {up_to}"
 
+    def skip(self, up_to):
+        """Leaves out the steps before the heading `up_to`."""
+        assert any(step["heading"] == up_to for step in self.steps), f"the page has no heading {up_to}"
+
     def run(self, commands, shown=None):
         if commands.startswith(("metlog up", "metlog open", "metlog-agent --config")):
             output = self.start(commands)

@@ -38,6 +38,12 @@ pub fn packaged_binaries() -> Result<PathBuf, String> {
     Ok(target().join("dist/metlog"))
 }
 
+/// Builds an example of the Rust client, with the dependencies that the tests have built.
+pub fn example(name: &str) -> Result<PathBuf, String> {
+    run(&mut cargo(&["build", "--workspace", "--locked", "--example", name]))?;
+    Ok(target().join("debug/examples").join(name))
+}
+
 /// Files that git tracks, plus new ones that it does not ignore, so that checks see them before they are committed.
 pub fn files() -> Result<Vec<PathBuf>, String> {
     let mut list = Command::new("git");

@@ -2,10 +2,10 @@
 use super::{Context, kafka};
 use crate::TaskResult;
 use crate::command::run;
-use crate::paths::{cache, target};
+use crate::paths::cache;
 use crate::tools::Tool::{self, System};
 use crate::tools::{self, IP, NODE, NPM, ZOOKEEPER};
-use crate::workspace::cargo;
+use crate::workspace::example;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -20,6 +20,7 @@ pub const NEEDS: &[Tool] = &[
     System("runc", "runc"),
     System("mmdebstrap", "mmdebstrap"),
     System("systemd-nspawn", "systemd-container"),
+    System("carbon-cache", "graphite-carbon"),
     System("lintian", "lintian"),
     System("prometheus", "prometheus"),
     System("prometheus-node-exporter", "prometheus-node-exporter"),
@@ -58,7 +59,7 @@ pub fn test(context: &Context) -> TaskResult {
     }
     let mut script = super::script(PYTHON, "tests/deploy");
     if arguments.selects("compose") {
-        script.env("METLOG_TEST_RUST_DEMO", rust_demo()?);
+        script.env("METLOG_TEST_RUST_DEMO", example("axum")?);
     }
     run(script.args([binary, cache]).args(&arguments.names))
 }
@@ -70,11 +71,6 @@ fn stripped(binary: &Path, directory: &Path) -> Result<PathBuf, String> {
         run(Command::new("strip").arg(program).arg("-o").arg(directory.join(name)))?;
     }
     Ok(directory.join("metlog"))
-}
-
-fn rust_demo() -> Result<PathBuf, String> {
-    run(&mut cargo(&["build", "--workspace", "--locked", "--example", "axum"]))?;
-    Ok(target().join("debug/examples/axum"))
 }
 
 /// A minimal Debian with systemd: the base of the image's build stage, and the machine on which the package is installed.

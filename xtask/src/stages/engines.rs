@@ -1,5 +1,5 @@
 //! The stages in which other engines read the warehouse. Each runs one file of `tests/engines`.
-use super::{Context, SEAWEEDFS, pytest_command};
+use super::{CURL, Context, GRAPHITE, SEAWEEDFS, pytest_command};
 use crate::TaskResult;
 use crate::command::run;
 use crate::tools::Tool::{self, Conda, Jars, Python};
@@ -9,7 +9,7 @@ const ICEBERG: Tool = Python("iceberg");
 const DISTRIBUTED: Tool = Python("distributed");
 
 pub const ICEBERG_NEEDS: &[Tool] = &[ICEBERG];
-pub const HIVE_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("hive")];
+pub const HIVE_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("hive"), SEAWEEDFS, GRAPHITE, CURL];
 pub const TRINO_NEEDS: &[Tool] = &[DISTRIBUTED, Conda("trino", &["trino-server=434"])];
 pub const SPARK_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("spark"), SEAWEEDFS];
 

@@ -20,7 +20,7 @@ use crate::command::{output, run};
 use crate::paths::{cache, root};
 use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
-use crate::workspace::{cargo, cargo_test};
+use crate::workspace::{cargo, cargo_test, example};
 use Lane::{Alone, Source, Static, System};
 use pytest::{FLEET, LOGS, METRICS, QUERIES, VIEWS, WAREHOUSE};
 use std::path::PathBuf;
@@ -150,6 +150,7 @@ pub const STAGES: &[Stage] = &[
     ci(METRICS.stage, System, METRICS.needs, |it| METRICS.test(it)),
     ci("pytest", System, &[PYTEST, crate::tools::NODE], pytest::others),
     ci("manual", System, &[PYTEST, CURL, RSYNC, NGINX, NODE_EXPORTER, JOURNAL_REMOTE, GRAPHITE, page::BROWSER, CHROMIUM], |it| manual(it, "not full")),
+    ci("path", System, &[Python("path"), GRAPHITE, SEAWEEDFS, CURL, crate::tools::NODE], path),
     ci("openapi", System, &[Python("schemathesis")], openapi),
     ci("engines", System, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
     ci("mesh", System, &[mesh::PYTHON, JAVA, ZOOKEEPER], mesh::test),
@@ -216,9 +217,14 @@ fn flight(context: &Context) -> TaskResult {
     run(context.script(NOTEBOOK, "tests/query/flight.py").arg(driver))
 }
 
-/// The commands of the first page and the guides. The stage `hive` runs its own guide.
+/// The commands of the first page and the guides. The stages `path` and `hive` run their own guides.
 fn manual(context: &Context, markers: &str) -> TaskResult {
     run(pytest_command(context, PYTEST).args(["-m", markers, "tests/manual"]))
+}
+
+/// From the three clients to Graphite and a bucket.
+fn path(context: &Context) -> TaskResult {
+    run(pytest_command(context, Python("path")).arg("tests/path").env("METLOG_TEST_RUST_EXAMPLE", example("service")?))
 }
 
 fn openapi(context: &Context) -> TaskResult {

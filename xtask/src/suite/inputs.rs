@@ -26,6 +26,8 @@ const PRIVATE: &[(&str, &[&str])] = &[
     ("tests/manual", &["manual", "manual-full"]),
     ("tests/metrics", &["metrics", "pytest-full", "prometheus"]),
     ("tests/page", &["page", "views", "logs", "pytest-full", "manual", "manual-full", "deploy"]),
+    ("tests/path", &["path"]),
+    ("tests/support/path_guide.py", &["path", "hive", "manual"]),
     ("tests/prometheus", &["metrics", "pytest-full", "prometheus", "manual"]),
     ("tests/query/grafana.py", &["flight"]),
     ("tests/query/notebook.py", &["notebook"]),
