@@ -1,35 +1,51 @@
 # The images, built from source. From the root of the repository:
 #
 #     docker build -f docker/Dockerfile -t metlog:0.1.0 --build-arg METLOG_COMMIT="$(git log -1 --format='%H %cs')" .
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.95-bookworm AS source
+ENV CARGO_TARGET_DIR=/build CARGO_BUILD_BUILD_DIR=/build
+WORKDIR /src
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
+    mkdir /data && python3 docker/notices.py > LICENSE-THIRD-PARTY
+
+# Each binary has its own stage, so that an image compiles only what it contains.
+FROM source AS build-server
 ARG FEATURES=kafka-tls
 # For `metlog --version`: the build does not see .git.
 ARG METLOG_COMMIT
-WORKDIR /src
-COPY . .
-RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/build \
-    cargo build --release --locked --package metlog-cli --features "$FEATURES" --target-dir /build \
-    && cargo build --profile agent --locked --package metlog-agent --target-dir /build \
-    && python3 docker/notices.py > LICENSE-THIRD-PARTY \
-    && docker/image/rootfs.sh /rootfs /build/release/metlog \
-    && docker/image/rootfs.sh /rootfs-agent /build/agent/metlog-agent
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked --mount=type=cache,target=/build \
+    cargo build --release --locked --package metlog-cli --features "$FEATURES" \
+    && docker/image/rootfs.sh /rootfs /build/release/metlog
 
-# The image of `--target agent`.
-FROM scratch AS agent
+FROM source AS build-agent
+ARG METLOG_COMMIT
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked --mount=type=cache,target=/build \
+    cargo build --profile agent --locked --package metlog-agent \
+    && docker/image/rootfs.sh /rootfs /build/agent/metlog-agent
+
+# What all images share.
+FROM scratch AS base
 LABEL org.opencontainers.image.title="metlog" org.opencontainers.image.licenses="MIT OR Apache-2.0"
-COPY --from=build /rootfs-agent /
-COPY --from=build --chown=65532:65532 /data /var/lib/metlog
+COPY --from=source --chown=65532:65532 /data /var/lib/metlog
 USER 65532:65532
 WORKDIR /var/lib/metlog
 VOLUME /var/lib/metlog
 EXPOSE 5580 5565/udp 8125/udp 4317 4318 6831/udp 6832/udp 14250 14268 9411 5778
+
+# The image of `--target server`, which has only metlog.
+FROM base AS server
+COPY --from=build-server /rootfs /
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["/usr/bin/metlog", "health"]
+ENTRYPOINT ["/usr/bin/metlog"]
+CMD ["up", "--config", "/etc/metlog/metlog.toml"]
+
+# The image of `--target agent`, which has only metlog-agent.
+FROM base AS agent
+COPY --from=build-agent /rootfs /
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["/usr/bin/metlog-agent", "health"]
 ENTRYPOINT ["/usr/bin/metlog-agent"]
 CMD ["--config", "/etc/metlog/metlog.toml"]
 
 # The default image has both binaries.
-FROM agent
-COPY --from=build /rootfs /
-HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["/usr/bin/metlog", "health"]
-ENTRYPOINT ["/usr/bin/metlog"]
-CMD ["up", "--config", "/etc/metlog/metlog.toml"]
+FROM server
+COPY --from=build-agent /rootfs /

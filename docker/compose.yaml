@@ -1,18 +1,24 @@
-# A demo of the whole system on one machine. Passwords are public, and ports are published on loopback only.
+# An application, metlog, Graphite and a bucket on one machine. Passwords are public, and ports are on loopback only.
 #
 #     docker compose -f docker/compose.yaml up --build
 #
-# The web UI is at http://127.0.0.1:5580 and Grafana at http://127.0.0.1:3000. See docs/deploying.md.
+# That compiles metlog, for about two hours of CPU time. docs/deploying.md says how to use a binary instead, and lists
+# the profiles. The web UI is at http://127.0.0.1:5580, and Graphite at http://127.0.0.1:8080.
 name: metlog
 
 x-metlog: &metlog
-  build: {context: .., dockerfile: "docker/${METLOG_DOCKERFILE:-Dockerfile}"}
+  build:
+    context: ..
+    dockerfile: docker/${METLOG_DOCKERFILE:-Dockerfile}
+    target: server
+    args: {BASE: "${METLOG_BASE:-docker.io/library/debian:bookworm-slim}"}
   read_only: true
   cap_drop: [ALL]
   restart: unless-stopped
 
 x-prober: &prober
   <<: *metlog
+  profiles: [mesh]
   command: [mesh, --config, /etc/metlog/metlog.toml]
   volumes: [./demo/prober.toml:/etc/metlog/metlog.toml:ro]
   # The image's check is for a listener.
@@ -29,8 +35,7 @@ x-demo: &demo
     listener: {condition: service_healthy}
 
 x-client: &client
-  METLOG_DESTINATION: listener:5565
-  METLOG_STATSD_DESTINATION: listener:8125
+  METLOG_HOST: listener
 
 x-store: &store
   AWS_ACCESS_KEY_ID: metlog
@@ -41,7 +46,7 @@ services:
     <<: *metlog
     environment: *store
     volumes:
-      - ./demo/listener.toml:/etc/metlog/metlog.toml:ro
+      - ./demo/${METLOG_LISTENER_FILE:-listener.toml}:/etc/metlog/metlog.toml:ro
       - journal:/var/lib/metlog
     ports:
       - 127.0.0.1:5580:5580
@@ -50,7 +55,10 @@ services:
       - 127.0.0.1:4317:4317
       - 127.0.0.1:4318:4318
     # The listener can start without them. This makes it stop before they do.
-    depends_on: [store, kafka]
+    depends_on:
+      store: {condition: service_started}
+      graphite: {condition: service_started}
+      kafka: {condition: service_started, required: false}
     stop_grace_period: 60s
 
   store:
@@ -58,8 +66,24 @@ services:
     command: [mini, -dir=/data]
     environment: *store
     volumes: [warehouse:/data]
+    ports: [127.0.0.1:8333:8333]
 
+  # carbon and graphite-web. The image's own statsd is not used.
+  graphite:
+    image: docker.io/graphiteapp/graphite-statsd:1.1.10-5
+    volumes: [graphite:/opt/graphite/storage]
+    ports: [127.0.0.1:2003:2003, 127.0.0.1:8080:80]
+
+  login:
+    <<: *demo
+    image: docker.io/library/python:3.13-slim
+    command: [python3, /app/login.py]
+    environment: {<<: *client, METLOG_LOGGER: login, METLOG_STATSD_PREFIX: login}
+    volumes: [./demo/login.py:/app/login.py:ro, ../clients/python/src/metlog:/app/metlog:ro]
+
+  # Its profile also starts the services that its dashboard shows.
   grafana:
+    profiles: [grafana]
     image: docker.io/grafana/grafana:12.2.0
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
@@ -71,11 +95,13 @@ services:
     ports: [127.0.0.1:3000:3000]
 
   node-exporter:
+    profiles: [prometheus, grafana]
     image: docker.io/prom/node-exporter:v1.9.1
     read_only: true
     cap_drop: [ALL]
 
   prometheus:
+    profiles: [prometheus, grafana]
     image: docker.io/prom/prometheus:v3.5.0
     command: [--agent, --config.file=/etc/prometheus/prometheus.yml, --storage.agent.path=/prometheus]
     volumes: [./demo/prometheus.yml:/etc/prometheus/prometheus.yml:ro]
@@ -85,6 +111,7 @@ services:
   # One trace passes through three languages: shop (Python) calls cart (Node.js), which calls users (Rust).
   shop:
     <<: *demo
+    profiles: [traces, grafana]
     image: docker.io/library/python:3.13-slim
     command: [python3, /app/shop.py]
     environment: {<<: *client, METLOG_LOGGER: shop, METLOG_STATSD_PREFIX: shop, CART_URL: "http://cart:8080"}
@@ -92,6 +119,7 @@ services:
 
   cart:
     <<: *demo
+    profiles: [traces, grafana]
     image: docker.io/library/node:22-slim
     command: [node, /app/cart.mjs]
     environment: {<<: *client, METLOG_LOGGER: cart, METLOG_STATSD_PREFIX: cart, USERS_URL: "http://users:8080"}
@@ -99,6 +127,7 @@ services:
 
   users:
     <<: *demo
+    profiles: [traces, grafana]
     build: {context: .., dockerfile: docker/demo/Dockerfile}
     command: [/app/users, "0.0.0.0:8080"]
     environment: {<<: *client, METLOG_LOGGER: users, METLOG_STATSD_PREFIX: users}
@@ -109,9 +138,12 @@ services:
 
   # Only the probers use it, to find each other.
   zookeeper:
+    profiles: [mesh]
     image: docker.io/library/zookeeper:3.8
 
+  # The listener writes to it with METLOG_LISTENER_FILE=listener-kafka.toml.
   kafka:
+    profiles: [kafka]
     image: docker.io/apache/kafka:4.4.0
     environment:
       KAFKA_NODE_ID: 1
@@ -134,4 +166,5 @@ services:
 volumes:
   journal:
   warehouse:
+  graphite:
   kafka:

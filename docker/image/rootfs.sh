@@ -9,7 +9,7 @@ install -D -m 755 "$2" "$binary"
 "$binary" check --config docker/image/metlog.toml
 install -D -m 644 docker/image/metlog.toml "$root"/etc/metlog/metlog.toml
 install -D -m 644 -t "$root"/usr/share/doc/metlog LICENSE-*
-install -d /data "$root"/var/lib/dpkg/status.d
+install -d "$root"/var/lib/dpkg/status.d
 install -d -m 1777 "$root"/tmp
 
 packages=ca-certificates

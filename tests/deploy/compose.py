@@ -3,15 +3,18 @@
 metlog runs from its real image. Images of third parties are replaced by the same programs from package registries. Grafana is
 not run; the queries of its dashboard are sent to the URLs of its data sources.
 """
-import json, os, shlex
+import json, os, shlex, tomllib
 
 import yaml
 
 import grafana_sql
 from containers import Network, stand_in
+from graphite_server import configure_carbon
 from host import DOCKER, column, eventually, folder, get, sh
 from image import build, volume, wait_healthy
 from kafka_broker import CONSOLE_CONSUMER, format_storage, java, write_properties
+
+GRAPHITE_STORAGE = "/opt/graphite/storage"
 
 
 def kafka(service):
@@ -34,6 +37,13 @@ def prometheus(service):
     return stand_in("prometheus", *flags.split(), mounts={"/prometheus.yml": mount["source"]})
 
 
+def graphite(_):
+    """Only the image's carbon."""
+    directory = folder()
+    configure_carbon(directory, GRAPHITE_STORAGE, "0.0.0.0", 2003)
+    return stand_in("carbon-cache", "--config=/conf/carbon.conf", "--nodaemon", "start", mounts={"/conf": directory})
+
+
 def image_of(service, metlog):
     images = {
         "docker/Dockerfile": lambda _: metlog,
@@ -41,6 +51,7 @@ def image_of(service, metlog):
         "docker.io/library/python": lambda _: stand_in(),
         "docker.io/library/node": lambda _: stand_in(),
         "docker.io/chrislusf/seaweedfs": lambda _: stand_in("weed"),
+        "docker.io/graphiteapp/graphite-statsd": graphite,
         "docker.io/library/zookeeper": zookeeper,
         "docker.io/apache/kafka": kafka,
         "docker.io/prom/node-exporter": lambda _: stand_in("prometheus-node-exporter"),
@@ -88,18 +99,49 @@ def check_tables(listener):
     assert column(listener.exec, "select count(*) from messages", "--strict")[0] > 0
 
 
+def resolve(*options, **variables):
+    command = ["docker-compose", "-f", DOCKER / "compose.yaml", *options, "config", "--format=json"]
+    return json.loads(sh(*command, env=os.environ | variables))["services"]
+
+
+def start_all(network, services, binary):
+    metlog = build(binary, f"--target={services['listener']['build']['target']}")
+    assert [file.name for file in (metlog.root / "usr/bin").iterdir()] == ["metlog"]
+    containers = {name: network.add(service.get("hostname", name)) for name, service in services.items()}
+    for name in sorted(services, key=lambda name: "listener" in services[name].get("depends_on", {})):
+        start(containers[name], services[name], image_of(services[name], metlog))
+        if name == "listener":
+            wait_healthy(containers[name], metlog)
+    return containers
+
+
+def pipeline(binary):
+    """Without a profile."""
+    services = resolve()
+    assert sorted(services) == ["graphite", "listener", "login", "store"]
+    plain, with_kafka = (tomllib.loads((DOCKER / f"demo/listener{it}.toml").read_text()) for it in ("", "-kafka"))
+    del with_kafka["sink"]["kafka"]
+    assert plain == with_kafka, "the listener's two files differ in more than Kafka"
+    with Network() as network:
+        containers = start_all(network, services, binary)
+        for path in ("counters/login/logins/count", "timers/login/login_time/upper"):
+            fetch = ["whisper-fetch", "--json", f"{GRAPHITE_STORAGE}/whisper/stats/{path}.wsp"]
+            eventually(f"carbon has {path}", lambda: any(json.loads(containers["graphite"].exec(*fetch))["values"]))
+        bucket = ["--config=/etc/metlog/metlog.toml", "--warehouse=s3://metlog/warehouse"]
+        query = "select payload from messages where logger = 'login'"
+        eventually("messages are in S3", lambda: column(containers["listener"].exec, query, *bucket))
+        assert containers["listener"].stop() == 0
+    return "an application's counters and timers reach carbon, and its messages S3"
+
+
 def compose(binary):
-    services = json.loads(sh("docker-compose", "-f", DOCKER / "compose.yaml", "config", "--format=json"))["services"]
+    """With all profiles."""
+    services = resolve("--profile=*", METLOG_LISTENER_FILE="listener-kafka.toml")
     assert all(port["host_ip"] == "127.0.0.1" for service in services.values() for port in service.get("ports", []))
     assert all(os.path.isdir(mount["source"]) for mount in services.pop("grafana")["volumes"])
-    metlog = build(binary)
     with Network() as network:
-        containers = {name: network.add(service.get("hostname", name)) for name, service in services.items()}
+        containers = start_all(network, services, binary)
         listener = containers["listener"]
-        for name in sorted(services, key=lambda name: "listener" in services[name].get("depends_on", {})):
-            start(containers[name], services[name], image_of(services[name], metlog))
-            if name == "listener":
-                wait_healthy(listener, metlog)
         check_tables(listener)
         check_grafana(listener)
         consumed = containers["kafka"].exec(*java(

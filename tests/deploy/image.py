@@ -29,8 +29,9 @@ def build(binary, *options):
         shutil.copy(file, context)
     (context / "target/release").mkdir(parents=True)
     shutil.copy(binary, context / "target/release/metlog")
-    (context / "target/agent").mkdir()
-    shutil.copy(agent_of(binary), context / "target/agent")
+    if "--target=server" not in options:
+        (context / "target/agent").mkdir()
+        shutil.copy(agent_of(binary), context / "target/agent")
     buildah("build", "--isolation=chroot", "--format=docker", "--pull-never", "--build-arg=BASE=localhost/debian", "--tag=metlog",
             *options, "--file", context / "docker/Dockerfile.binary", context)
     config = json.loads(buildah("inspect", "--type=image", "metlog"))["Docker"]["config"]
