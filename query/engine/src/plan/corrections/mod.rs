@@ -47,7 +47,8 @@ impl ExprPlanner for OperandTypes {
     fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
         use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq, Plus};
         let correct = match raw.op {
-            Plus | Minus => times::keep_hours,
+            // Finding the type of a long sum for each of its terms would be slow.
+            Plus | Minus if raw.right.get_type(schema).is_ok_and(|kind| kind.is_temporal()) => times::keep_hours,
             Eq | NotEq | Lt | LtEq | Gt | GtEq => comparisons::extreme_as_number,
             _ => return Ok(PlannerResult::Original(raw)),
         };

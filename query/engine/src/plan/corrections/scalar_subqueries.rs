@@ -2,7 +2,7 @@
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::{
-    Expr, FetchType, LogicalPlan, LogicalPlanBuilder, SkipType, SortExpr, Subquery, try_cast,
+    Expr, FetchType, JoinType, LogicalPlan, LogicalPlanBuilder, SkipType, SortExpr, Subquery, lit, try_cast,
 };
 use std::sync::Arc;
 
@@ -11,19 +11,24 @@ pub(super) fn correct(subquery: &mut Subquery) -> Result<bool> {
     let plan = &subquery.subquery;
     let [field] = &plan.schema().fields()[..] else { return Ok(false) };
     let value = Expr::from(plan.schema().qualified_field(0));
+    // Under its own name, the value would be confused with a column that the join needs.
+    let name = format!("value of {}", field.name());
     let is_correlated = !subquery.outer_ref_columns.is_empty();
     let corrected = if let Some((rows, order)) = first_row(plan).filter(|_| is_correlated) {
         // DataFusion can make a join of an aggregate, but not of a limit.
         let first =
             LogicalPlanBuilder::from(Arc::clone(rows)).aggregate(Vec::<Expr>::new(), [first_value(value, order)])?;
         let value = Expr::from(first.schema().qualified_field(0));
-        first.project([value.alias(field.name())])?
-    } else if !field.is_nullable() && !always_has_a_row(plan) {
+        first.project([value.alias(name)])?
+    } else if field.is_nullable() || always_has_a_row(plan) {
+        return Ok(false);
+    } else if is_correlated {
         // DataFusion forgets that it can be null (datafusion#24516). It knows that of any `try_cast`.
-        let nullable = try_cast(value, field.data_type().clone()).alias(field.name());
+        let nullable = try_cast(value, field.data_type().clone()).alias(name);
         LogicalPlanBuilder::from(Arc::clone(plan)).project([nullable])?
     } else {
-        return Ok(false);
+        // This one becomes no outer join by itself, and the `try_cast` of a constant would be simplified away.
+        LogicalPlanBuilder::empty(true).join_on(LogicalPlan::clone(plan), JoinType::Left, [lit(true)])?
     };
     subquery.subquery = Arc::new(corrected.build()?);
     Ok(true)

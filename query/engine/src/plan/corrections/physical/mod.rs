@@ -90,11 +90,10 @@ fn misuses_order(plan: &Plan) -> bool {
 
 /// True if what a node says about its output may be false.
 fn misleads(plan: &Plan, consumer: Consumer) -> bool {
-    let known = plan.equivalence_properties();
     if let Some(kind) = join_type(plan) {
         // A constant is no longer one after nulls are added. Nor does one side's order break the ties of the other's.
         let adds_nulls = matches!(kind, JoinType::Left | JoinType::Right | JoinType::Full);
-        return (adds_nulls && !known.eq_group().is_empty()) || plan.children().into_iter().all(may_be_ordered);
+        return adds_nulls || plan.children().into_iter().all(may_be_ordered);
     }
     if plan.is::<GlobalLimitExec>() {
         // A sort would move below the offset (datafusion#24958).
@@ -102,7 +101,8 @@ fn misleads(plan: &Plan, consumer: Consumer) -> bool {
     }
     if plan.is::<UnionExec>() {
         // A key that is constant within each input is left out of the bound that they share (datafusion#26455).
-        let varies = known.constants().iter().any(|it| it.across_partitions == AcrossPartitions::Heterogeneous);
+        let constants = plan.equivalence_properties().constants();
+        let varies = constants.iter().any(|it| it.across_partitions == AcrossPartitions::Heterogeneous);
         return varies && consumer == Consumer::Sorting;
     }
     if plan.is::<SortExec>() {
