@@ -78,4 +78,6 @@ const SPANS: &[Dimension] = &[
     callee("server.port"),
     callee("net.peer.port"),
     callee("network.peer.port"),
+    // Last, since some services put IDs into their operations' names.
+    column("name"),
 ];

@@ -43,7 +43,9 @@ impl Wanted {
 /// The column of a tally that has enough of a key's values.
 fn find<'t>(tally: &'t Tally, key: &Key) -> Option<&'t TallyColumn> {
     let map_key = if let Input::Field { key, .. } = &key.input { Some(key) } else { None };
-    let column = tally.columns.iter().find(|it| it.name == key.input.column() && it.key.as_ref() == map_key)?;
+    let mut columns = tally.columns.iter().filter(|it| it.name == key.input.column() && it.key.as_ref() == map_key);
+    // A column may be there twice, the second time in more detail. All keys of one input must get the same.
+    let column = columns.next_back()?;
     [Detail::Whole, key.detail].contains(&column.detail).then_some(column)
 }
 
