@@ -55,6 +55,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Replay(options) => commands::replay::run(&options),
         Command::Tail(options) => commands::tail::run(&options),
         Command::Top(options) => commands::top::run(&options),
+        Command::Incidents(options) => commands::incidents::run(&options),
         Command::Status(options) => status::run(&options),
         Command::Health(options) => health::run(&options),
         Command::Check(options) => check::run(Program::Metlog, &options),

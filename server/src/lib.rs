@@ -5,6 +5,7 @@
 
 mod alerts;
 mod compat;
+mod incidents;
 mod live;
 mod openapi;
 mod routes;

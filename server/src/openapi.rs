@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 const PARTS: &[Description] = &[
     crate::alerts::OPENAPI,
+    crate::incidents::OPENAPI,
     sql::OPENAPI,
     metlog_promql::OPENAPI,
     metlog_graphite::OPENAPI,

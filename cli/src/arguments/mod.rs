@@ -84,6 +84,9 @@ pub enum Command {
     /// Watch a server in the terminal: rates, ledger, sinks, senders, largest names.
     #[command(after_help = TOP_HELP)]
     Top(TopOptions),
+    /// Say what is wrong with the services, since when, and why.
+    #[command(after_help = "Examples:\n  metlog incidents\n  metlog incidents --from -6h --json")]
+    Incidents(IncidentsOptions),
     /// Show where every message is: stored, held, rejected, dropped, lost. Exits with 1 if something is wrong or was
     /// lost.
     #[command(after_help = "Examples:\n  metlog status\n  metlog status --json | jq .ledger.held")]
@@ -284,6 +287,22 @@ pub struct TailOptions {
     /// Write the whole message with all its fields, instead of a short line.
     #[arg(long)]
     pub all_fields: bool,
+}
+
+/// `metlog incidents`.
+#[derive(Debug, Args)]
+pub struct IncidentsOptions {
+    #[command(flatten)]
+    pub server: ServerOptions,
+    /// Also list the incidents that have ended since this time.
+    #[arg(long, value_name = "TIME", default_value = "-1h", allow_hyphen_values = true)]
+    pub from: String,
+    /// The time that is judged, such as -2h or 2026-01-02T03:04:05Z.
+    #[arg(long, value_name = "TIME", default_value = "now", allow_hyphen_values = true)]
+    pub to: String,
+    /// Write one JSON object instead of text.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// `metlog top`.

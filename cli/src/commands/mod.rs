@@ -3,6 +3,7 @@
 pub mod completions;
 pub mod ddl;
 pub mod decode;
+pub mod incidents;
 pub mod mesh;
 pub mod open;
 pub mod password;

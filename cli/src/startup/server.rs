@@ -152,6 +152,7 @@ fn start_alerts(
     state: PathBuf,
     reloader: &Reloader,
 ) -> Option<Arc<Alerts>> {
+    saved.set_incident_rule(config.alert.incidents);
     let started = Alerts::start_with_receivers(alert_config(config, &state), pool, saved, &config.alert.receivers);
     let alerts = started.inspect_err(|error| tracing::error!(%error, "alerts are not evaluated")).ok()?;
     let running = Arc::downgrade(&alerts);
@@ -159,7 +160,11 @@ fn start_alerts(
         let Some(alerts) = running.upgrade().filter(|_| change.has("alert")) else { return Ok(None) };
         let receivers = Receivers::new(&alert_config(change.config, &state), &change.config.alert.receivers);
         let receivers = receivers.map_err(|error| Failure::usage(format!("alert: {error}")))?;
-        Ok(Some(Box::new(move || alerts.replace_receivers(receivers))))
+        let incidents = change.config.alert.incidents;
+        Ok(Some(Box::new(move || {
+            alerts.replace_receivers(receivers);
+            alerts.set_incident_rule(incidents);
+        })))
     });
     Some(alerts)
 }

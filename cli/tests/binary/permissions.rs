@@ -69,6 +69,7 @@ const OWN: &[Line] = &[
     ("GET /api/files", Refused, "/api/files"),
     ("GET /api/warehouse", Refused, "/api/warehouse"),
     ("POST /api/reload", Refused, "/api/reload "),
+    ("GET /api/incidents", Nothing, "/api/incidents"),
     ("GET /api/alerts", Refused, "/api/alerts"),
     // It never ends; see `tail_shows_the_rows_of_ones_loggers`.
     ("GET /api/tail", Nothing, "/api/filter"),
@@ -153,6 +154,7 @@ pub const VIEWS: &[Line] = &[
     ("GET /services", Rows, "/services"),
     ("GET /services", NotTheirs, "/services?service=browserid&user=who"),
     ("GET /services/deploys", Nothing, "/services/deploys"),
+    ("GET /incidents", Nothing, "/incidents"),
     ("GET /exceptions", Nothing, "/exceptions"),
     ("GET /exceptions/one", Nothing, "/exceptions/one?service=browserid&id=KeyError"),
     ("GET /messages/patterns", Rows, "/messages/patterns"),

@@ -7,6 +7,7 @@ pub mod alert;
 pub mod bucket;
 pub mod calendar;
 pub mod exceptions;
+pub mod incidents;
 pub mod lists;
 pub mod number;
 pub mod parameter;
@@ -14,4 +15,5 @@ pub mod range;
 pub mod saved;
 pub mod statement;
 pub mod telling;
-pub mod version;
+
+pub use metlog_incidents::version;

@@ -1,10 +1,12 @@
 //! A query as a user wrote it, in SQL or PromQL, and what a worker is sent for it.
 use crate::calendar::Calendar;
 use crate::exceptions::{self, Run};
+use crate::incidents::{self, Reader};
 use crate::parameter::{self, Filled, Value, of_range};
 use crate::range::{Micros, Range};
 use crate::saved::Library;
 use metlog_engine::{Error, Permissions, Query};
+use metlog_incidents::Incident;
 use metlog_promql::Timing;
 
 /// The language of a query.
@@ -143,6 +145,20 @@ impl Prepared {
         let table = exceptions::table(run, library, &self.range, backlogs_since).await?;
         let filled = parameter::fill_with(sql, |name| (name == exceptions::PARAMETER).then(|| table.clone()));
         Ok(Prepared { filled, ..self.clone() })
+    }
+
+    /// The query with its table of incidents, if it names that, and the incidents in it.
+    ///
+    /// # Errors
+    /// If they cannot be read.
+    pub async fn with_incidents(&self, reader: &Reader<'_>) -> Result<(Prepared, Vec<Incident>), Error> {
+        let sql = &self.filled.sql;
+        if self.timing.is_some() || !parameter::names(sql).contains(&incidents::PARAMETER) {
+            return Ok((self.clone(), Vec::new()));
+        }
+        let found = reader.incidents(&self.range).await?;
+        let filled = parameter::fill_with(sql, |name| (name == incidents::PARAMETER).then(|| incidents::table(&found)));
+        Ok((Prepared { filled, ..self.clone() }, found))
     }
 
     /// Other SQL, which has no parameters.

@@ -14,6 +14,11 @@ pub(crate) fn note(reason: Option<&str>) {
     }
 }
 
+/// True if the current part is missing rows.
+pub(crate) fn is_noted() -> bool {
+    REASON.try_with(|noted| noted.borrow().is_some()).unwrap_or_default()
+}
+
 /// Builds a part, and returns it with the first reason that its queries recorded.
 pub(crate) async fn collect<T>(part: impl Future<Output = T>) -> (T, Option<String>) {
     let built = async {

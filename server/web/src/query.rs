@@ -35,6 +35,12 @@ impl From<metlog_reports::alert::EvaluationError> for ViewError {
     }
 }
 
+impl From<metlog_incidents::Error> for ViewError {
+    fn from(error: metlog_incidents::Error) -> ViewError {
+        ViewError { message: error.message, position: None, is_temporary: error.is_temporary }
+    }
+}
+
 impl From<Error> for ViewError {
     fn from(error: Error) -> ViewError {
         let is_temporary = matches!(error.kind, ErrorKind::Timeout | ErrorKind::Storage | ErrorKind::Limit);

@@ -8,6 +8,7 @@ use axum::http::request::Parts;
 use futures::future::{BoxFuture, FutureExt};
 use metlog_engine::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
 use metlog_reports::calendar::Calendar;
+use metlog_reports::incidents::Reader;
 use metlog_reports::range::{Micros, Range, Zone};
 use metlog_reports::statement::Prepared;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -178,11 +179,10 @@ impl RequestContext {
         make: fn(String, &Permissions) -> Query,
     ) -> Result<Query, Error> {
         let library = self.site.alerts.as_ref().map(|alerts| alerts.library().clone()).unwrap_or_default();
-        prepared
-            .in_zone(self.calendar())
-            .with_exceptions(&self.runner(), &library, None)
-            .await?
-            .query(make, &self.rights)
+        let reader = Reader { run: &self.runner(), user: &self.rights, is_partial: &crate::partial::is_noted };
+        let prepared = prepared.in_zone(self.calendar()).with_exceptions(reader.run, &library, None).await?;
+        let (prepared, _) = prepared.with_incidents(&reader).await?;
+        prepared.query(make, &self.rights)
     }
 
     /// [`RequestContext::query`], for code that knows nothing of pages.

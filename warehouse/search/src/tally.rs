@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 /// one before.
 const STEPS: [i64; 8] = [64, 70, 76, 83, 91, 99, 108, 117];
 
-/// The names of the spans with which Node begins a trace for a new connection. They tell such traces from requests, also
-/// where the other names are too many to count by.
+/// The names of the spans with which Node begins a trace for a new connection. They tell such traces from requests,
+/// also where the other names are too many to count by.
 pub const CONNECTION_NAMES: [&str; 3] = ["tcp.connect", "tls.connect", "dns.lookup"];
 
 /// Groups of rows that are alike. Each list has an item for each group.

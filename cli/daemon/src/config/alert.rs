@@ -18,6 +18,8 @@ pub struct AlertConfig {
     pub receivers: Vec<ReceiverConfig>,
     /// This server's URL, for links; no trailing slash.
     pub url: String,
+    /// True if the default receiver is told of incidents.
+    pub incidents: bool,
 }
 
 /// Omits the webhook and its headers, which are secrets.
@@ -60,8 +62,9 @@ pub fn read(root: &mut Section<'_>, own_url: String) -> AlertConfig {
         entry.finish();
     }
     let url = section.read("url", http_url).unwrap_or(own_url);
+    let incidents = section.read("incidents", values::boolean).unwrap_or(false);
     section.finish();
-    AlertConfig { webhook, headers, receivers, url: url.trim_end_matches('/').to_owned() }
+    AlertConfig { incidents, webhook, headers, receivers, url: url.trim_end_matches('/').to_owned() }
 }
 
 fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {

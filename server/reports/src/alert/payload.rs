@@ -66,6 +66,16 @@ fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     if let [Tracked { context: Some(Context { exception: Some(key), range: [from, _], .. }), .. }] = alerts {
         return format!("{url}{PAGE}?service={}&id={}&from={}", escaped(&key.service), escaped(&key.id), iso(*from));
     }
+    let of_incidents = alerts.iter().filter_map(|tracked| tracked.context.as_ref().filter(|it| it.is_incident));
+    if let Some(from) = of_incidents.map(|context| context.range[0]).min() {
+        // The page judges the end of its range, so a link to what is over must have one.
+        let ends: Option<Vec<_>> = alerts.iter().map(|tracked| tracked.alert.until).collect();
+        let to = ends.into_iter().flatten().max().map(|end| format!("&to={}", iso(end))).unwrap_or_default();
+        return format!("{url}{}?from={}{to}", metlog_incidents::PAGE, iso(from));
+    }
+    if group.rule == crate::incidents::RULE {
+        return format!("{url}/alerts");
+    }
     let mut link = format!("{url}/reports/{}", escaped(&group.rule));
     let ranges = alerts.iter().filter_map(|tracked| Some(tracked.context.as_ref()?.range));
     if let Some([from, to]) = ranges.reduce(|one, two| [one[0].min(two[0]), one[1].max(two[1])]) {

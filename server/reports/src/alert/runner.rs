@@ -184,6 +184,11 @@ impl Alerts {
         self.start_notifying();
     }
 
+    /// Turns the built-in rule for incidents on or off.
+    pub fn set_incident_rule(&self, is_on: bool) {
+        self.saved_rules.set_incident_rule(is_on);
+    }
+
     fn start_notifying(self: &Arc<Alerts>) {
         for receiver in self.receivers().iter().filter(|it| lock(&self.notifying).insert(it.name.clone())) {
             tokio::spawn(notify_periodically(Arc::downgrade(self), receiver.name.clone()));

@@ -1,8 +1,10 @@
 //! The rules among saved reports: whose permissions they run with, and who may see them.
 use super::rule::{RULES_MAX, Rule, RuleError, Rules};
+use crate::incidents;
 use crate::saved::{Item, Kind, Library};
 use metlog_engine::Permissions;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -19,6 +21,7 @@ type Users = Box<dyn Fn(&str) -> Option<Permissions> + Send + Sync>;
 pub struct SavedRules {
     library: Library,
     users: Users,
+    has_incident_rule: AtomicBool,
     loaded: Mutex<Loaded>,
 }
 
@@ -65,7 +68,30 @@ impl Default for SavedRules {
 impl SavedRules {
     /// `users` returns a user's current permissions, or `None` if the user no longer has access.
     pub fn new(library: Library, users: impl Fn(&str) -> Option<Permissions> + Send + Sync + 'static) -> SavedRules {
-        SavedRules { library, users: Box::new(users), loaded: Mutex::default() }
+        SavedRules {
+            library,
+            users: Box::new(users),
+            has_incident_rule: AtomicBool::new(false),
+            loaded: Mutex::default(),
+        }
+    }
+
+    /// Turns the built-in rule for incidents on or off.
+    pub fn set_incident_rule(&self, is_on: bool) {
+        self.has_incident_rule.store(is_on, Ordering::Relaxed);
+    }
+
+    /// Adds that rule, unless a file has its name. Like a file's rule, it reads all data.
+    pub(super) fn add_incident_rule(&self, rules: &mut Rules) {
+        if !self.has_incident_rule.load(Ordering::Relaxed) || rules.names().any(|name| name == incidents::RULE) {
+            return;
+        }
+        let alert = "threshold = 'any'\nwindow = '5m'\nevery = '30s'";
+        let text = format!("title = 'Incidents'\nsql = {:?}\n[alert]\n{alert}", incidents::RULE_SQL);
+        match Rule::read(incidents::RULE, &text) {
+            Ok(rule) => rules.valid.extend(rule),
+            Err(error) => rules.errors.push(error),
+        }
     }
 
     pub(super) fn library(&self) -> &Library {

@@ -110,6 +110,9 @@ pub struct Context {
     /// The exception that it is about, whose page its link opens instead of the report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exception: Option<ExceptionKey>,
+    /// True if it is about an incident, so that its link opens their page.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_incident: bool,
 }
 
 /// What the page of an exception needs to find it.

@@ -46,7 +46,11 @@ pub(crate) fn link(request: &RequestContext, rule: &str, tracked: &Tracked) -> S
 
 /// A rule's report. An outage has none, and leads to the state of the listeners and the store.
 pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
-    let path = if rule == OUTAGE { "/overview/pipeline".to_owned() } else { format!("/reports/{}", segment(rule)) };
+    let path = match rule {
+        OUTAGE => "/overview/pipeline".to_owned(),
+        metlog_reports::incidents::RULE => metlog_incidents::PAGE.to_owned(),
+        _ => format!("/reports/{}", segment(rule)),
+    };
     request.link(&path, &[])
 }
 

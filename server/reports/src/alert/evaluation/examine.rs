@@ -7,6 +7,7 @@ use crate::alert::rule::{Comparison, Rule};
 use crate::alert::runner::{Alerts, lock};
 use crate::alert::state::{Certainty, Examined, Finding};
 use crate::exceptions::{self, Exception};
+use crate::incidents::{self, Reader};
 use crate::parameter;
 use crate::range::{Micros, Range};
 use crate::statement::{Language, Prepared};
@@ -14,8 +15,9 @@ use arrow::array::RecordBatch;
 use futures::FutureExt;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::{Bound, Error, ErrorKind, Permissions};
+use metlog_incidents::Incident;
 use metlog_model::time::{HOUR, SECOND};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -61,7 +63,9 @@ impl Examination<'_> {
         let before = before.filter(|before| before.partly <= now && can_look_back(rule));
         let end = if can_look_back(rule) { self.stored_until } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
-        let present = self.read(end, true).await?;
+        // Just after a restart, every service would seem to have fallen silent.
+        let has_restarted = reads_incidents(rule) && before.is_some_and(|before| before.partly < self.started);
+        let present = self.read(end, !has_restarted).await?;
         let gap = present.gap.clone();
         let before = before.unwrap_or(Examined { wholly: end, partly: end });
         let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
@@ -72,7 +76,7 @@ impl Examination<'_> {
             Certainty::Nothing => (Vec::new(), 0),
         };
         // With `for`, a window that merely lacks its rows would interrupt the breach.
-        let looks_ahead = rule.hold == 0 && present.withstands_gaps;
+        let looks_ahead = rule.hold == 0 && present.withstands_gaps && !reads_incidents(rule);
         findings.push(present);
         let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now - back * rule.window);
         let early: Vec<Micros> = early.filter(|early| looks_ahead && *early > end).collect();
@@ -117,7 +121,9 @@ impl Examination<'_> {
     async fn read(&self, end: Micros, is_settled: bool) -> Result<Finding, Error> {
         let rule = self.rule;
         let gap = Arc::default();
-        let rows = rule.rows(end, |query| self.rows_with_exceptions(query, &gap)).await?;
+        let incidents = Mutex::default();
+        let rows = rule.rows(end, |query| self.rows_with_tables(query, &gap, is_settled, &incidents)).await?;
+        let incidents = std::mem::take(&mut *lock(&incidents));
         let gap: Option<String> = gap.get().cloned();
         // Without stored history, an old exception would seem new.
         let lacks_history = reads_exceptions(rule) && gap.as_ref().is_some_and(|why| !why.starts_with("unstored rows"));
@@ -132,7 +138,7 @@ impl Examination<'_> {
         let measure = rule.measure(&rows);
         let notes = rows.last().into_iter().flat_map(|batch| metlog_engine::notes(batch.schema_ref()));
         let notes = notes.map(str::to_owned).collect();
-        Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure, notes })
+        Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure, notes, incidents })
     }
 
     fn backlogs_since(&self) -> Option<Micros> {
@@ -147,13 +153,19 @@ impl Examination<'_> {
         exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }
 
-    async fn rows_with_exceptions(
+    /// Runs a query with its tables of exceptions and incidents, and leaves the latter in `incidents`.
+    async fn rows_with_tables(
         &self,
         query: Prepared,
         gap: &Arc<OnceLock<String>>,
+        is_settled: bool,
+        incidents: &Mutex<Vec<Incident>>,
     ) -> Result<Vec<RecordBatch>, Error> {
         let run = |sql: String| self.rows(query.with_sql(&sql), Arc::clone(gap)).boxed();
         let whole = query.with_exceptions(&run, self.alerts.library(), self.backlogs_since()).await?;
+        let reader = Reader { run: &run, user: self.user, is_partial: &|| !is_settled || gap.get().is_some() };
+        let (whole, found) = whole.with_incidents(&reader).await?;
+        *lock(incidents) = found;
         self.rows(whole, Arc::clone(gap)).await
     }
 
@@ -177,6 +189,11 @@ fn can_look_back(rule: &Rule) -> bool {
     rule.statement().language == Language::Promql
         || parameter::names(&rule.sql).contains(&"to")
         || reads_exceptions(rule)
+        || reads_incidents(rule)
+}
+
+fn reads_incidents(rule: &Rule) -> bool {
+    parameter::names(&rule.sql).contains(&incidents::PARAMETER)
 }
 
 fn reads_exceptions(rule: &Rule) -> bool {

@@ -58,6 +58,7 @@ impl Alerts {
             let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
             Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
         });
+        self.saved_rules.add_incident_rule(&mut found);
         for name in found.names() {
             if let Some(overridden) = lock(&self.state).rules.get_mut(name) {
                 overridden.is_of_saved_rule = false;

@@ -5,6 +5,7 @@ use crate::alert::instances::Evaluation;
 use crate::alert::rule::{Comparison, Rule};
 use crate::range::Micros;
 use metlog_engine::Measure;
+use metlog_incidents::Incident;
 use metlog_model::time::MINUTE;
 use std::collections::BTreeSet;
 
@@ -37,13 +38,15 @@ pub struct Finding {
     /// Why the result is partial.
     pub gap: Option<String>,
     pub measure: Measure,
+    /// Those in the table that the rule read, if it did.
+    pub incidents: Vec<Incident>,
     pub notes: Vec<String>,
 }
 
 impl RuleState {
     /// Starts, continues and ends alerts, as far as the finding proves that.
     pub(in crate::alert) fn record(&mut self, rule: &Rule, details: &Details, finding: Finding, now: Micros) {
-        let Finding { end, evaluation, certainty, was_missed, gap, measure, notes, .. } = finding;
+        let Finding { end, evaluation, certainty, was_missed, gap, measure, notes, incidents, .. } = finding;
         self.title.clone_from(&rule.title);
         self.evaluated = Some(now);
         self.error = None;
@@ -66,13 +69,20 @@ impl RuleState {
             tracked.seen_until = end;
             let alert = &mut tracked.alert;
             alert.value = Some(value);
-            alert.summary = format!("{}: {}{caveat}", rule.title, compared.format_value(value));
+            let incident = incidents.iter().find(|incident| {
+                let is_there = alert.labels.get("environment").is_none_or(|it| *it == incident.environment);
+                is_there && alert.labels.get("cause") == Some(&incident.cause)
+            });
+            alert.summary = incident
+                .map_or_else(|| format!("{}: {}", rule.title, compared.format_value(value)), Incident::text)
+                + &caveat;
             tracked.context = Some(Context {
                 description: details.describe(&alert.labels, value),
                 threshold: threshold.clone(),
                 range: time_in_question(alert.since),
                 runbook: details.runbook_of(&alert.labels, value),
                 exception: None,
+                is_incident: incident.is_some(),
             });
             // If it is resolved, the webhook has not accepted that yet, so to receivers it may still be firing.
             if alert.phase == Phase::Resolved || (alert.phase == Phase::Pending && end - alert.since >= rule.hold) {

@@ -23,10 +23,10 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use crate::view::traces::figures::{MINUTE, minute_of};
 use axum::http::HeaderMap;
 use futures::FutureExt;
 use maud::html;
+use metlog_model::time::{MINUTE, minute_of};
 use metlog_reports::saved::Library;
 
 /// Its path for users who land on their service instead.

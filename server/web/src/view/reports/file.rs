@@ -118,7 +118,8 @@ pub(super) const SUMMARIES: [(&str, Summary, &str); 5] = [
 
 /// True for a parameter that the time range fills in.
 pub(super) fn is_built_in(name: &str) -> bool {
-    ["from", "to", "bucket", TIME_ZONE, metlog_reports::exceptions::PARAMETER].contains(&name)
+    ["from", "to", "bucket", TIME_ZONE, metlog_reports::exceptions::PARAMETER, metlog_reports::incidents::PARAMETER]
+        .contains(&name)
         || OF_GRAFANA.contains(&name)
 }
 

@@ -4,21 +4,12 @@ use crate::part::durations;
 use crate::query::ViewError;
 use metlog_model::table::Table;
 
-/// A line's duration in SQL; null unless it is a believable number.
-pub(super) const MS: &str = "case when try_cast(fields['duration_ms'] as double) between 0 and 1e12 \
-     then try_cast(fields['duration_ms'] as double) end";
-
-/// The same in whole nanoseconds, as a span has it.
-pub(super) fn nanos() -> String {
-    format!("cast(round(1e6 * {MS}) as bigint)")
-}
-
 /// Makes the query that [`durations::of_spans`] makes for spans, of the lines that meet a condition. They are grouped
 /// by an SQL expression, which becomes the column `subject`.
 pub(super) fn totals(by: &str) -> Result<impl Fn(&str) -> String, ViewError> {
     let requests = filter(Table::Messages, ACCESSES)?.to_sql();
     let failed = filter(Table::Messages, FAILED_ACCESSES)?.to_sql();
-    let nanos = nanos();
+    let nanos = metlog_incidents::requests::access_nanos();
     Ok(move |condition: &str| {
         format!(
             "with spans as (select {by} as line_subject, case when {failed} then 'error' else '' end as status, \

@@ -6,11 +6,13 @@ use crate::part::block;
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
 use crate::text::visible;
-use crate::view::traces::figures::{Figures, peers};
+use crate::view::traces::peers;
 use crate::view::traces::traces;
 use futures::future::try_join_all;
 use futures::try_join;
 use maud::{Markup, html};
+use metlog_incidents::Peer;
+use metlog_incidents::figures::Figures;
 use metlog_model::sql::string;
 use std::collections::BTreeMap;
 
@@ -60,15 +62,15 @@ async fn outside(service: &Service) -> Result<Markup, ViewError> {
     let [now, before] =
         service.periods.each_ref().map(|range| peers::dependencies(request, range, Some(&service.name)));
     let (now, before) = try_join!(now, before)?;
-    let totals = |peer: &peers::Peer| {
-        let Figures { stored, stored_errors, .. } = Figures::sum(peer.callers.get(&service.name)?.values());
+    let totals = |peer: &Peer| {
+        let Figures { stored, stored_errors, .. } = peer.calls_from(&service.name)?;
         Some(Totals { count: stored, errors: stored_errors, ..Totals::default() })
     };
     Ok(html! { @for peer in &now { @if let Some(own) = totals(peer) { tr {
         @let earlier = before.iter().find(|other| other.name == peer.name).and_then(totals);
         @let totals = [own, earlier.unwrap_or_default()];
         @let of_service = format!("and service = {}", string(&service.name));
-        @let links = |more: &str| service.periods.each_ref().map(|range| peer.link(request, range, more));
+        @let links = |more: &str| service.periods.each_ref().map(|range| peers::link(peer, request, range, more));
         @let failed = links(&format!("{of_service} and status = 'error'"));
         td.t { (CALLS) }
         th scope="row" { (visible(&peer.name)) " " span.note { (peer.kind) } }

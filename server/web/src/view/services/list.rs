@@ -1,5 +1,5 @@
 //! All services that sent something in the time range or the period before, busiest first.
-use super::activity::{Activity, Sender};
+use super::activity::Activity;
 use super::service::{REQUESTS, Service, Source};
 use super::summary::{Requests, Summary, TITLES};
 use super::totals::{ByName, Rows, Totals, of_sketches};
@@ -11,6 +11,7 @@ use crate::request::RequestContext;
 use crate::view::page::Page;
 use futures::try_join;
 use maud::{Markup, html};
+use metlog_incidents::activity::Sender;
 use metlog_model::window::LOSS_COUNTERS;
 use metlog_read::service::{OF_MESSAGE, OWNER_TAGS, prefixes, rules};
 use metlog_reports::range::Range;

@@ -1,5 +1,4 @@
 //! The mean duration of a service's requests in the time range.
-use super::access_log;
 use super::service::{ACCESSES, REQUESTS, Service, Source, filter};
 use crate::part::window;
 use crate::query::ViewError;
@@ -18,7 +17,7 @@ pub(super) async fn request_time(service: &Service, source: &Source) -> Result<O
         ),
         Source::AccessLog => format!(
             "select avg({}) as ms from messages where {time} and ({})",
-            access_log::MS,
+            metlog_incidents::requests::ACCESS_MS,
             filter(Table::Messages, &service.rows(ACCESSES))?.to_sql()
         ),
         Source::Timer(name) => {

@@ -37,7 +37,11 @@ const PATH: &str = "/services";
 pub(super) const DEPLOYS: &str = "/services/deploys";
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get(PATH, show), Route::get(DEPLOYS, deploys::as_json)]
+    vec![
+        Route::get(PATH, show),
+        Route::get(DEPLOYS, deploys::as_json),
+        Route::get(metlog_incidents::PAGE, health::page::show),
+    ]
 }
 
 /// The name is a parameter, since browsers rewrite path segments such as `..`.

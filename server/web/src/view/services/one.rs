@@ -1,4 +1,5 @@
 //! The page of one service: its cards, and the queries that several of them need.
+use super::health::Health;
 use super::service::{ERRORS, REQUESTS, Service, Source};
 use super::summary::{Requests, Summary, TITLES};
 use super::totals::{ByName, Groups, Rows, Totals};
@@ -75,6 +76,7 @@ impl Data {
 pub(super) fn page(service: Service) -> Page {
     let mut page = service.request.page(service.name.clone());
     page.now(links(&service));
+    page.when_ready(Health::new(&service.request).incidents_of(service.name.clone()));
     let data = Data {
         messages: SharedQuery::new(
             &service,

@@ -10,27 +10,8 @@ use metlog_model::table::Table;
 use metlog_read::filter::{Filter, term};
 use metlog_reports::range::Range;
 
-/// The filter for messages that are errors.
-pub(super) const ERRORS: &str = "severity<=error";
-/// The filter for spans that are requests: those that a service served, or that begin a trace with its own work.
-/// Node's instrumentation begins one for each connection that is opened outside a request.
-pub(super) const REQUESTS: &str = "(kind=server or kind=consumer or (parent_span_id=\"\" and kind!=client \
-     and kind!=producer and name!=tcp.connect and name!=tls.connect and name!=dns.lookup))";
-/// The filter for the lines of access logs. A status alone is not enough: many programs log one only if it is bad.
-pub(super) const ACCESSES: &str = "fields.status>=100 fields.status<600 (fields.method~\"\" or fields.client~\"\" \
-     or fields.duration_ms~\"\" or fields.request_method~\"\" or fields.remote_addr~\"\")";
-/// The filter for those of them that failed.
-pub(super) const FAILED_ACCESSES: &str = "fields.status>=500";
-
-/// Where a service's requests come from.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) enum Source {
-    #[default]
-    Spans,
-    AccessLog,
-    /// The samples of the timer with this name. It knows no failures.
-    Timer(String),
-}
+pub(super) use metlog_incidents::Source;
+pub(super) use metlog_incidents::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 
 /// Parses a filter that a link also carries, so that a number and its rows cannot differ.
 pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {

@@ -6,7 +6,7 @@ use crate::part::measure::{Periods, over};
 use crate::part::window;
 use crate::query::{ResultSet, Row, ViewError};
 use crate::request::RequestContext;
-use crate::view::traces::figures::percent_of;
+use metlog_incidents::figures::percent_of;
 use metlog_model::table::Table;
 use metlog_reports::calendar::Calendar;
 use metlog_reports::range::Range;

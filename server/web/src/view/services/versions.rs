@@ -1,5 +1,5 @@
 //! A service's versions side by side: the error rate and latency of each, against the one before it.
-use super::activity::{Activity, Seen, sum_by};
+use super::activity::Activity;
 use super::deploys;
 use super::service::{ERRORS, REQUESTS, Service};
 use super::totals::{ByName, Rows, Totals};
@@ -10,6 +10,8 @@ use crate::query::ViewError;
 use crate::text::visible;
 use futures::try_join;
 use maud::{Markup, html};
+use metlog_incidents::activity::{Seen, sum_by};
+use metlog_incidents::deploys::silence;
 use metlog_read::filter::term;
 use metlog_reports::version;
 use std::collections::BTreeMap;
@@ -79,7 +81,7 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
             (of_spans(Unit::Milliseconds, Totals::p95, "", "longest").cell_against("Previous version"))
             (of_messages(Unit::Count, |of| of.errors).alone().cell())
             // A version that sent from the start of what was read has probably sent before.
-            @let is_older = deploys::silence(seen).is_some_and(|silence| seen.first - both[0].start <= silence);
+            @let is_older = silence(seen).is_some_and(|silence| seen.first - both[0].start <= silence);
             @let [first, last] = [seen.first, seen.last].map(|at| time(at - at.rem_euclid(1_000_000)));
             td.t { (first) @if is_older { " " span.note { "or earlier" } } }
             td.t { (last) }

@@ -1,6 +1,6 @@
 //! The service map: services and their dependencies as boxes in call order from left to right, and the calls
 //! between them.
-use super::figures::{Figures, peers};
+use super::peers;
 use super::waterfall::number;
 use super::{colour, format, tabs, traces};
 use crate::part::block;
@@ -10,6 +10,7 @@ use crate::text::{visible, visible_plain};
 use crate::view::page::Page;
 use futures::join;
 use maud::{Markup, html};
+use metlog_incidents::figures::Figures;
 use metlog_reports::number::{counted, grouped};
 use std::collections::{BTreeMap, HashMap};
 
@@ -57,8 +58,8 @@ async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
     for peer in dependencies.iter().flatten() {
         // Its kind also keeps it apart from a service of the same name.
         let name = format!("{} ({})", peer.name, peer.kind);
-        for (caller, buckets) in &peer.callers {
-            let Figures { stored, stored_errors, .. } = Figures::sum(buckets.values());
+        for caller in peer.callers() {
+            let Figures { stored, stored_errors, .. } = peer.calls_from(caller).unwrap_or_default();
             edges.push(Edge {
                 from: caller.clone(),
                 to: name.clone(),
@@ -66,7 +67,7 @@ async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
                 errors: stored_errors as u64,
             });
         }
-        outside.insert(name, peer.link(request, &request.range, ""));
+        outside.insert(name, peers::link(peer, request, &request.range, ""));
     }
     Ok(html! {
         (block::partial(partial.as_deref()))

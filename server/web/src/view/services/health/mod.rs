@@ -1,58 +1,43 @@
-//! The overview's judgement of the services: what is wrong now, since when, and why.
-//!
-//! `read` fills a `system` with figures by minute. `rules` finds episodes in them and `incidents` joins those, both
-//! without SQL or HTML. `evidence` looks up what an incident's `sentence` needs, and `table` has a row for each service
-//! and dependency.
-mod evidence;
-mod incidents;
-mod read;
-mod rules;
-#[cfg(test)]
-mod scenarios;
+//! Shows what [`metlog_incidents`] finds: a `sentence` for each incident, their `page`, and a `table` with a row for
+//! each service and dependency.
+pub(super) mod page;
 mod sentence;
-mod system;
 mod table;
 
 use super::activity::Activity;
-use super::deploys::{self, Deploy};
+use super::deploys;
 use crate::part::block;
 use crate::partial;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use futures::future::{BoxFuture, FutureExt, Shared, join_all};
-use incidents::Incident;
+use crate::text::visible;
+use futures::future::{BoxFuture, FutureExt, Shared};
 use maud::{Markup, html};
+use metlog_incidents::{Incident, PAGE, Report};
+use metlog_reports::incidents::Reader;
 use metlog_reports::number::counted;
-use metlog_reports::range::Micros;
 use std::sync::Arc;
-use system::{Episodes, System};
 
 /// Maximum incidents described: in all, and of those that are over.
 const INCIDENTS_MAX: usize = 8;
 const RECOVERED_MAX: usize = 3;
 
-struct Report {
-    system: System,
-    episodes: Episodes,
-    /// Those that last, or ended in the time range.
-    incidents: Vec<Incident>,
-    /// From when rows were read.
-    start: Micros,
-    /// Those of the time range; `None` if it reaches back further than what was read.
-    deploys: Option<Vec<Deploy>>,
+async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
+    let reader = Reader { run: &request.runner(), user: &request.rights, is_partial: &partial::is_noted };
+    Ok(Arc::new(Report::read(&reader, request.range.start..request.range.end, request.now).await?))
 }
 
-async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
-    let (read, reason) = partial::collect(read::system(&request)).await;
-    partial::note(reason.as_deref());
-    let read::ObservedSystem { mut system, start, deploys } = read?;
-    system.is_partial = reason.is_some();
-    let episodes = system.episodes();
-    let is_shown = |until: Option<Micros>| until.is_none_or(|until| until >= request.range.start);
-    system.edges = read::edges(&request, &system, &episodes, is_shown).await?;
-    let mut incidents = incidents::find(&system, &episodes);
-    incidents.retain(|incident| is_shown(incident.until()));
-    Ok(Arc::new(Report { system, episodes, incidents, start, deploys }))
+/// The sentences of some incidents. So many `more` are left out.
+fn list(request: &RequestContext, report: &Report, incidents: &[&Incident], more: usize) -> Markup {
+    html! { @if !incidents.is_empty() {
+        section #incidents aria-label="Incidents" {
+            ul { @for incident in incidents { (sentence::item(request, incident)) } }
+            @if more > 0 { p.note { a href=(request.link(PAGE, &[])) { (counted(more as u64, "more incident")) } } }
+            @if let Some(error) = &report.trace_error {
+                p.note { "Causes may be missing, since traces could not be read: " (visible(&error.message)) }
+            }
+        }
+    } }
 }
 
 /// A report, and why it is partial.
@@ -78,23 +63,26 @@ impl Health {
 
     /// True if all services could be judged, and none has an incident now.
     pub(in crate::view) async fn is_well(&self) -> bool {
-        let is_over = |report: Arc<Report>| report.incidents.iter().all(|incident| incident.until().is_some());
+        let is_over = |report: Arc<Report>| report.incidents.iter().all(|incident| incident.until.is_some());
         self.report().await.is_ok_and(|report| !report.system.is_partial && is_over(report))
     }
 
     /// A sentence for each incident. If the services cannot be judged, their card says why.
     pub(in crate::view) async fn incidents(self) -> Markup {
+        self.sentences(|_| true).await
+    }
+
+    /// The same for the incidents that a service has a part in.
+    pub(super) async fn incidents_of(self, service: String) -> Markup {
+        self.sentences(|incident| incident.members.iter().any(|member| member.name == service)).await
+    }
+
+    async fn sentences(&self, is_wanted: impl Fn(&Incident) -> bool) -> Markup {
         let Ok(report) = self.report().await else { return html! {} };
-        let lasting = report.incidents.iter().filter(|incident| incident.until().is_none()).count();
-        let shown = report.incidents.iter().take(INCIDENTS_MAX.min(lasting + RECOVERED_MAX));
-        let sentences = join_all(shown.map(|incident| sentence::item(&self.request, &report, incident))).await;
-        let more = report.incidents.len() - sentences.len();
-        html! { @if !sentences.is_empty() {
-            section #incidents aria-label="Incidents" {
-                ul { @for sentence in sentences { (sentence) } }
-                @if more > 0 { p.note { (counted(more as u64, "more incident")) "." } }
-            }
-        } }
+        let all = Vec::from_iter(report.incidents.iter().filter(|incident| is_wanted(incident)));
+        let lasting = all.iter().filter(|incident| incident.until.is_none()).count();
+        let (shown, more) = all.split_at(all.len().min(INCIDENTS_MAX).min(lasting + RECOVERED_MAX));
+        list(&self.request, &report, shown, more.len())
     }
 
     pub(in crate::view) async fn services(self) -> Result<Markup, ViewError> {

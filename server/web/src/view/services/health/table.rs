@@ -1,15 +1,15 @@
 //! A row for each service and dependency, the worst first: its state, and its last minutes beside its usual level.
-use super::super::service::{ERRORS, Service, Source};
-use super::Report;
-use super::rules::{Episode, Symptom};
+use super::super::service::{ERRORS, Service};
 use super::sentence::{badge, clock};
-use super::system::{Node, calls_to};
 use crate::part::measure::{Measure, Periods, Unit, pinned};
 use crate::part::spark::spark;
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::traces::figures::{Figures, MINUTE, Minutes, minute_of};
+use crate::view::traces::peers;
 use maud::{Markup, html};
+use metlog_incidents::figures::{Figures, Minutes};
+use metlog_incidents::{Episode, Node, Report, Symptom};
+use metlog_model::time::{MINUTE, minute_of};
 use metlog_reports::number::counted;
 use metlog_reports::range::{Micros, Range};
 use std::cmp::Reverse;
@@ -42,10 +42,7 @@ struct Line<'l> {
 impl<'l> Line<'l> {
     fn new(request: &'l RequestContext, report: &'l Report, node: &'l Node, episodes: &'l [Episode]) -> Line<'l> {
         let system = &report.system;
-        let minutes = match node {
-            Node::Service(name) => system.services.get(name).map(|sent| sent.requests.clone()).unwrap_or_default(),
-            Node::Peer(at) => calls_to(&system.peers[*at]),
-        };
+        let minutes = system.requests(node);
         let end = system.observed.end;
         // They must not be averaged with what came before a change, nor be empty only because it is quiet.
         let changed = |episode: &Episode| match episode.until {
@@ -56,14 +53,16 @@ impl<'l> Line<'l> {
         let start = (minute_of(end) - RECENT).min(quiet).max(minute_of(system.observed.start));
         let start = episodes.iter().map(changed).fold(start, Micros::max).min(minute_of(end - 1));
         let recent = Figures::sum(minutes.range(start..).map(|(_, figures)| figures));
-        let periods = [pinned(start, end), pinned(minute_of(system.observed.start).min(start), start)];
+        let first = minutes.keys().copied().fold(minute_of(system.observed.start), Micros::min);
+        let periods = [pinned(start, end), pinned(first.min(start), start)];
         Line { request, report, node, episodes, minutes, periods, recent }
     }
 
     /// Its symptoms now, the worst first.
     fn lasting(&self) -> Vec<&Episode> {
         let mut lasting = Vec::from_iter(self.episodes.iter().filter(|episode| episode.until.is_none()));
-        lasting.sort_by_key(|episode| episode.symptom);
+        lasting.sort_by_key(|episode| (episode.symptom, episode.since));
+        lasting.dedup_by_key(|episode| episode.symptom);
         lasting
     }
 
@@ -149,7 +148,7 @@ impl<'l> Line<'l> {
         let Some(sent) = self.report.system.services.get(name) else { return html! {} };
         let service = Service { periods: self.periods.clone(), ..Service::new(self.request, name) };
         let links = |are_failed, sort| service.request_links(&sent.source, "", are_failed, sort);
-        let failed = (!matches!(sent.source, Source::Timer(_))).then(|| links(true, ""));
+        let failed = (!sent.lacks_statuses).then(|| links(true, ""));
         let errors = Figures::sum(sent.messages.range(self.periods[0].start..).map(|(_, figures)| figures)).errors;
         let (usual, seconds) = self.usual(&sent.messages);
         let usual = (seconds > 0.0).then(|| (usual.errors / seconds * self.recent_seconds()).round());
@@ -165,11 +164,11 @@ impl<'l> Line<'l> {
 
     fn of_peer(&self, at: usize) -> Markup {
         let peer = &self.report.system.peers[at];
-        let links = |more| Some([peer.link(self.request, &self.periods[0], more), String::new()]);
+        let links = |more| Some([peers::link(peer, self.request, &self.periods[0], more), String::new()]);
         html! { tr {
             th scope="row" { (visible(&peer.name)) " " span.note { (peer.kind) } (self.state()) }
             (self.cells([links("and status = 'error'"), links(""), links("")]))
-            td.callers { @for (at, caller) in peer.callers.keys().enumerate() {
+            td.callers { @for (at, caller) in peer.callers().enumerate() {
                 @if at > 0 { ", " }
                 (Service::new(self.request, caller).link())
             } }

@@ -1,18 +1,18 @@
 //! What services call, according to their client and producer spans: databases, caches, queues and hosts.
 //!
 //! A host is another service if one answered there, which a few traces tell. All other peers are dependencies.
-use super::{MINUTE, Minutes, query};
-use crate::part::measure;
-use crate::query::{Row, ViewError};
-use crate::request::RequestContext;
+use super::figures::{self, Counted};
+use super::operations::Chosen;
+use super::warehouse::{Error, Row, Warehouse, one_of, select, timestamp, within};
+use crate::judge::figures::Micros;
+use crate::judge::system::{Peer, Target};
 use metlog_model::sql::string;
-use metlog_model::time::SECOND;
-use metlog_reports::range::{Micros, Range, timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Range;
 
 /// The spans that are calls. Node reports a client that cannot connect only with a root span of its own.
-const CALLS: &str =
+pub(super) const CALLS: &str =
     "(kind in ('client', 'producer') or (name = 'tcp.connect' and parent_span_id = '' and status = 'error'))";
 /// Where a span says what it calls, in today's conventions of OpenTelemetry and in older ones.
 const STORE: &str = "coalesce(attributes['db.system.name'], attributes['db.system'], '')";
@@ -35,22 +35,16 @@ const EXAMPLES_PER_HOST: usize = 3;
 const EXAMPLES_MAX: usize = 300;
 /// An example is a trace's ID followed by a span's.
 const TRACE_ID_CHARS: usize = 32;
-/// Each bucket of time offers one example, so a time range is cut into about so many.
-const BUCKETS: i64 = 16;
-
-/// What a span says about its peer. Any part may be empty.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Target {
-    store: String,
-    queue: String,
-    host: String,
-    port: String,
-}
 
 impl Target {
-    fn of(row: &Row<'_>) -> Target {
-        let [store, queue, host, port] = ["store", "queue", "host", "port"].map(|name| row[name].text());
-        Target { store, queue, host, port }
+    /// The row has the [`target_columns`].
+    pub(super) fn from_row(row: &Row<'_>) -> Result<Target, Error> {
+        Ok(Target {
+            store: row.text("store")?,
+            queue: row.text("queue")?,
+            host: row.text("host")?,
+            port: row.text("port")?,
+        })
     }
 
     fn system(&self) -> &str {
@@ -71,27 +65,7 @@ impl Target {
     }
 }
 
-/// Something that is called.
-#[derive(Debug, Clone, Default)]
-pub(in crate::view) struct Peer {
-    pub(in crate::view) name: String,
-    /// `database`, `cache`, `queue` or `host`.
-    pub(in crate::view) kind: &'static str,
-    /// The services that answer at its address. A dependency has none.
-    pub(in crate::view) services: BTreeSet<String>,
-    /// The calls of each service.
-    pub(in crate::view) callers: BTreeMap<String, Minutes>,
-    /// Which of the [`calls`] are to it, in SQL.
-    conditions: BTreeSet<String>,
-    /// The times of some of them that succeeded.
-    successes: BTreeSet<Micros>,
-}
-
 impl Peer {
-    pub(in crate::view) fn is_dependency(&self) -> bool {
-        self.services.is_empty()
-    }
-
     /// The successes with the least hashes. They are spread over the time range and rarely change, so the cache of
     /// aggregates serves the queries about them too.
     fn example_times(&self) -> Vec<Micros> {
@@ -101,73 +75,86 @@ impl Peer {
         times
     }
 
-    /// The query for its spans that meet a condition.
-    pub(in crate::view) fn spans(&self, condition: &str) -> String {
-        let own = Vec::from_iter(self.conditions.iter().map(String::as_str)).join(" or ");
-        format!("select * from ({})\nwhere {own}", calls("*", condition))
+    /// Which calls are to it, as a condition on the [`target_columns`].
+    pub(super) fn condition(&self) -> String {
+        Vec::from_iter(self.targets.iter().map(Target::condition)).join(" or ")
     }
 
-    /// The URL that lists its spans in a range. `more` is empty, or SQL that begins with `and`.
-    pub(in crate::view) fn link(&self, request: &RequestContext, range: &Range, more: &str) -> String {
-        let sql = format!(
+    /// The query for its spans that meet a condition.
+    pub(super) fn spans(&self, condition: &str) -> String {
+        format!("select * from ({})\nwhere {}", calls("*", condition), self.condition())
+    }
+
+    /// The query that lists its spans between `:from` and `:to`. `more` is empty, or SQL that begins with `and`.
+    pub fn listing(&self, more: &str) -> String {
+        format!(
             "select timestamp, trace_id, service, name, status, status_message, duration_nanos / 1e6 as duration_ms\n\
              from ({})\norder by timestamp desc limit 1000",
             self.spans(&format!("timestamp >= :from and timestamp < :to {more}"))
-        );
-        measure::link(request, range, "/explore", &[("sql", &sql)])
+        )
     }
 }
 
-/// The query for some columns of the calls that meet a condition, and for the parts of their [`Target`].
+/// The parts of a span's [`Target`], in SQL.
+pub(super) fn target_columns() -> String {
+    format!("{STORE} as store,\n  {QUEUE} as queue,\n  {HOST} as host,\n  {PORT} as port")
+}
+
+/// The query for some columns of the calls that meet a condition, and for their [`Target`].
 fn calls(columns: &str, condition: &str) -> String {
-    format!(
-        "select {columns},\n  {STORE} as store,\n  {QUEUE} as queue,\n  {HOST} as host,\n  {PORT} as port\n\
-         from spans where {condition} and {CALLS}"
-    )
+    format!("select {columns},\n  {}\nfrom spans where {condition} and {CALLS}", target_columns())
 }
 
-/// The query for the figures of each service's calls to each [`Target`], in buckets of so many seconds.
-pub(in crate::view) fn figures(condition: &str, seconds: i64) -> String {
-    let rows = calls(&format!("service, {}", query::of_span("true")), condition);
-    query::sql(&rows, "service, store, queue, host, port", seconds)
+/// One service's calls to one target in one bucket of time.
+struct Called {
+    target: Target,
+    counted: Counted,
+    first_success: Option<Micros>,
 }
 
-/// The peers of the spans in a time range, given as SQL, with figures for buckets of so many seconds. They are those of
-/// one `caller`, or of all.
-pub(in crate::view) async fn read(
-    request: &RequestContext,
+/// The peers of the spans in a time range, given as SQL. They are those of one `caller`, or of all.
+pub(super) async fn read(
+    warehouse: &dyn Warehouse,
     time: &str,
     caller: Option<&str>,
-    seconds: i64,
-) -> Result<Vec<Peer>, ViewError> {
+    chosen: &Chosen,
+    bucket: Micros,
+) -> Result<Vec<Peer>, Error> {
     let of_caller = caller.map(|name| format!(" and service = {}", string(name))).unwrap_or_default();
     let condition = format!("{time}{of_caller}");
-    let rows = request.query(&figures(&condition, seconds)).await?;
-    let names = names(&rows.rows().map(|row| Target::of(&row)).collect());
+    let spans = calls(&figures::of_span("true", chosen), &condition);
+    let rows = select(warehouse, figures::sql(&spans, &["store", "queue", "host", "port"], chosen, bucket), |row| {
+        let first_success = row.optional_time("first_success")?;
+        Ok(Called { target: Target::from_row(row)?, counted: Counted::from_row(row)?, first_success })
+    });
+    let rows = rows.await?;
+    let names = names(&rows.iter().map(|row| row.target.clone()).collect());
     let mut peers: BTreeMap<&str, Peer> = BTreeMap::new();
-    for row in rows.rows() {
-        let target = Target::of(&row);
-        let Some(Name { text, kind }) = names.get(&target) else { continue };
-        let peer = peers.entry(text).or_insert_with(|| Peer { name: text.clone(), kind, ..Peer::default() });
-        let minutes = peer.callers.entry(row["service"].text()).or_default();
-        minutes.entry(row["at"].time().unwrap_or_default()).or_default().add(&query::figures(&row));
-        peer.conditions.insert(target.condition());
-        peer.successes.extend(row["first_success"].time().filter(|_| *kind == "host"));
+    for Called { target, counted, first_success } in rows {
+        let (name, kind) = names.get(&target).map_or(("", ""), |name| (&name.text, name.kind));
+        let peer = peers.entry(name).or_insert_with(|| Peer { name: name.to_owned(), kind, ..Peer::default() });
+        counted.add_to(peer.calls.entry(counted.service.clone()).or_default());
+        peer.targets.insert(target);
+        peer.successes.extend(first_success.filter(|_| kind == "host"));
     }
     let mut peers = Vec::from_iter(peers.into_values());
-    let examples = examples(request, &condition, &peers).await?;
-    find_services(request, time, &examples, &mut peers).await?;
+    let examples = examples(warehouse, &condition, &peers).await?;
+    find_services(warehouse, time, &examples, &mut peers).await?;
     Ok(peers)
 }
 
-/// The peers in a time range that are no services, with figures in buckets of whole minutes.
-pub(in crate::view) async fn dependencies(
-    request: &RequestContext,
-    range: &Range,
+/// The peers in a time that are no services: those of one `caller`, or of all. Each `bucket` of time offers one call by
+/// which to tell.
+///
+/// # Errors
+/// If spans cannot be read.
+pub async fn dependencies(
+    warehouse: &dyn Warehouse,
+    time: Range<Micros>,
     caller: Option<&str>,
-) -> Result<Vec<Peer>, ViewError> {
-    let seconds = range.bucket_seconds(BUCKETS).max(MINUTE / SECOND);
-    let mut peers = read(request, &range.condition("timestamp"), caller, seconds).await?;
+    bucket: Micros,
+) -> Result<Vec<Peer>, Error> {
+    let mut peers = read(warehouse, &within(&time), caller, &Chosen::default(), bucket).await?;
     peers.retain(Peer::is_dependency);
     Ok(peers)
 }
@@ -211,10 +198,10 @@ fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
 /// Some successful calls to each host, among those that meet a condition. Each is its trace's ID followed by its own,
 /// with the place of its peer.
 async fn examples(
-    request: &RequestContext,
+    warehouse: &dyn Warehouse,
     condition: &str,
     peers: &[Peer],
-) -> Result<BTreeMap<String, usize>, ViewError> {
+) -> Result<BTreeMap<String, usize>, Error> {
     // If there are too many hosts, those that are called most often come first.
     let mut busiest = Vec::from_iter(peers);
     busiest.sort_by_key(|peer| std::cmp::Reverse(peer.successes.len()));
@@ -226,39 +213,40 @@ async fn examples(
     let wanted = format!("{condition} and timestamp in ({times}) and status != 'error'");
     let rows = calls("timestamp, concat(trace_id, span_id) as example", &wanted);
     let keys = "timestamp, store, queue, host, port";
-    let rows = request.query(&format!("select {keys}, min(example) as example from ({rows}) group by {keys}")).await?;
-    let example = |row: Row<'_>| {
-        let target = Target::of(&row).condition();
-        let time = row["timestamp"].time()?;
-        let place =
-            peers.iter().position(|peer| peer.conditions.contains(&target) && peer.successes.contains(&time))?;
-        Some((row["example"].text(), place))
-    };
-    Ok(rows.rows().filter_map(example).collect())
+    let sql = format!("select {keys}, min(example) as example from ({rows}) group by {keys}");
+    let examples = select(warehouse, sql, |row| {
+        let target = Target::from_row(row)?;
+        let time = row.time("timestamp")?;
+        let place = peers.iter().position(|peer| peer.targets.contains(&target) && peer.successes.contains(&time));
+        Ok(Some(row.text("example")?).zip(place))
+    });
+    Ok(examples.await?.into_iter().flatten().collect())
 }
 
 /// Finds the services that answered the [`examples`] of calls to each host.
 async fn find_services(
-    request: &RequestContext,
+    warehouse: &dyn Warehouse,
     time: &str,
     examples: &BTreeMap<String, usize>,
     peers: &mut [Peer],
-) -> Result<(), ViewError> {
-    let traces = Vec::from_iter(examples.keys().filter_map(|example| example.get(..TRACE_ID_CHARS)).map(string));
+) -> Result<(), Error> {
+    let traces = Vec::from_iter(examples.keys().filter_map(|example| example.get(..TRACE_ID_CHARS)));
     if traces.is_empty() {
         return Ok(());
     }
     let sql = format!(
         "select service, trace_id, span_id, parent_span_id from spans \
-         where {time} and kind = 'server' and trace_id in ({}) group by 1, 2, 3, 4",
-        traces.join(", ")
+         where {time} and kind = 'server' and {} group by 1, 2, 3, 4",
+        one_of("trace_id", traces)
     );
-    for row in request.query(&sql).await?.rows() {
+    let answers = select(warehouse, sql, |row| {
         // A client and its server may share a span ID.
-        let call = ["span_id", "parent_span_id"].map(|id| row["trace_id"].text() + &row[id].text());
-        if let Some(at) = call.iter().find_map(|call| examples.get(call)) {
-            peers[*at].services.insert(row["service"].text());
-        }
+        let trace = row.text("trace_id")?;
+        let ids = [row.text("span_id")?, row.text("parent_span_id")?];
+        Ok(ids.iter().find_map(|id| examples.get(&format!("{trace}{id}")).copied()).zip(Some(row.text("service")?)))
+    });
+    for (at, service) in answers.await?.into_iter().flatten() {
+        peers[at].services.insert(service);
     }
     Ok(())
 }

@@ -1,71 +1,98 @@
-//! When a service or a dependency was failing, slow or silent, from its figures by minute. `docs/services.md` states
-//! these rules.
+//! When requests or calls were failing or slow, from their figures by minute. `docs/incidents.md` states these rules.
 //!
 //! Failing, slow and logging errors are all judged alike: the share of bad requests in the last minutes against the
 //! usual share, which comes from the best parts of the past so that an incident does not become its own baseline.
-use crate::view::traces::figures::{Figures, MINUTE, Minutes, minute_of};
-use metlog_reports::range::Micros;
+use super::figures::{Figures, Micros, Minutes};
+use metlog_model::time::{MINUTE, minute_of};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The past is cut into at most so many periods, each of at least so many requests.
 const PERIODS: usize = 12;
-const PERIOD_REQUESTS_MIN: f64 = 20.0;
+pub(super) const PERIOD_REQUESTS_MIN: f64 = 20.0;
 /// A share or a duration is unusual once it has grown by this factor.
-const FACTOR: f64 = 2.0;
+pub(super) const FACTOR: f64 = 2.0;
 /// A request is slow only if it also takes this much longer than the usual p95, in ms.
 const SLOWER_MIN: f64 = 20.0;
+/// Real latency drifts, so a few requests that are barely slow begin no episode. On average, the requests must exceed
+/// their limit by this share of it: one in ten by as much again, say.
+const EXCESS_MIN: f64 = 0.1;
 /// Fewer bad requests are no incident.
-const BAD_MIN: f64 = 3.0;
+pub(super) const BAD_MIN: f64 = 3.0;
 /// No share is taken to be usually lower than this, however long it has been 0.
 const USUAL_MIN: f64 = 0.001;
 /// The [`surprise`] that begins an episode: chance explains it less than once in a million times.
 const BEGINS: f64 = 14.0;
 /// The one that ends an episode, or keeps a period out of the baseline: less than once in a thousand times.
 const DIFFERS: f64 = 7.0;
+/// A share that chance explains ends an episode if it has also fallen by this factor.
+const FAR_BETTER: f64 = 4.0;
 /// How many minutes with requests are looked at together, at most.
 const MINUTES_MAX: usize = 15;
 /// An episode has also ended once the good requests after it span this long.
-const CALM: Micros = 3 * MINUTE;
+pub(super) const CALM: Micros = 3 * MINUTE;
 /// A request has the time of its start, but arrives after its end, so the newest minutes have only the quick ones. A
 /// minute can end an episode once its longest request has had time to arrive, which is waited for within these limits.
 const ARRIVAL_MIN: Micros = MINUTE / 6;
 const ARRIVAL_MAX: Micros = 2 * MINUTE;
-/// An episode is forgotten if no request has come for this long, since nothing says whether it lasts.
-const FORGOTTEN: Micros = 30 * MINUTE;
 /// Error messages are counted against this many more messages a minute, since some logs have only errors.
 const IMAGINED_MESSAGES: f64 = 100.0;
 
-/// The shortest silence that is noticed.
-const SILENCE_MIN: Micros = MINUTE;
-/// Something must have sent in this many minutes to be missed.
-const BUSY_MINUTES_MIN: usize = 5;
-/// A silence is this many times the longest pause, of a job on a schedule and of anything else.
-const SCHEDULED_PAUSES: f64 = 2.5;
-const PAUSES: f64 = 4.0;
-/// Something that has sent for less than this, or for less than the time before, may be a burst or a batch. That time
-/// then counts as a pause.
-const BURST_MAX: Micros = 30 * MINUTE;
-/// Earlier pauses were outages only if they are at most so many, and together took less than this fraction of the time.
-/// Others may separate bursts.
-const OUTAGES_MAX: usize = 3;
-const OUTAGE_FRACTION: Micros = 6;
-
 /// What is wrong, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Symptom {
+pub enum Symptom {
+    /// Unusually many requests or calls fail.
     Failing,
+    /// Requests or messages have stopped.
     Silent,
+    /// Unusually many requests or calls take long.
     Slow,
+    /// Jobs wait unusually long in a queue.
+    Behind,
+    /// Unusually many messages are errors.
     MoreErrors,
+}
+
+impl Symptom {
+    /// Its name on pages, in JSON and in SQL.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Symptom::Failing => "failing",
+            Symptom::Silent => "silent",
+            Symptom::Slow => "slow",
+            Symptom::Behind => "behind",
+            Symptom::MoreErrors => "more errors",
+        }
+    }
+
+    /// True if requests go unserved.
+    pub const fn is_outage(self) -> bool {
+        matches!(self, Symptom::Failing | Symptom::Silent)
+    }
 }
 
 /// A time in which something had a symptom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Episode {
-    pub(super) symptom: Symptom,
-    pub(super) since: Micros,
+pub struct Episode {
+    /// What was wrong.
+    pub symptom: Symptom,
+    /// When it began, or became clearly worse.
+    pub since: Micros,
     /// `None` while it lasts.
-    pub(super) until: Option<Micros>,
+    pub until: Option<Micros>,
+    /// When it began, if it later became clearly worse.
+    pub milder_since: Option<Micros>,
+}
+
+impl Episode {
+    /// Its whole time, with any milder beginning.
+    pub fn time(&self) -> Range<Micros> {
+        self.milder_since.unwrap_or(self.since)..self.until.unwrap_or(Micros::MAX)
+    }
+
+    pub(crate) fn overlaps(&self, other: &Episode) -> bool {
+        self.time().start <= other.time().end && other.time().start <= self.time().end
+    }
 }
 
 /// The shares of bad requests that make an episode: never less than the first, and always from the second on.
@@ -77,8 +104,10 @@ pub(super) struct Shares {
 
 pub(super) const OF_REQUESTS: Shares = Shares { least: 0.01, always: 0.05 };
 /// A client's span is an error even if the answer is only 404, so a high share may be usual.
-const OF_CALLS: Shares = Shares { least: 0.01, always: 0.5 };
-const OF_SLOW: Shares = Shares { least: 0.05, always: 1.0 };
+pub(super) const OF_CALLS: Shares = Shares { least: 0.01, always: 0.5 };
+/// One operation may always have failed often, so only a change counts.
+pub(super) const OF_OPERATION: Shares = Shares { least: 0.05, always: 1.0 };
+pub(super) const OF_SLOW: Shares = Shares { least: 0.05, always: 1.0 };
 const OF_MESSAGES: Shares = Shares { least: 0.01, always: 1.0 };
 
 /// The stored requests of some minutes, and how many of them were bad.
@@ -88,15 +117,19 @@ struct Tally {
     at: Micros,
     all: f64,
     bad: f64,
+    /// By how much the slow ones exceeded their limits, in multiples of those.
+    excess: f64,
     /// The duration of the longest.
     longest: Micros,
 }
 
 impl Tally {
-    /// `bad` is scaled by sampling probability. The share stays so, but only stored rows count as evidence.
-    fn of(figures: &Figures, bad: f64) -> Tally {
+    /// `bad` and `excess` are scaled by sampling probability. Their shares stay so, but only stored rows count as
+    /// evidence.
+    fn new(figures: &Figures, bad: f64, excess: f64) -> Tally {
         let longest = figures.bins.iter().map(|bin| (bin.ms * 1e3) as Micros).max().unwrap_or_default();
-        Tally { at: figures.first, all: figures.stored, bad: bad * figures.stored / figures.count, longest }
+        let stored = figures.stored / figures.count;
+        Tally { at: figures.first, all: figures.stored, bad: bad * stored, excess: excess * stored, longest }
     }
 
     fn sum(tallies: &[Tally]) -> Tally {
@@ -104,6 +137,7 @@ impl Tally {
             at: sum.at,
             all: sum.all + one.all,
             bad: sum.bad + one.bad,
+            excess: sum.excess + one.excess,
             longest: sum.longest.max(one.longest),
         };
         tallies.iter().copied().reduce(add).unwrap_or_default()
@@ -148,13 +182,17 @@ fn usual_share(tallies: &[Tally]) -> Option<f64> {
     let periods = periods(tallies.iter().map(|tally| tally.all));
     let mut periods = Vec::from_iter(periods.into_iter().map(|period| Tally::sum(&tallies[period])));
     periods.sort_by(|one, two| one.share().total_cmp(&two.share()));
-    let share_of_best = |count: usize| Tally::sum(&periods[..count]).expected_share();
+    // The best periods are also the luckiest, so their share is no more certain than that of the next one.
     let is_worse = |at: &usize| {
-        let usual = share_of_best(*at);
-        periods[*at].share() >= FACTOR * usual && surprise(periods[*at], usual) >= DIFFERS
+        let best = Tally::sum(&periods[..*at]);
+        let common = Tally::sum(&periods[..=*at]).share();
+        let difference = surprise(best, common) + surprise(periods[*at], common);
+        periods[*at].share() >= FACTOR * best.expected_share() && difference >= DIFFERS
     };
-    let usual = (periods.len().div_ceil(4)..periods.len()).find(is_worse).unwrap_or(periods.len());
-    (usual > 0).then(|| share_of_best(usual))
+    let count = (periods.len().div_ceil(4)..periods.len()).find(is_worse).unwrap_or(periods.len());
+    let usual = Tally::sum(&periods[..count]);
+    // The true share may well be higher by a standard error.
+    (count > 0).then(|| usual.expected_share() + usual.bad.sqrt() / usual.all)
 }
 
 /// The episodes in which unusually many requests were bad, up to the time `end`.
@@ -169,10 +207,14 @@ fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) ->
         let latest = candidates.map(|first| (first, Tally::sum(&tallies[first..=now])));
         let most_surprising = |one: &(usize, f64), two: &(usize, f64)| one.1.total_cmp(&two.1);
         let Some(episode) = episodes.last_mut().filter(|episode| episode.until.is_none()) else {
+            if tallies[now].bad == 0.0 {
+                continue;
+            }
             let bad = latest.filter(|(_, tally)| tally.bad >= BAD_MIN && tally.share() >= bar && usual < 1.0);
+            let bad = bad.filter(|(_, tally)| symptom != Symptom::Slow || tally.excess >= EXCESS_MIN * tally.all);
             let best = bad.map(|(first, tally)| (first, surprise(tally, usual))).max_by(most_surprising);
             if let Some((first, _)) = best.filter(|(_, surprise)| *surprise >= BEGINS) {
-                episodes.push(Episode { symptom, since: tallies[first].at, until: None });
+                episodes.push(Episode { symptom, since: tallies[first].at, until: None, milder_since: None });
                 start = first;
             }
             continue;
@@ -181,7 +223,11 @@ fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) ->
         if minute_of(tallies[now].at) + MINUTE + arrival > end {
             break;
         }
-        let good = latest.filter(|(first, tally)| *first > start && tally.share() < bar);
+        // A few stray errors must not keep a far worse episode open.
+        let is_stray = |first: usize, tally: Tally| {
+            surprise(tally, usual) < DIFFERS && FAR_BETTER * tally.share() < Tally::sum(&tallies[start..first]).share()
+        };
+        let good = latest.filter(|(first, tally)| *first > start && (tally.share() < bar || is_stray(*first, *tally)));
         let change = |first: usize, tally| surprise(tally, Tally::sum(&tallies[start..first]).expected_share());
         let best = good.map(|(first, tally)| (first, change(first, tally))).max_by(most_surprising);
         let is_calm = |first: usize| minute_of(tallies[now].at) - minute_of(tallies[first].at) >= CALM;
@@ -189,9 +235,6 @@ fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) ->
             episode.until = Some(tallies[first].at);
             start = first;
         }
-    }
-    if tallies.last().is_some_and(|last| end - last.at > FORGOTTEN) {
-        episodes.retain(|episode| episode.until.is_some());
     }
     episodes
 }
@@ -204,100 +247,82 @@ fn changes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) -> 
     episodes
 }
 
-pub(super) fn failing(requests: &Minutes, shares: Shares, end: Micros) -> Vec<Episode> {
-    let tallies = Vec::from_iter(requests.values().map(|figures| Tally::of(figures, figures.errors)));
-    episodes(Symptom::Failing, &tallies, shares, end)
+/// What makes a request bad.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Bad {
+    Failed,
+    /// In ms.
+    SlowerThan(f64),
+}
+
+impl Bad {
+    pub(crate) fn count(self, figures: &Figures) -> f64 {
+        match self {
+            Bad::Failed => figures.errors,
+            Bad::SlowerThan(ms) => figures.slower_than(ms),
+        }
+    }
+
+    fn excess(self, figures: &Figures) -> f64 {
+        let Bad::SlowerThan(limit) = self else { return 0.0 };
+        figures.bins.iter().map(|bin| bin.count * (bin.ms / limit - 1.0).max(0.0)).sum()
+    }
+}
+
+/// The episodes of some operations together. Each has its own measure of a bad request, so that more requests to one
+/// that has always been slow are no slowdown.
+pub(super) fn judge(symptom: Symptom, operations: &[(&Minutes, Bad)], shares: Shares, end: Micros) -> Vec<Episode> {
+    let mut by_minute: BTreeMap<Micros, Vec<(&Figures, Bad)>> = BTreeMap::new();
+    for (minutes, bad) in operations {
+        minutes.iter().for_each(|(at, figures)| by_minute.entry(*at).or_default().push((figures, *bad)));
+    }
+    let tallies = Vec::from_iter(by_minute.values().map(|operations| {
+        let all = Figures::sum(operations.iter().map(|(figures, _)| *figures));
+        let sum = |part: fn(Bad, &Figures) -> f64| operations.iter().map(|(figures, bad)| part(*bad, figures)).sum();
+        Tally::new(&all, sum(Bad::count), sum(Bad::excess))
+    }));
+    let find = if shares.always < 1.0 { episodes } else { changes };
+    let mut found = find(symptom, &tallies, shares, end);
+    if let Some(lasting) = found.last_mut().filter(|episode| episode.until.is_none()) {
+        // Its first minutes may be only partly bad, so they are nothing to compare with.
+        let settled = &tallies[tallies.partition_point(|tally| tally.at < lasting.since + CALM)..];
+        let worse = changes(symptom, settled, Shares { always: 1.0, ..shares }, end).pop();
+        if let Some(worse) = worse.filter(|worse| worse.until.is_none() && worse.since >= settled[0].at + CALM) {
+            *lasting = Episode { milder_since: Some(lasting.since), ..worse };
+        }
+    }
+    found
 }
 
 /// The duration beyond which a request is slow, in ms; `None` if too few have one.
-pub(super) fn slow_ms(requests: &Minutes) -> Option<f64> {
+pub(crate) fn slow_ms(requests: &Minutes) -> Option<f64> {
     let minutes = Vec::from_iter(requests.values());
     let periods = periods(minutes.iter().map(|figures| figures.stored));
-    let p95 = |period: Range<usize>| Figures::sum(minutes[period].iter().copied()).p95();
-    let mut all = Vec::from_iter(periods.into_iter().filter_map(p95));
-    all.sort_by(f64::total_cmp);
-    let usual = all.get(all.len().checked_sub(1)? / 4)?;
-    Some((FACTOR * usual).max(usual + SLOWER_MIN))
-}
-
-pub(super) fn slow(requests: &Minutes, end: Micros) -> Vec<Episode> {
-    let Some(ms) = slow_ms(requests) else { return Vec::new() };
-    let tallies = Vec::from_iter(requests.values().map(|figures| Tally::of(figures, figures.slower_than(ms))));
-    changes(Symptom::Slow, &tallies, OF_SLOW, end)
-}
-
-/// True if too few requests of some minutes failed or were slow to make an episode.
-pub(super) fn is_calm(requests: &Minutes, minutes: Range<Micros>) -> bool {
-    let figures = Figures::sum(requests.range(minutes).map(|(_, figures)| figures));
-    let slow = slow_ms(requests).map_or(0.0, |ms| figures.slower_than(ms));
-    figures.errors < BAD_MIN && slow < BAD_MIN
-}
-
-/// When calls failed or were slow. Unlike requests, they may be given up, as by a rollback, and that ends an episode.
-pub(super) fn of_calls(calls: &Minutes, end: Micros) -> Vec<Episode> {
-    let Some(last) = calls.values().next_back().map(|figures| figures.last) else { return Vec::new() };
-    let remembered = end.min(minute_of(last) + FORGOTTEN);
-    let mut episodes = [failing(calls, OF_CALLS, remembered), slow(calls, remembered)].concat();
-    let longest_pause = |since: Micros| {
-        let minutes = calls.range(minute_of(since)..).map(|(_, figures)| figures);
-        minutes.clone().zip(minutes.skip(1)).map(|(one, next)| next.first - one.last).max()
-    };
-    for episode in episodes.iter_mut().filter(|episode| episode.until.is_none()) {
-        let pause = longest_pause(episode.since).or_else(|| longest_pause(0)).unwrap_or_default();
-        episode.until = (end - last > CALM.max((PAUSES * pause as f64) as Micros)).then_some(last + 1);
+    let periods = Vec::from_iter(periods.into_iter().map(|period| Figures::sum(minutes[period].iter().copied())));
+    // A slowdown may fill nearly all of the past.
+    if is_far_slower(periods.last()?, periods.first()?) {
+        return periods[0].p95().map(limit_above);
     }
-    episodes.retain(|episode| episode.until.is_some() || remembered == end);
-    episodes
+    let mut all = Vec::from_iter(periods.iter().filter_map(Figures::p95));
+    all.sort_by(f64::total_cmp);
+    all.get(all.len().checked_sub(1)? / 4).copied().map(limit_above)
+}
+
+fn limit_above(usual_p95: f64) -> f64 {
+    (FACTOR * usual_p95).max(usual_p95 + SLOWER_MIN)
+}
+
+/// True if most requests take twice as long as would once have been slow, which no daily rhythm explains.
+pub(crate) fn is_far_slower(now: &Figures, once: &Figures) -> bool {
+    let is_slower = |p95: f64| now.slower_than(FACTOR * limit_above(p95)) > now.count / 2.0;
+    now.stored.min(once.stored) >= PERIOD_REQUESTS_MIN && once.p95().is_some_and(is_slower)
 }
 
 pub(super) fn more_errors(messages: &Minutes, observed: &Range<Micros>) -> Vec<Episode> {
     let tally = |at: Micros| {
         let (count, bad) = messages.get(&at).map_or((0.0, 0.0), |figures| (figures.count, figures.errors));
-        Tally { at, all: count + IMAGINED_MESSAGES, bad, longest: 0 }
+        Tally { at, all: count + IMAGINED_MESSAGES, bad, ..Tally::default() }
     };
     let minutes = (minute_of(observed.start)..observed.end).step_by(MINUTE as usize);
     changes(Symptom::MoreErrors, &Vec::from_iter(minutes.map(tally)), OF_MESSAGES, observed.end)
-}
-
-/// The length from which a pause is a silence, given the usual ones, the longest first; `None` if they are too few.
-fn silence(pauses: &[Range<Micros>], rows: f64) -> Option<Micros> {
-    let lengths = pauses.iter().map(|pause| (pause.end - pause.start) as f64);
-    let longest = lengths.clone().next()?;
-    // A job on a schedule pauses equally long between its runs, and briefly within them.
-    let long = Vec::from_iter(lengths.filter(|length| *length > longest / 5.0));
-    let is_scheduled = long.len() + 1 >= BUSY_MINUTES_MIN && long.iter().all(|length| *length >= 0.8 * longest);
-    let factor = if is_scheduled { SCHEDULED_PAUSES } else { PAUSES };
-    (is_scheduled || rows >= PERIOD_REQUESTS_MIN).then_some(SILENCE_MIN.max((factor * longest) as Micros))
-}
-
-/// `observed` begins with the first row of any service.
-pub(super) fn silent(minutes: &Minutes, observed: &Range<Micros>) -> Vec<Episode> {
-    let busy = Vec::from_iter(minutes.values());
-    if busy.len() < BUSY_MINUTES_MIN {
-        return Vec::new();
-    }
-    let all = Figures::sum(busy.iter().copied());
-    let mut pauses = Vec::from_iter(busy.windows(2).map(|two| two[0].last..two[1].first));
-    if all.last - all.first < BURST_MAX.max(all.first - observed.start) {
-        pauses.push(observed.start..all.first);
-    }
-    pauses.sort_by_key(|pause| pause.start - pause.end);
-    // A span has the time of its start, but arrives after its end.
-    let running = (all.p95().unwrap_or_default() * 1e3) as Micros;
-    let is_silence = |pause: &Range<Micros>, usual: &[Range<Micros>]| {
-        silence(usual, all.stored).is_some_and(|silence| pause.end - pause.start > silence.saturating_add(running))
-    };
-    // Outages must not count as usual pauses. They stand out from all others, of something that mostly sends.
-    let are_outages = |count: &usize| {
-        let (longest, usual) = pauses.split_at(*count);
-        let total: Micros = longest.iter().map(|pause| pause.end - pause.start).sum();
-        let is_outage = |pause: &Range<Micros>| pause.start >= all.first && is_silence(pause, usual);
-        OUTAGE_FRACTION * total < all.last - all.first && longest.iter().all(is_outage)
-    };
-    let possible = if busy.len() >= 2 * BUSY_MINUTES_MIN { OUTAGES_MAX } else { 0 };
-    let (outages, usual) = pauses.split_at((1..=possible).rfind(are_outages).unwrap_or_default());
-    let is_silent = is_silence(&(all.last..observed.end), usual);
-    let episode = |since, until| Episode { symptom: Symptom::Silent, since, until };
-    let earlier = outages.iter().map(|outage| episode(outage.start, Some(outage.end)));
-    earlier.chain(is_silent.then(|| episode(all.last, None))).collect()
 }

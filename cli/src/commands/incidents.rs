@@ -1,0 +1,36 @@
+//! `metlog incidents`: what a running server finds wrong with the services.
+use super::print;
+use crate::arguments::IncidentsOptions;
+use crate::failure::Failure;
+use metlog_daemon::client::{ApiClient, runtime};
+use metlog_read::harmless;
+use serde_json::Value;
+
+/// Prints a line for each incident.
+///
+/// # Errors
+/// If the server cannot judge the services.
+pub fn run(options: &IncidentsOptions) -> Result<(), Failure> {
+    let answer: Value = runtime()?.block_on(async {
+        let server = ApiClient::new(&options.server)?;
+        let response = server.get("/api/incidents", &[("from", &options.from), ("to", &options.to)]).await?;
+        if !response.status().is_success() {
+            return Err(server.error(response).await);
+        }
+        response.json().await.map_err(Failure::failed)
+    })?;
+    if let Some(reason) = answer["partial"].as_str() {
+        eprintln!("warning: the result is partial: {}", harmless(reason));
+    }
+    if options.json {
+        return print(&format!("{answer}\n"));
+    }
+    let incidents = answer["incidents"].as_array().ok_or_else(|| Failure::failed("the response lists no incidents"))?;
+    if incidents.is_empty() {
+        return print("No incidents in this time range.\n");
+    }
+    incidents.iter().try_for_each(|incident| {
+        let [state, sentence] = ["state", "sentence"].map(|key| harmless(incident[key].as_str().unwrap_or_default()));
+        print(&format!("{state}: {sentence}\n"))
+    })
+}

@@ -1,0 +1,100 @@
+//! The views that show a claim's rows, with their filters.
+use crate::judge::findings::{Finding, Measure};
+use crate::judge::rules::{Bad, Symptom};
+use crate::judge::system::{Source, System};
+use crate::read::traces::is_bad;
+use crate::read::warehouse::iso;
+use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
+use metlog_filter::term;
+use metlog_model::time::{MINUTE, minute_of};
+
+/// A link to what fell silent shows this much before it.
+const BEFORE_SILENCE: i64 = 10 * MINUTE;
+
+/// A view of the web UI.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Link {
+    /// Such as `/traces`.
+    pub path: &'static str,
+    /// Such as its `filter`, `from` and `to`.
+    pub parameters: Vec<(&'static str, String)>,
+    /// Empty, or a part of the page such as `#versions`.
+    pub fragment: &'static str,
+}
+
+pub(super) fn service(name: &str) -> Link {
+    Link { path: "/services", parameters: vec![("service", name.to_owned())], fragment: "" }
+}
+
+/// A view at the time of a finding. Its first bad requests may be too few to begin it, and lie in the minute before.
+pub(super) fn during(
+    system: &System,
+    finding: &Finding,
+    path: &'static str,
+    mut parameters: Vec<(&'static str, String)>,
+) -> Link {
+    let episode = finding.episode;
+    let lead = if episode.symptom == Symptom::Silent { BEFORE_SILENCE } else { MINUTE };
+    parameters.push(("from", iso(minute_of(episode.since) - lead)));
+    parameters.push(("to", iso(episode.until.unwrap_or(system.observed.end))));
+    Link { path, parameters, fragment: "" }
+}
+
+/// The calls to a peer. `more` is empty, or SQL that begins with `and`.
+pub(super) fn calls(system: &System, finding: &Finding, peer: usize, more: &str) -> Link {
+    during(system, finding, "/explore", vec![("sql", system.peers[peer].listing(more))])
+}
+
+fn criterion(finding: &Finding) -> Option<Bad> {
+    finding.worst_operations().first().map(|(_, outcome)| outcome.criterion)
+}
+
+/// The filter for those rows of a finding's service that match all terms.
+fn filter(finding: &Finding, terms: &[&str]) -> String {
+    let terms = terms.iter().filter(|more| !more.is_empty());
+    terms.fold(term("service", "=", &finding.service), |filter, more| format!("{filter} {more}"))
+}
+
+/// The rows that show a finding. If they are requests, they also match the filter `more`.
+pub(super) fn rows(system: &System, finding: &Finding, more: &str) -> Link {
+    let only = |symptom: Symptom, text: &'static str| if finding.episode.symptom == symptom { text } else { "" };
+    let messages = |terms: &[&str]| during(system, finding, "/messages", vec![("filter", filter(finding, terms))]);
+    let spans = |terms: &[&str]| {
+        let sort = only(Symptom::Slow, "longest").to_owned();
+        during(
+            system,
+            finding,
+            "/traces",
+            vec![("filter", filter(finding, terms)), ("results", "spans".to_owned()), ("sort", sort)],
+        )
+    };
+    match (finding.measure, system.services.get(&finding.service).map(|sent| &sent.source)) {
+        (Measure::Calls(peer), _) => calls(
+            system,
+            finding,
+            peer,
+            &criterion(finding).map(|it| format!("and {}", is_bad(it))).unwrap_or_default(),
+        ),
+        (Measure::Messages, _) => messages(&[only(Symptom::MoreErrors, ERRORS)]),
+        (Measure::Waits, _) => spans(&["kind=consumer", more]),
+        (_, Some(Source::AccessLog)) => messages(&[ACCESSES, more, only(Symptom::Failing, FAILED_ACCESSES)]),
+        (_, Some(Source::Timer(name))) => {
+            during(system, finding, "/series", vec![("find", filter(finding, &[])), ("name", name.clone())])
+        }
+        _ => spans(&[REQUESTS, more, only(Symptom::Failing, "status=error")]),
+    }
+}
+
+/// The comparison of a finding's bad spans with the others of their kind.
+pub(super) fn comparison(system: &System, finding: &Finding) -> Option<Link> {
+    let kind = match finding.measure {
+        Measure::Requests if system.services.get(&finding.service)?.source == Source::Spans => REQUESTS,
+        Measure::Calls(_) => "(kind=client or kind=producer)",
+        _ => return None,
+    };
+    let bad = match criterion(finding)? {
+        Bad::Failed => "status=error".to_owned(),
+        Bad::SlowerThan(ms) => format!("duration>{ms:.0}ms"),
+    };
+    Some(during(system, finding, "/traces/compare", vec![("base", filter(finding, &[kind])), ("filter", bad)]))
+}

@@ -1,0 +1,4 @@
+//! Puts a diagnosis into words: an `incident` is a value with a `sentence`, whose claims have `links` to their rows.
+pub(crate) mod incident;
+pub(crate) mod links;
+pub(crate) mod sentence;

@@ -1,0 +1,246 @@
+//! An incident in words, in which each claim links to the rows that show it.
+use super::links::{self, Link};
+use crate::judge::blame::Repeats;
+use crate::judge::deploys::Deploy;
+use crate::judge::figures::Micros;
+use crate::judge::findings::{Finding, Measure};
+use crate::judge::incidents::{Diagnosis, Explained, Trouble, latest};
+use crate::judge::rules::{Bad, Symptom};
+use crate::judge::system::{Node, Source, System};
+use crate::read::evidence::{Attribute, Evidence, HOST_KEYS};
+use crate::read::warehouse::Error;
+use metlog_filter::term;
+use metlog_model::time::{HOUR, MINUTE, minute_of};
+use std::collections::BTreeMap;
+
+/// More services are only counted.
+const NAMES_MAX: usize = 6;
+/// Longer names and statements are cut.
+const CHARS_MAX: usize = 200;
+/// A statement is named if it has this share of the lost time or of the failures.
+const STATEMENT_SHARE_MIN: f64 = 0.3;
+
+/// A part of a sentence.
+#[derive(Debug, Clone, Default)]
+pub struct Phrase {
+    /// Plain text, which may come from any sender.
+    pub text: String,
+    /// True in the words that name the cause and its symptoms.
+    pub is_headline: bool,
+    /// The time that it states, for pages that show another zone than UTC.
+    pub time: Option<Micros>,
+    /// The rows that show it.
+    pub link: Option<Link>,
+}
+
+struct Writer<'w> {
+    system: &'w System,
+    phrases: Vec<Phrase>,
+}
+
+/// Rows were read from `start` on.
+pub(crate) fn write(
+    system: &System,
+    diagnosis: &Diagnosis,
+    evidence: Result<Evidence, Error>,
+    start: Micros,
+) -> Vec<Phrase> {
+    let mut writer = Writer { system, phrases: Vec::new() };
+    writer.time(diagnosis, start);
+    let headline = writer.phrases.len();
+    writer.clauses(&diagnosis.origins);
+    writer.phrases[headline..].iter_mut().for_each(|phrase| phrase.is_headline = true);
+    writer.details(diagnosis, evidence.as_ref().unwrap_or(&Evidence::default()));
+    writer.explanation(diagnosis.origins[0].worst());
+    writer.consequences(diagnosis);
+    if let Err(error) = evidence {
+        writer.say(&format!(" Its details could not be read: {error}"));
+    }
+    writer.phrases
+}
+
+fn verb(symptom: Symptom, is_plural: bool, is_over: bool) -> &'static str {
+    let [one, several, one_was, several_were] = match symptom {
+        Symptom::Failing => ["fails", "fail", "failed", "failed"],
+        Symptom::Silent => ["is silent", "are silent", "was silent", "were silent"],
+        Symptom::Slow => ["is slow", "are slow", "was slow", "were slow"],
+        Symptom::Behind => ["is behind", "are behind", "was behind", "were behind"],
+        Symptom::MoreErrors => ["logs more errors", "log more errors", "logged more errors", "logged more errors"],
+    };
+    match (is_plural, is_over) {
+        (false, false) => one,
+        (true, false) => several,
+        (false, true) => one_was,
+        (true, true) => several_were,
+    }
+}
+
+/// What precedes an item in a list of so many: `a, b and c`.
+fn separator(at: usize, count: usize) -> &'static str {
+    match at {
+        0 => "",
+        _ if at + 1 == count => " and ",
+        _ => ", ",
+    }
+}
+
+impl Writer<'_> {
+    fn say(&mut self, text: &str) {
+        self.phrases.push(Phrase { text: text.to_owned(), ..Phrase::default() });
+    }
+
+    /// Some words, and then a link.
+    fn claim(&mut self, lead: &str, text: &str, link: Link) {
+        self.say(lead);
+        self.phrases.push(Phrase {
+            text: text.chars().take(CHARS_MAX).collect(),
+            link: Some(link),
+            ..Phrase::default()
+        });
+    }
+
+    /// Some words, and then a time of day.
+    fn clock(&mut self, lead: &str, at: Micros) {
+        self.say(lead);
+        let text = format!("{:02}:{:02} UTC", at.div_euclid(HOUR).rem_euclid(24), at.rem_euclid(HOUR) / MINUTE);
+        self.phrases.push(Phrase { text, time: Some(minute_of(at)), ..Phrase::default() });
+    }
+
+    fn time(&mut self, diagnosis: &Diagnosis, start: Micros) {
+        let since = diagnosis.since();
+        match latest(diagnosis.origins.iter().map(Trouble::until)) {
+            Some(until) => {
+                self.clock("From ", since);
+                self.clock(" to ", until);
+            }
+            None if minute_of(since) == start => self.clock("Since at least ", since),
+            None => self.clock("Since ", since),
+        }
+        self.say(", ");
+    }
+
+    /// `a and b fail, and c is slow`.
+    fn clauses(&mut self, troubles: &[Trouble]) {
+        let mut alike: BTreeMap<_, Vec<&Trouble>> = BTreeMap::new();
+        for trouble in troubles {
+            alike.entry((trouble.until().is_some(), trouble.symptoms())).or_default().push(trouble);
+        }
+        for (at, ((is_over, symptoms), troubles)) in alike.into_iter().enumerate() {
+            self.say(if at > 0 { ", and " } else { "" });
+            self.subjects(&troubles);
+            self.say(" ");
+            let is_plural = troubles.len() > 1 || troubles[0].is_seen_by_callers;
+            let shown =
+                symptoms.iter().filter_map(|symptom| troubles[0].current().find(|it| it.episode.symptom == *symptom));
+            for (at, finding) in shown.enumerate() {
+                let verb = verb(finding.episode.symptom, is_plural, is_over);
+                self.claim(separator(at, symptoms.len()), verb, links::rows(self.system, finding, ""));
+            }
+        }
+    }
+
+    fn subjects(&mut self, troubles: &[&Trouble]) {
+        let named = if troubles.len() > NAMES_MAX { NAMES_MAX - 1 } else { troubles.len() };
+        for (at, trouble) in troubles[..named].iter().enumerate() {
+            let link = match &trouble.node {
+                Node::Service(name) => links::service(name),
+                Node::Peer(peer) => links::calls(self.system, &trouble.worst().finding, *peer, ""),
+            };
+            let name = Some(self.system.name(&trouble.node)).filter(|name| !name.is_empty()).unwrap_or("(no name)");
+            self.say(separator(at, troubles.len()));
+            self.claim(if trouble.is_seen_by_callers { "calls to " } else { "" }, name, link);
+        }
+        if named < troubles.len() {
+            self.say(&format!(" and {} others", troubles.len() - named));
+        }
+    }
+
+    /// The rest of the first sentence.
+    fn details(&mut self, diagnosis: &Diagnosis, evidence: &Evidence) {
+        let system = self.system;
+        let origin = &diagnosis.origins[0];
+        let finding = &origin.worst().finding;
+        if let Some(error) = &evidence.error {
+            self.say(&format!(" ({error})"));
+        }
+        let environments = origin.environments(system);
+        if !environments.is_empty() {
+            self.say(&format!(" in {}", environments.join(" and ")));
+        }
+        let is_own =
+            diagnosis.origins.len() == 1 && !origin.is_seen_by_callers && !matches!(finding.measure, Measure::Calls(_));
+        if let Some(operation) = finding.main_operation().filter(|_| is_own) {
+            self.claim(" on ", operation, links::rows(system, finding, &term("name", "=", operation)));
+        }
+        if let Some(attribute) = &evidence.attribute {
+            self.attribute(finding, attribute);
+        }
+        if let Some(deploy) = diagnosis.deploy(system) {
+            self.deploy(", after the deploy of ", deploy);
+        }
+        if let Some(exception) = &evidence.exception {
+            let named = vec![("service", finding.service.clone()), ("id", exception.id.clone())];
+            self.claim(
+                ", with the new exception ",
+                &exception.name,
+                links::during(system, finding, "/exceptions/one", named),
+            );
+        }
+        self.say(".");
+    }
+
+    fn attribute(&mut self, finding: &Finding, Attribute { key, value, .. }: &Attribute) {
+        let has_spans = self.system.services.get(&finding.service).is_some_and(|sent| sent.source == Source::Spans);
+        let maps = ["attributes", "resource_attributes"].map(|map| term(&format!("{map}.{key}"), "=", value));
+        let filter = if has_spans { format!("({})", maps.join(" or ")) } else { term(key, "=", value) };
+        let lead = if HOST_KEYS.contains(&key.as_str()) { " on the host ".to_owned() } else { format!(" for {key} ") };
+        self.claim(&lead, value, links::rows(self.system, finding, &filter));
+    }
+
+    /// It leads to the comparison of the service's versions.
+    fn deploy(&mut self, lead: &str, deploy: &Deploy) {
+        let link = Link { fragment: "#versions", ..links::service(&deploy.service) };
+        self.claim(lead, &format!("{} {}", deploy.service, deploy.to), link);
+    }
+
+    /// What the traces add, if anything.
+    fn explanation(&mut self, Explained { finding, verdict }: &Explained) {
+        if let Some((_, outcome)) = finding.worst_operations().first().filter(|_| finding.measure == Measure::Waits)
+            && let Bad::SlowerThan(ms) = outcome.criterion
+        {
+            self.say(&format!(" Jobs waited more than {:.0} s in the queue.", (ms / 1e3).floor()));
+        }
+        let Some(top) = verdict.contributions.first() else { return };
+        let total: f64 = verdict.contributions.iter().map(|contribution| contribution.amount).sum();
+        let name = &top.part.name;
+        if verdict.cause.is_none() {
+            self.say(" No single service or dependency explains most of it.");
+        } else if let Some(Repeats { now, usually }) = top.repeats {
+            let calls = if top.is_statement { "queries" } else { "calls" };
+            self.say(&format!(" That is {now} {calls} for a request, usually {usually}: “{name}”."));
+        } else if top.is_statement && matches!(top.node, Node::Peer(_)) && top.amount >= STATEMENT_SHARE_MIN * total {
+            self.say(&format!(" The worst statement is “{name}”."));
+        }
+    }
+
+    fn consequences(&mut self, diagnosis: &Diagnosis) {
+        if let Some(since) = diagnosis.origins[0].worst().finding.episode.milder_since {
+            self.clock(" It has become worse: it was milder from ", since);
+            self.say(" on.");
+        }
+        if !diagnosis.effects.is_empty() {
+            self.say(" ");
+            self.clauses(&diagnosis.effects);
+            self.say(if diagnosis.origins.len() > 1 { " because of them." } else { " because of it." });
+        }
+        if !diagnosis.companions.is_empty() {
+            self.say(" At the same time, ");
+            self.clauses(&diagnosis.companions);
+            self.say(".");
+        }
+        if let Some(rollback) = diagnosis.rollback(self.system) {
+            self.deploy(" It ended with the rollback to ", rollback);
+            self.say(".");
+        }
+    }
+}

@@ -1,0 +1,267 @@
+//! Finds the cause of each finding in traces: the node where most of its time was lost, or most of its failures began.
+use super::findings::{Finding, Measure};
+use super::rules::Symptom;
+use super::sample::{Part, Placed, Role, Sample};
+use super::system::Node;
+use std::collections::BTreeMap;
+
+/// A cause has at least this share of the lost time or of the failures.
+const MOST: f64 = 0.5;
+/// A call is repeated if a request makes it this many times as often as usual, counting a new call as usually made
+/// once.
+const REPEATED: f64 = 5.0;
+/// A caller may be the slow end of a call if its other calls lose this share of what that one does.
+const OTHER_CALLS_MIN: f64 = 0.15;
+
+/// What one part contributed to a finding.
+#[derive(Debug, Clone)]
+pub(crate) struct Contribution {
+    pub(crate) part: Part,
+    /// Who answers for it.
+    pub(crate) node: Node,
+    /// For an average bad request: the ms lost here, or the chance that its failure began here.
+    pub(crate) amount: f64,
+    pub(crate) is_statement: bool,
+    pub(crate) repeats: Option<Repeats>,
+}
+
+/// How often one request makes a call.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Repeats {
+    pub(crate) now: f64,
+    pub(crate) usually: f64,
+}
+
+/// What traces say about a finding.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Verdict {
+    /// `None` if nothing explains most of it.
+    pub(crate) cause: Option<Node>,
+    /// The largest first. There are none if no trace shows the finding.
+    pub(crate) contributions: Vec<Contribution>,
+    /// For a silence, the service that used to send most of the requests.
+    pub(crate) caller: Option<String>,
+    /// True for calls that are part of no request.
+    pub(crate) is_detached: bool,
+}
+
+/// What a part was like before.
+#[derive(Debug, Clone, Copy, Default)]
+struct Usual {
+    median_ms: f64,
+    p90_ms: f64,
+    mostly_fails: bool,
+}
+
+type Amounts<'s> = BTreeMap<&'s Part, f64>;
+
+/// The traces of an onset beside those before it.
+pub(crate) struct Comparison<'s> {
+    before: &'s Sample,
+    during: &'s Sample,
+    usual: BTreeMap<&'s Part, Usual>,
+    /// The calls whose time is lost at the caller's end: by service and callee.
+    slow_callers: Vec<(&'s String, &'s Node)>,
+}
+
+fn quantile(mut values: Vec<f64>, rank: f64) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values.get((rank * values.len() as f64) as usize).copied().unwrap_or_default()
+}
+
+/// The key with the largest sum, and its share of all.
+fn largest<K: Ord>(amounts: impl IntoIterator<Item = (K, f64)>) -> Option<(K, f64)> {
+    let mut sums: BTreeMap<K, f64> = BTreeMap::new();
+    amounts.into_iter().for_each(|(key, amount)| *sums.entry(key).or_default() += amount);
+    let total: f64 = sums.values().sum();
+    sums.into_iter().max_by(|one, two| one.1.total_cmp(&two.1)).map(|(key, sum)| (key, sum / total))
+}
+
+/// The key that has [`MOST`] of all.
+fn majority<K: Ord>(amounts: impl IntoIterator<Item = (K, f64)>) -> Option<K> {
+    largest(amounts).filter(|(_, share)| *share >= MOST).map(|(key, _)| key)
+}
+
+impl<'s> Comparison<'s> {
+    pub(crate) fn new(before: &'s Sample, during: &'s Sample) -> Comparison<'s> {
+        let mut by_part: BTreeMap<&Part, Vec<&Placed>> = BTreeMap::new();
+        before.spans.iter().for_each(|placed| by_part.entry(&placed.part).or_default().push(placed));
+        let usual = by_part.into_iter().map(|(part, spans)| {
+            let times = Vec::from_iter(spans.iter().map(|placed| placed.own_ms));
+            let mostly_fails = 2 * spans.iter().filter(|placed| placed.span.has_failed).count() > spans.len();
+            (part, Usual { median_ms: quantile(times.clone(), 0.5), p90_ms: quantile(times, 0.9), mostly_fails })
+        });
+        let mut comparison = Comparison { before, during, usual: usual.collect(), slow_callers: Vec::new() };
+        comparison.slow_callers = comparison.find_slow_callers();
+        comparison
+    }
+
+    fn usual(&self, part: &Part) -> Usual {
+        self.usual.get(part).copied().unwrap_or_default()
+    }
+
+    /// The ms that a span lost itself. The ordinary scatter of many spans must not add up to a loss.
+    fn lost_ms(&self, placed: &Placed) -> f64 {
+        let usual = self.usual(&placed.part);
+        if placed.own_ms > usual.p90_ms { placed.own_ms - usual.median_ms } else { 0.0 }
+    }
+
+    /// Time between two nodes may be lost at either end: a process that lacks CPU, or has a slow network, sees all its
+    /// calls as slow. The end that also loses more elsewhere answers for it, and in doubt the callee.
+    fn find_slow_callers(&self) -> Vec<(&'s String, &'s Node)> {
+        let mut of_calls: BTreeMap<(&String, &Node), f64> = BTreeMap::new();
+        let mut in_calls: BTreeMap<Node, f64> = BTreeMap::new();
+        let mut in_own_work: BTreeMap<Node, f64> = BTreeMap::new();
+        for placed in self.during.awaited() {
+            let Part { service, callee, .. } = &placed.part;
+            let lost = self.lost_ms(placed);
+            let sums = if callee.is_some() { &mut in_calls } else { &mut in_own_work };
+            *sums.entry(Node::Service(service.clone())).or_default() += lost;
+            if let Some(callee) = callee {
+                *in_calls.entry(callee.clone()).or_default() += lost;
+                *of_calls.entry((service, callee)).or_default() += lost;
+            }
+        }
+        of_calls.retain(|(caller, callee), lost| {
+            let caller = Node::Service((*caller).clone());
+            let in_other_calls = |node: &Node| in_calls[node] - *lost;
+            let elsewhere = |node: &Node| in_other_calls(node) + in_own_work.get(node).unwrap_or(&0.0);
+            // A caller's own time proves less, since it also grows while requests wait for a connection to a slow
+            // callee.
+            let is_suspect = in_other_calls(&caller) > OTHER_CALLS_MIN * *lost || elsewhere(&caller) > *lost;
+            is_suspect && elsewhere(&caller) > elsewhere(callee)
+        });
+        of_calls.into_keys().collect()
+    }
+
+    /// Who answers for the time that a part loses.
+    fn slow_end(&self, part: &Part) -> Node {
+        let callee = part.callee.as_ref().filter(|callee| !self.slow_callers.contains(&(&part.service, callee)));
+        callee.cloned().unwrap_or_else(|| Node::Service(part.service.clone()))
+    }
+
+    pub(crate) fn verdict(&self, finding: &Finding) -> Verdict {
+        let spans = &self.during.spans;
+        let bad = Vec::from_iter((0..spans.len()).filter(|at| spans[*at].span.shows(finding)));
+        let mut contributions = match finding.episode.symptom {
+            Symptom::Silent => return Verdict { caller: self.usual_caller(finding), ..Verdict::default() },
+            Symptom::Failing => self.failures(&bad),
+            _ => self.losses(finding, &bad),
+        };
+        contributions.retain(|contribution| contribution.amount > 0.0);
+        contributions.iter_mut().for_each(|contribution| contribution.amount /= bad.len() as f64);
+        contributions.sort_by(|one, two| two.amount.total_cmp(&one.amount));
+        let cause = majority(contributions.iter().map(|it| (&it.node, it.amount))).cloned();
+        let is_detached = finding.measure != Measure::Requests && bad.iter().all(|at| spans[*at].parent.is_none());
+        Verdict { cause, contributions, caller: None, is_detached }
+    }
+
+    fn usual_caller(&self, finding: &Finding) -> Option<String> {
+        let spans = &self.before.spans;
+        let own = spans.iter().filter(|placed| placed.span.belongs_to(finding) && finding.is_about(&placed.span.name));
+        majority(own.filter_map(|placed| Some((&spans[placed.parent?].span.service, 1.0)))).cloned()
+    }
+
+    fn losses(&self, finding: &Finding, bad: &[usize]) -> Vec<Contribution> {
+        let repeated = self.repeated_calls(finding, bad);
+        let mut lost: BTreeMap<&Part, Contribution> = BTreeMap::new();
+        for top in bad {
+            self.during.walk(*top, |placed, weight| {
+                let part = &placed.part;
+                let repeats = repeated.get(part).copied();
+                // Whoever repeats a call answers for all that the callee then does.
+                let node = || if repeats.is_some() { Node::Service(part.service.clone()) } else { self.slow_end(part) };
+                let ms =
+                    repeats.map_or_else(|| self.lost_ms(placed), |it| placed.span.ms * (1.0 - it.usually / it.now));
+                lost.entry(part)
+                    .or_insert_with(|| Contribution { repeats, ..Contribution::new(placed, node()) })
+                    .amount += weight * ms;
+                repeats.is_none()
+            });
+        }
+        lost.into_values().collect()
+    }
+
+    /// The calls that most bad requests make far more often than any earlier one did.
+    fn repeated_calls(&self, finding: &Finding, bad: &[usize]) -> BTreeMap<&'s Part, Repeats> {
+        let count = |sample: &'s Sample, top: usize| {
+            let mut calls = Amounts::new();
+            sample.walk(top, |placed, _| {
+                if placed.span.is_call() {
+                    *calls.entry(&placed.part).or_default() += 1.0;
+                }
+                true
+            });
+            calls
+        };
+        let is_alike = |Placed { span, .. }: &Placed| {
+            span.belongs_to(finding) && bad.iter().any(|at| self.during.spans[*at].span.name == span.name)
+        };
+        let earlier = self.before.spans.iter().enumerate().filter(|(_, placed)| is_alike(placed));
+        let earlier = Vec::from_iter(earlier.map(|(top, _)| count(self.before, top)));
+        let later = Vec::from_iter(bad.iter().map(|top| count(self.during, *top)));
+        let frequent: Amounts<'s> =
+            later.iter().flatten().map(|(part, n)| (*part, *n)).filter(|(_, n)| *n >= REPEATED).collect();
+        let repeats = frequent.into_keys().filter_map(|part| {
+            let counts =
+                |requests: &[Amounts<'s>]| Vec::from_iter(requests.iter().map(|it| *it.get(part).unwrap_or(&0.0)));
+            let most = counts(&earlier).into_iter().reduce(f64::max)?;
+            let repeats = Repeats { now: quantile(counts(&later), 0.5), usually: quantile(counts(&earlier), 0.5) };
+            (repeats.now >= REPEATED * most.max(1.0)).then_some((part, repeats))
+        });
+        repeats.collect()
+    }
+
+    fn failures(&self, bad: &[usize]) -> Vec<Contribution> {
+        let mut began: BTreeMap<(&Part, Node), Contribution> = BTreeMap::new();
+        for top in bad {
+            let deepest = std::iter::successors(Some(*top), |at| self.failed_child(*at)).last().unwrap_or(*top);
+            let failed = &self.during.spans[deepest];
+            let (placed, node) = match (self.held_up_by(deepest), &failed.part.callee) {
+                (Some(slow), _) => (slow, self.slow_end(&slow.part)),
+                (None, Some(callee)) => (failed, callee.clone()),
+                (None, None) => (failed, Node::Service(failed.span.service.clone())),
+            };
+            began.entry((&placed.part, node.clone())).or_insert_with(|| Contribution::new(placed, node)).amount += 1.0;
+        }
+        began.into_values().collect()
+    }
+
+    /// The last span to fail below a failed one. Steps in between often have no status. A call that has always failed
+    /// explains nothing about a span that used to succeed.
+    fn failed_child(&self, parent: usize) -> Option<usize> {
+        let spans = &self.during.spans;
+        let is_new = |at: usize| !self.usual(&spans[at].part).mostly_fails;
+        let mut failed = Vec::new();
+        let mut next = spans[parent].children.clone();
+        while let Some(at) = next.pop() {
+            if spans[at].span.has_failed && (is_new(at) || !is_new(parent)) {
+                failed.push(at);
+            } else if spans[at].span.role != Role::Request {
+                next.extend(&spans[at].children);
+            }
+        }
+        failed.into_iter().max_by_key(|at| spans[*at].span.start)
+    }
+
+    /// The span below a failed one that lost most of its time, so that the failure is probably a timeout.
+    fn held_up_by(&self, failed: usize) -> Option<&'s Placed> {
+        let top = &self.during.spans[failed];
+        let mut slow = None;
+        self.during.walk(failed, |placed, weight| {
+            let is_unusual = self.usual.get(&placed.part).is_some_and(|usual| placed.own_ms > 2.0 * usual.p90_ms);
+            if is_unusual && placed.part != top.part && weight * self.lost_ms(placed) > MOST * top.span.ms {
+                slow = Some(placed);
+            }
+            true
+        });
+        slow
+    }
+}
+
+impl Contribution {
+    fn new(placed: &Placed, node: Node) -> Contribution {
+        let is_statement = !placed.span.statement.is_empty();
+        Contribution { part: placed.part.clone(), node, amount: 0.0, is_statement, repeats: None }
+    }
+}

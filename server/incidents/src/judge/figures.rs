@@ -1,0 +1,112 @@
+//! Counts and durations by minute, in a form that can be added up over any minutes.
+use metlog_model::time::minute_of;
+use std::collections::BTreeMap;
+
+/// A time in µs since 1970 UTC, or a length of time.
+pub type Micros = i64;
+
+/// A part of a count, in per cent; `None` if nothing was counted.
+pub fn percent_of(part: f64, count: f64) -> Option<f64> {
+    (count > 0.0).then(|| 100.0 * part / count)
+}
+
+/// Requests or calls that took about equally long.
+#[derive(Debug, Clone, Copy)]
+pub struct Bin {
+    /// Their mean duration.
+    pub ms: f64,
+    /// How many they are.
+    pub count: f64,
+}
+
+/// Some requests, calls or messages.
+#[derive(Debug, Clone, Default)]
+pub struct Figures {
+    /// Like `errors` and the bins, it is scaled by sampling probability.
+    pub count: f64,
+    /// How many failed.
+    pub errors: f64,
+    /// The rows that `count` was estimated from.
+    pub stored: f64,
+    /// The rows that `errors` was estimated from.
+    pub stored_errors: f64,
+    /// The time of the first row.
+    pub first: Micros,
+    /// The time of the last row.
+    pub last: Micros,
+    /// In no order, and only of those rows that have a duration.
+    pub bins: Vec<Bin>,
+}
+
+/// Figures by the start of their minute. Minutes without rows are left out.
+pub type Minutes = BTreeMap<Micros, Figures>;
+
+impl Figures {
+    /// The figures of a single row.
+    pub(crate) fn from_row(at: Micros, ms: f64, has_failed: bool) -> Figures {
+        let errors = f64::from(u8::from(has_failed));
+        let bins = vec![Bin { ms, count: 1.0 }];
+        Figures { count: 1.0, errors, stored: 1.0, stored_errors: errors, first: at, last: at, bins }
+    }
+
+    /// The figures of all their rows together.
+    pub fn sum<'f>(all: impl IntoIterator<Item = &'f Figures>) -> Figures {
+        let mut sum = Figures::default();
+        all.into_iter().for_each(|figures| sum.add(figures));
+        sum
+    }
+
+    /// Adds the figures of further rows.
+    pub fn add(&mut self, other: &Figures) {
+        let is_empty = self.stored == 0.0;
+        self.first = if is_empty { other.first } else { self.first.min(other.first) };
+        self.last = if is_empty { other.last } else { self.last.max(other.last) };
+        self.count += other.count;
+        self.errors += other.errors;
+        self.stored += other.stored;
+        self.stored_errors += other.stored_errors;
+        self.bins.extend(&other.bins);
+    }
+
+    /// The share that failed; `None` if nothing was counted.
+    pub fn error_percent(&self) -> Option<f64> {
+        percent_of(self.errors, self.count)
+    }
+
+    /// How many took longer than this.
+    pub fn slower_than(&self, ms: f64) -> f64 {
+        self.bins.iter().filter(|bin| bin.ms > ms).map(|bin| bin.count).sum()
+    }
+
+    /// The 95th percentile of the durations, in ms.
+    pub fn p95(&self) -> Option<f64> {
+        self.quantile(0.95)
+    }
+
+    pub(crate) fn quantile(&self, rank: f64) -> Option<f64> {
+        let mut bins = self.bins.clone();
+        bins.sort_by(|one, two| one.ms.total_cmp(&two.ms));
+        // The sums are rounded, and a rank that falls between two bins must not depend on how.
+        let mut left = (rank - 1e-10) * bins.iter().map(|bin| bin.count).sum::<f64>();
+        let at_rank = bins.into_iter().find(|bin| {
+            left -= bin.count;
+            left <= 0.0
+        });
+        at_rank.map(|bin| bin.ms)
+    }
+}
+
+/// Adds up several sets of minutes.
+pub fn merged<'m>(all: impl IntoIterator<Item = &'m Minutes>) -> Minutes {
+    let mut minutes = Minutes::new();
+    for (at, figures) in all.into_iter().flatten() {
+        minutes.entry(*at).or_default().add(figures);
+    }
+    minutes
+}
+
+/// The figures of the minutes that overlap a time.
+pub(crate) fn during(minutes: &Minutes, time: &std::ops::Range<Micros>) -> Figures {
+    let overlapping = minutes.range(minute_of(time.start)..).take_while(|(at, _)| **at < time.end);
+    Figures::sum(overlapping.map(|(_, figures)| figures))
+}

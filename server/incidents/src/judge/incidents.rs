@@ -1,0 +1,324 @@
+//! Joins the findings that have the same cause at the same time, so that one fault is one incident.
+use super::blame::Verdict;
+use super::deploys::Deploy;
+use super::figures::Micros;
+use super::findings::{FIRST, Finding, Measure};
+use super::onsets::TOGETHER;
+use super::releases;
+use super::rules::Symptom;
+use super::system::{Node, Source, System};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A slowdown with less than this share of another's harm, in the same services, is a side effect of it.
+const SIDE_EFFECT: f64 = 0.25;
+
+/// A finding, and what traces say about it.
+#[derive(Debug, Clone)]
+pub(crate) struct Explained {
+    pub(crate) finding: Finding,
+    pub(crate) verdict: Verdict,
+}
+
+impl Explained {
+    fn symptom(&self) -> Symptom {
+        self.finding.episode.symptom
+    }
+
+    fn is_of_calls(&self) -> bool {
+        matches!(self.finding.measure, Measure::Calls(_))
+    }
+
+    fn service(&self) -> Node {
+        Node::Service(self.finding.service.clone())
+    }
+
+    fn overlaps(&self, other: &Explained) -> bool {
+        self.finding.episode.overlaps(&other.finding.episode)
+    }
+
+    fn began_within(&self, time: Micros, other: &Explained) -> bool {
+        self.overlaps(other) && (self.finding.episode.since - other.finding.episode.since).abs() <= time
+    }
+
+    /// Its cause, or else what it is about.
+    fn node(&self, system: &System) -> Node {
+        let callee = if let Measure::Calls(peer) = self.finding.measure { system.callee(peer) } else { None };
+        self.verdict.cause.clone().or(callee).unwrap_or_else(|| self.service())
+    }
+}
+
+/// What is wrong with one node.
+#[derive(Debug, Clone)]
+pub(crate) struct Trouble {
+    pub(crate) node: Node,
+    /// True if only its callers show it.
+    pub(crate) is_seen_by_callers: bool,
+    /// Never empty, and the worst first.
+    pub(crate) findings: Vec<Explained>,
+}
+
+impl Trouble {
+    pub(crate) fn worst(&self) -> &Explained {
+        &self.findings[0]
+    }
+
+    /// While it lasts, only the findings that last.
+    pub(crate) fn current(&self) -> impl Iterator<Item = &Finding> {
+        let is_over = self.until().is_some();
+        self.findings.iter().map(|it| &it.finding).filter(move |finding| finding.episode.until.is_some() == is_over)
+    }
+
+    pub(crate) fn symptoms(&self) -> BTreeSet<Symptom> {
+        self.current().map(|finding| finding.episode.symptom).collect()
+    }
+
+    /// False if only its callers' requests show it, whose hosts and exceptions are not its own.
+    pub(crate) fn has_own_rows(&self) -> bool {
+        !self.is_seen_by_callers || self.worst().is_of_calls()
+    }
+
+    /// Where it happens; empty unless its services also run elsewhere.
+    pub(crate) fn environments(&self, system: &System) -> Vec<&str> {
+        let own: Option<BTreeSet<&str>> = self.current().map(|finding| finding.environment.as_deref()).collect();
+        let services = self.current().filter_map(|finding| system.services.get(&finding.service));
+        let mut all = services.flat_map(|sent| sent.requests.keys());
+        let own = own.filter(|own| !own.contains("") && all.any(|it| !own.contains(it.environment.as_str())));
+        own.into_iter().flatten().collect()
+    }
+
+    /// Minor findings have few requests, so their times are less exact.
+    fn major(&self) -> impl Iterator<Item = &Finding> {
+        let all = self.findings.iter().map(|it| &it.finding);
+        all.clone().filter(move |finding| {
+            let mut alike = all.clone().filter(|other| other.episode.symptom == finding.episode.symptom);
+            alike.all(|other| finding.harm >= SIDE_EFFECT * other.harm)
+        })
+    }
+
+    pub(crate) fn since(&self) -> Micros {
+        self.major().map(|finding| finding.episode.since).min().unwrap_or_default()
+    }
+
+    pub(crate) fn until(&self) -> Option<Micros> {
+        latest(self.findings.iter().map(|it| it.finding.episode.until))
+    }
+}
+
+/// The last of some ends; `None` if any of them has not come.
+pub(crate) fn latest(ends: impl Iterator<Item = Option<Micros>>) -> Option<Micros> {
+    ends.collect::<Option<Vec<_>>>()?.into_iter().max()
+}
+
+/// An incident before it is put into words.
+#[derive(Debug, Clone)]
+pub(crate) struct Diagnosis {
+    /// Its cause, or several services that fell silent together.
+    pub(crate) origins: Vec<Trouble>,
+    /// The services that suffer from it.
+    pub(crate) effects: Vec<Trouble>,
+    /// What only began at the same time, and has no spans that could say more.
+    pub(crate) companions: Vec<Trouble>,
+    /// The worst of all its findings.
+    pub(crate) worst: Explained,
+}
+
+impl Diagnosis {
+    fn new(Group { node, members }: Group) -> Diagnosis {
+        let worst = members[0].clone();
+        let chosen =
+            |is_wanted: &dyn Fn(&Explained) -> bool| Vec::from_iter(members.iter().filter(|it| is_wanted(it)).cloned());
+        // The cause is described by its own requests, or else by the calls closest to it. While any finding lasts, one
+        // that has ended will not do.
+        let views = [
+            chosen(&|it| it.service() == node && !it.is_of_calls()),
+            chosen(&|it| it.service() == node),
+            chosen(&|it| {
+                it.is_of_calls()
+                    && it.verdict.contributions.first().is_none_or(|top| top.part.service == it.finding.service)
+            }),
+        ];
+        let is_current = |it: &Explained| it.finding.episode.until.is_some() == worst.finding.episode.until.is_some();
+        let findings = views.into_iter().find(|view| view.iter().any(is_current)).unwrap_or_else(|| members.clone());
+        let mut others: BTreeMap<Node, Vec<Explained>> = BTreeMap::new();
+        for member in chosen(&|it| it.service() != node && !it.is_of_calls()) {
+            others.entry(member.service()).or_default().push(member);
+        }
+        let effects = others.into_iter().map(|(node, findings)| Trouble { node, is_seen_by_callers: false, findings });
+        let origin = Trouble { is_seen_by_callers: findings[0].service() != node, node, findings };
+        Diagnosis { origins: vec![origin], effects: effects.collect(), companions: Vec::new(), worst }
+    }
+
+    pub(crate) fn troubles(&self) -> impl Iterator<Item = &Trouble> {
+        self.origins.iter().chain(&self.effects).chain(&self.companions)
+    }
+
+    pub(crate) fn since(&self) -> Micros {
+        self.origins.iter().map(Trouble::since).min().unwrap_or_default()
+    }
+
+    /// `None` while any part of it lasts.
+    pub(crate) fn until(&self) -> Option<Micros> {
+        latest(self.troubles().map(Trouble::until))
+    }
+
+    /// The deploy that brought it. If only one service calls its cause, a deploy of that one counts too, but only at
+    /// the same time: a new version may have a wrong address or password.
+    pub(crate) fn deploy<'s>(&self, system: &'s System) -> Option<&'s Deploy> {
+        self.origins.iter().find_map(|origin| {
+            let finding = &origin.worst().finding;
+            let deploy = releases::deploy(system, finding)?;
+            let is_only_caller = matches!(finding.measure, Measure::Calls(peer) if system.peers[peer].calls.len() == 1);
+            (!origin.is_seen_by_callers || (is_only_caller && origin.since() - deploy.at <= TOGETHER)).then_some(deploy)
+        })
+    }
+
+    /// The rollback with which its cause ended.
+    pub(crate) fn rollback<'s>(&self, system: &'s System) -> Option<&'s Deploy> {
+        let ended = self.origins.iter().filter(|origin| origin.until().is_some());
+        ended.flat_map(Trouble::current).find_map(|finding| releases::rollback(system, finding))
+    }
+
+    fn began_with(&self, other: &Diagnosis) -> bool {
+        self.origins[0].worst().began_within(TOGETHER, other.origins[0].worst())
+    }
+}
+
+/// Findings with one cause, the worst first.
+struct Group {
+    node: Node,
+    members: Vec<Explained>,
+}
+
+impl Group {
+    /// An outage is news even if its cause has long been slow.
+    fn takes(&self, node: &Node, new: &Explained) -> bool {
+        let is_alike =
+            |known: &Explained| known.symptom().is_outage() == new.symptom().is_outage() && known.overlaps(new);
+        self.node == *node && self.members.iter().any(|known| is_alike(known) || known.began_within(FIRST, new))
+    }
+
+    /// Databases stall now and then. That matters once requests suffer, or most calls of some kind.
+    fn is_hiccup(&self) -> bool {
+        let is_occasional =
+            |it: &Explained| it.finding.worst_operations().first().is_none_or(|(_, calls)| 2.0 * calls.bad < calls.all);
+        let is_minor = |it: &Explained| it.is_of_calls() && it.symptom() == Symptom::Slow && is_occasional(it);
+        matches!(self.node, Node::Peer(_)) && self.members.iter().all(is_minor)
+    }
+
+    /// True if the other group adds nothing: its services already have the same symptoms here, and it either has no
+    /// cause or is a far smaller slowdown.
+    fn outweighs(&self, other: &Group) -> bool {
+        let is_covered = |minor: &Explained| {
+            self.members.iter().any(|major| {
+                let is_small =
+                    minor.symptom() == Symptom::Slow && minor.finding.harm < SIDE_EFFECT * major.finding.harm;
+                let mut parts = major.verdict.contributions.iter().map(|contribution| &contribution.part);
+                let is_involved =
+                    major.service() == minor.service() || parts.any(|it| it.service == minor.finding.service);
+                let is_outlasted = minor.finding.episode.until.is_some() || major.finding.episode.until.is_none();
+                let is_alike = major.symptom() == minor.symptom() && major.overlaps(minor) && is_outlasted;
+                is_alike && is_involved && major.verdict.cause.is_some() && (is_small || minor.verdict.cause.is_none())
+            })
+        };
+        other.members.iter().all(is_covered)
+    }
+}
+
+/// The incidents: those that last by their harm, and then the others, the latest first. `all` has the worst first.
+pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
+    let mut groups: Vec<Group> = Vec::new();
+    for explained in all {
+        // Services may call each other in a circle.
+        let chain = std::iter::successors(Some(explained), |effect| deeper(all, effect)).take(all.len());
+        let node = chain.last().unwrap_or(explained).node(system);
+        match groups.iter_mut().find(|group| group.takes(&node, explained)) {
+            Some(group) => group.members.push(explained.clone()),
+            None => groups.push(Group { node, members: vec![explained.clone()] }),
+        }
+    }
+    groups.retain(|group| !group.is_hiccup());
+    for at in (0..groups.len()).rev() {
+        if groups.iter().enumerate().any(|(other, group)| other != at && group.outweighs(&groups[at])) {
+            groups.remove(at);
+        }
+    }
+    let mut incidents = with_silences_joined(groups.into_iter().map(Diagnosis::new));
+    let is_from_access_log =
+        |it: &Explained| system.services.get(&it.finding.service).is_some_and(|sent| sent.source == Source::AccessLog);
+    attach(&mut incidents, system, |it| is_from_access_log(it) || it.symptom() == Symptom::MoreErrors);
+    attach(&mut incidents, system, |it| it.symptom() == Symptom::MoreErrors);
+    incidents.sort_by_key(|incident| (incident.until().map(Reverse), incident.worst.finding.rank()));
+    incidents
+}
+
+/// The finding that explains another, where no single trace can show that.
+fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained> {
+    let mut concurrent = all.iter().filter(|other| other.overlaps(effect));
+    let service = effect.service();
+    let is_blamed = |it: &Explained| it.symptom() == Symptom::Failing && it.verdict.cause.as_ref() == Some(&service);
+    match effect.symptom() {
+        // A service falls silent when nobody calls it any more, but not if calls to it fail.
+        Symptom::Silent if !concurrent.clone().any(is_blamed) => concurrent.find(|other| {
+            // A caller that fails by itself may do so because this service is gone.
+            let is_stopped = other.symptom() == Symptom::Silent
+                || other.verdict.cause.as_ref().is_some_and(|it| *it != other.service());
+            let is_caller =
+                effect.verdict.caller.as_ref() == Some(&other.finding.service) && other.service() != service;
+            is_caller && is_stopped && other.symptom().is_outage() && other.began_within(TOGETHER, effect)
+        }),
+        // Jobs pile up if each takes longer.
+        Symptom::Behind => {
+            concurrent.find(|it| it.service() == service && it.symptom() == Symptom::Slow && !it.is_of_calls())
+        }
+        // Some clients connect in the background, so their failures are in no request's trace.
+        Symptom::Failing if is_blamed(effect) && !effect.is_of_calls() => concurrent.find(|other| {
+            let is_failed_call = other.verdict.is_detached && other.symptom() == Symptom::Failing;
+            is_failed_call && other.service() == service && other.began_within(TOGETHER, effect)
+        }),
+        _ => None,
+    }
+}
+
+/// Services that fall silent together have one cause, such as their host or their collector, but no row names it.
+fn with_silences_joined(incidents: impl Iterator<Item = Diagnosis>) -> Vec<Diagnosis> {
+    let is_silence = |incident: &Diagnosis| incident.worst.symptom() == Symptom::Silent;
+    let mut joined: Vec<Diagnosis> = Vec::new();
+    for incident in incidents {
+        let is_alike =
+            |other: &Diagnosis| other.began_with(&incident) && other.until().is_some() == incident.until().is_some();
+        match joined.iter_mut().find(|other| is_silence(other) && is_silence(&incident) && is_alike(other)) {
+            Some(other) => {
+                other.origins.extend(incident.origins);
+                other.effects.extend(incident.effects);
+            }
+            None => joined.push(incident),
+        }
+    }
+    joined
+}
+
+/// Makes each lone trouble that `follows` a companion of the incident that began with it, if there is exactly one,
+/// or only one with its symptoms.
+fn attach(incidents: &mut Vec<Diagnosis>, system: &System, follows: impl Fn(&Explained) -> bool) {
+    let is_follower = |incident: &Diagnosis| {
+        let is_deployed = releases::deploy(system, &incident.worst.finding).is_some();
+        incident.troubles().count() == 1 && follows(&incident.worst) && !incident.worst.is_of_calls() && !is_deployed
+    };
+    let followers = Vec::from_iter(incidents.extract_if(.., |incident| is_follower(incident)));
+    let leaders = incidents.len();
+    for follower in followers {
+        let end = follower.until().unwrap_or(system.observed.end);
+        let leads =
+            |leader: &Diagnosis| leader.began_with(&follower) && leader.until().is_none_or(|it| end <= it + FIRST);
+        let mut candidates = Vec::from_iter((0..leaders).filter(|at| leads(&incidents[*at])));
+        if candidates.len() > 1 {
+            let symptoms = follower.origins[0].symptoms();
+            candidates.retain(|at| incidents[*at].troubles().any(|other| other.symptoms() == symptoms));
+        }
+        match candidates[..] {
+            [only] => incidents[only].companions.extend(follower.origins),
+            _ => incidents.push(follower),
+        }
+    }
+}

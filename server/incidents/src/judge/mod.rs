@@ -1,0 +1,20 @@
+//! The rules, as functions of figures and spans. They run no query and read no clock.
+//!
+//! A `system` has `figures` by minute. `findings` judges each of its operations and calls against its own past, with
+//! `rules` and `silence`. For each onset, a `sample` of traces is split into parts, and `blame` finds the node with
+//! most of the lost time or of the failures. `incidents` joins the findings that have the same cause, and `releases`
+//! ties them to the `deploys` in the versions' `activity`.
+pub mod activity;
+pub(crate) mod blame;
+pub mod deploys;
+pub mod figures;
+pub(crate) mod findings;
+pub(crate) mod incidents;
+pub(crate) mod onsets;
+pub(crate) mod releases;
+pub(crate) mod rules;
+pub(crate) mod sample;
+mod silence;
+pub(crate) mod system;
+#[cfg(test)]
+mod tests;

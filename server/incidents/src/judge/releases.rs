@@ -1,0 +1,81 @@
+//! Ties a finding to the deploy that brought it and to the rollback that ended it, by each version's own figures.
+use super::deploys::Deploy;
+use super::figures::{Micros, during};
+use super::findings::{FIRST, Finding, Measure};
+use super::rules::{BAD_MIN, Bad, FACTOR, Symptom};
+use super::system::{Operations, Source, System};
+use metlog_model::time::{MINUTE, minute_of};
+use std::ops::Range;
+
+/// A version that has run well for longer than this is not blamed.
+const DEPLOY_LEAD: Micros = 10 * MINUTE;
+/// What ends within this time of a rollback ends with it.
+const NEAR_ROLLBACK: Micros = 2 * MINUTE;
+
+#[derive(Default)]
+struct Counts {
+    all: f64,
+    bad: f64,
+}
+
+/// Counts those rows of a time that a finding is about.
+fn count(finding: &Finding, operations: Option<&Operations>, time: &Range<Micros>) -> Counts {
+    let mut counts = Counts::default();
+    for (operation, minutes) in operations.into_iter().flatten() {
+        let criterion =
+            if finding.measure == Measure::Messages { Some(Bad::Failed) } else { finding.criterion(&operation.name) };
+        if let Some(criterion) = criterion.filter(|_| is_in(finding, &operation.environment)) {
+            let figures = during(minutes, time);
+            counts.all += figures.count;
+            counts.bad += criterion.count(&figures);
+        }
+    }
+    counts
+}
+
+/// Messages often name no environment.
+fn is_in(finding: &Finding, environment: &str) -> bool {
+    finding.environment.as_ref().is_none_or(|own| own == environment || own.is_empty() || environment.is_empty())
+}
+
+fn changes<'s>(system: &'s System, finding: &Finding) -> impl Iterator<Item = &'s Deploy> {
+    system.deploys.iter().filter(|deploy| deploy.service == finding.service && is_in(finding, &deploy.environment))
+}
+
+/// The deploy whose version has the finding, while the version before it does not.
+pub(crate) fn deploy<'s>(system: &'s System, finding: &Finding) -> Option<&'s Deploy> {
+    let sent = system.services.get(&finding.service)?;
+    let time = finding.first_minutes();
+    let recent =
+        changes(system, finding).filter(|it| !it.is_rollback && (time.start - DEPLOY_LEAD..time.end).contains(&it.at));
+    let versions = match (finding.measure, finding.episode.symptom) {
+        (Measure::Requests, Symptom::Failing | Symptom::Slow) if sent.source == Source::Spans => {
+            Some(&sent.requests_by_version)
+        }
+        (_, Symptom::MoreErrors) => Some(&sent.messages_by_version),
+        _ => None,
+    };
+    let Some(versions) = versions.filter(|versions| !versions.is_empty()) else {
+        // Without figures by version, only the one that ran in the first bad minute can be meant.
+        return recent.filter(|deploy| deploy.at < time.start + MINUTE).max_by_key(|deploy| deploy.at);
+    };
+    let is_worse = |deploy: &&Deploy| {
+        let [old, new] = [&deploy.from, &deploy.to].map(|version| count(finding, versions.get(version), &time));
+        new.bad >= BAD_MIN && (old.bad < BAD_MIN || new.bad / new.all >= FACTOR * old.bad / old.all)
+    };
+    recent.filter(is_worse).min_by_key(|deploy| deploy.at)
+}
+
+/// The rollback with which a finding ended.
+pub(crate) fn rollback<'s>(system: &'s System, finding: &Finding) -> Option<&'s Deploy> {
+    let until = finding.episode.until?;
+    let requests = &system.services.get(&finding.service)?.requests;
+    // An episode ends with a minute of good requests. In a quiet service, a minute without requests or with a stray
+    // error puts that off, so an earlier rollback counts too, unless the requests after it stayed bad.
+    let has_helped = |at: Micros| {
+        let is_in_time = (finding.episode.since.max(until - FIRST)..until).contains(&at);
+        let has_figures = finding.measure == Measure::Requests && !finding.outcomes.is_empty();
+        is_in_time && has_figures && count(finding, Some(requests), &(at + MINUTE..minute_of(until))).bad < BAD_MIN
+    };
+    changes(system, finding).find(|it| it.is_rollback && ((it.at - until).abs() <= NEAR_ROLLBACK || has_helped(it.at)))
+}

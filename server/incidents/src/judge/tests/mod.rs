@@ -1,0 +1,68 @@
+//! The rules' tests, and what they share.
+mod changes;
+mod recording;
+mod scenarios;
+mod shop;
+
+use super::deploys::Deploy;
+use super::figures::{Micros, Minutes};
+use super::incidents::{Diagnosis, Trouble};
+use super::system::Operation;
+use recording::Recording;
+
+/// SplitMix64.
+#[derive(Clone)]
+struct Random(u64);
+
+impl Random {
+    /// Above 0 and below 1.
+    fn next(&mut self) -> f64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (((mixed ^ (mixed >> 31)) >> 11) as f64 + 0.5) / (1_u64 << 53) as f64
+    }
+
+    fn chance(&mut self, share: f64) -> bool {
+        self.next() < share
+    }
+
+    /// Log-normal around a median.
+    fn ms(&mut self, median: f64, spread: f64) -> f64 {
+        let normal = (-2.0 * self.next().ln()).sqrt() * (std::f64::consts::TAU * self.next()).cos();
+        median * (spread * normal).exp()
+    }
+
+    /// The time to the next of independent requests.
+    fn pause(&mut self, per_second: f64) -> Micros {
+        (-self.next().ln() / per_second * 1e6) as Micros
+    }
+}
+
+/// The requests to one operation of the service `api`.
+fn requests<'r>(recording: &'r mut Recording, name: &str) -> &'r mut Minutes {
+    let operation = Operation { name: name.to_owned(), ..Operation::default() };
+    recording.system.services.entry("api".to_owned()).or_default().requests.entry(operation).or_default()
+}
+
+fn deploy(service: &str, at: Micros) -> Deploy {
+    Deploy { service: service.to_owned(), at, from: "1".to_owned(), to: "2".to_owned(), ..Deploy::default() }
+}
+
+/// Each incident as `origins > effects + companions`, in the order of their names.
+fn found(recording: &Recording) -> Vec<String> {
+    let system = &recording.system;
+    let names = |troubles: &[Trouble], mark: &str| -> String {
+        troubles.iter().map(|trouble| format!(" {mark}{}", system.name(&trouble.node))).collect()
+    };
+    let words = |incident: Diagnosis| {
+        let origin = &incident.origins[0];
+        let deploy = if incident.deploy(system).is_some() { " deployed" } else { "" };
+        let over = if incident.until().is_some() { " over" } else { "" };
+        let others = names(&incident.effects, "> ") + &names(&incident.companions, "+ ");
+        format!("{:?}{}{deploy}{others}{over}", origin.symptoms(), names(&incident.origins, ""))
+    };
+    let mut all = Vec::from_iter(recording.incidents().into_iter().map(words));
+    all.sort();
+    all
+}

@@ -1,0 +1,167 @@
+//! Random traffic, and the incidents that the rules must find in it, or must not. The rules are statistical, so a share
+//! of the seeds must pass all scenarios. `METLOG_SCENARIO_SEEDS=1000..1300` chooses others.
+use super::recording::{Recording, record};
+use super::shop::Fault::{Dead, Fails, LacksCpu, Repeated, Slow, SlowNetwork};
+use super::shop::{Fault, Shop};
+use super::{Random, deploy, found, requests};
+use crate::judge::figures::Micros;
+use metlog_model::time::{MINUTE, SECOND, minute_of};
+
+/// One for each second of the minute in which a fault can begin.
+const SEEDS: &str = "0..60";
+const PASSING_MIN: f64 = 0.98;
+
+/// Faults, the seconds for which they have lasted, and the incidents.
+const FAULTS: &[(&[Fault], i64, &[&str])] = &[
+    (&[Dead("Redis")], 60, &["{Failing} Redis > api > stock + nginx"]),
+    (&[Slow("Redis", 1.0)], 60, &["{Slow} Redis > api > stock + nginx"]),
+    (&[Dead("api")], 180, &["{Silent} api > mailer > stock + nginx"]),
+    (&[Dead("stock")], 120, &["{Silent} stock > api + nginx"]),
+    // Failing calls are named before their callee is missed.
+    (&[Dead("stock")], 30, &["{Failing} stock > api + nginx"]),
+    // One bad host of eight.
+    (&[Fails("api", 0.125)], 120, &["{Failing} api + nginx"]),
+    (&[Dead("cron")], 60, &[]),
+    (&[Dead("cron")], 180, &["{Silent} cron"]),
+    (&[Fails("cron", 1.0)], 60, &[]),
+    (&[SlowNetwork("stock")], 120, &["{Slow} stock > api + nginx"]),
+    (&[LacksCpu("api")], 120, &["{Slow} api + nginx"]),
+    (&[Repeated("Redis")], 120, &["{Slow} stock > api + nginx"]),
+    (&[Fails("mailer", 0.5), Slow("PostgreSQL", 1.0)], 120, &["{Failing} mailer", "{Slow} PostgreSQL > api + nginx"]),
+    (&[Dead("cron"), Fails("Redis", 0.5)], 240, &["{Failing} Redis > api > stock + nginx", "{Silent} cron"]),
+    // An incident does not become its own baseline.
+    (&[Slow("api", 1.0), Fails("api", 0.2)], 6_000, &["{Failing, Slow} api + nginx"]),
+    (&[Dead("cron")], 3_000, &["{Silent} cron"]),
+];
+
+/// The scenarios of one seed, and what went wrong in them.
+struct Trial {
+    seed: u64,
+    mistakes: Vec<String>,
+}
+
+impl Trial {
+    #[track_caller]
+    fn expect(&mut self, recording: &Recording, expected: &[&str]) {
+        let found = found(recording);
+        if found != expected {
+            let line = std::panic::Location::caller().line();
+            self.mistakes.push(format!("seed {}, line {line}: {found:?} instead of {expected:?}", self.seed));
+        }
+    }
+
+    fn expect_near(&mut self, time: Option<Micros>, expected: Micros, tolerance: Micros) {
+        if time.is_none_or(|time| (time - expected).abs() > tolerance) {
+            self.mistakes.push(format!("seed {}: at {time:?} instead of {expected}", self.seed));
+        }
+    }
+
+    fn lasting_faults(&mut self, healthy: &Shop) {
+        for (faults, seconds, expected) in FAULTS {
+            let recording = healthy.after(seconds * SECOND, faults).recording;
+            self.expect(&recording, expected);
+            recording.incidents().iter().for_each(|it| self.expect_near(Some(it.since()), healthy.now(), 2 * MINUTE));
+        }
+        for (fault, expected) in [
+            (Fails("stock", 0.3), "{Failing} stock deployed > api + nginx"),
+            (Slow("stock", 0.5), "{Slow} stock deployed > api + nginx"),
+        ] {
+            let mut recording = healthy.after(MINUTE, &[fault]).recording;
+            recording.system.deploys.push(deploy("stock", healthy.now()));
+            self.expect(&recording, &[expected]);
+        }
+    }
+
+    fn recoveries(&mut self, healthy: &Shop) {
+        let broken = healthy.after(8 * MINUTE, &[Fails("stock", 0.1), Slow("stock", 0.3)]);
+        let mended = broken.after(5 * MINUTE, &[]).recording;
+        self.expect(&mended, &["{Failing, Slow} stock > api + nginx over"]);
+        self.expect_near(
+            mended.incidents().first().and_then(|it| it.origins[0].until()).map(minute_of),
+            minute_of(broken.now()),
+            MINUTE,
+        );
+
+        let mut resumed = healthy.after(10 * MINUTE, &[Dead("cron")]).after(2 * MINUTE, &[]).recording;
+        self.expect(&resumed, &["{Silent} cron over"]);
+        resumed.system.is_partial = true;
+        self.expect(&resumed, &[]);
+    }
+
+    fn earlier_events(&mut self, healthy: &Shop) {
+        let slow = Slow("PostgreSQL", 1.0);
+        let both = healthy.after(20 * MINUTE, &[slow]).after(2 * MINUTE, &[slow, Fails("api", 0.3)]);
+        self.expect(&both.recording, &["{Failing} api + nginx", "{Slow} PostgreSQL > api + nginx"]);
+
+        let mut recording = healthy.after(2 * MINUTE, &[Dead("Redis")]).recording;
+        recording.system.deploys = vec![deploy("api", healthy.now()), deploy("stock", healthy.now() - 8 * MINUTE)];
+        self.expect(&recording, &["{Failing} Redis > api > stock + nginx"]);
+
+        let outage = |shop: &Shop| shop.after(4 * MINUTE, &[Dead("mailer")]).after(11 * MINUTE, &[]);
+        let third = outage(&outage(healthy)).after(2 * MINUTE, &[Dead("mailer")]);
+        self.expect(&third.recording, &["{Silent} mailer", "{Silent} mailer over", "{Silent} mailer over"]);
+    }
+
+    /// A single service with this rate at each time, of which a share fails. Nothing may be found at any time.
+    #[track_caller]
+    fn expect_calm(&mut self, rate: impl Fn(Micros) -> f64, failing: f64, ms: impl Fn(&mut Random, Micros) -> f64) {
+        let mut random = Random(self.seed);
+        let mut recording = Recording::default();
+        let mut at = 0;
+        for end in (7 * MINUTE..180 * MINUTE).step_by(433 * SECOND as usize) {
+            let minutes = requests(&mut recording, "");
+            // Thinning gives a rate that varies, up to 5 a second.
+            while at < end {
+                if random.chance(rate(at) / 5.0) {
+                    record(minutes, at, ms(&mut random, at), random.chance(failing));
+                }
+                at += random.pause(5.0);
+            }
+            recording.system.observed = 0..end;
+            self.expect(&recording, &[]);
+        }
+    }
+
+    fn healthy_traffic(&mut self) {
+        self.expect_calm(|_| 3.0, 0.002, |random, _| random.ms(30.0, 0.5));
+        self.expect_calm(|_| 3.0, 0.03, |random, _| random.ms(30.0, 1.5));
+        self.expect_calm(|_| 1.0, 0.0, |random, _| if random.chance(0.05) { 900.0 } else { 5.0 });
+        // Bursts and batches.
+        let ms = |random: &mut Random, _| random.ms(30.0, 0.7);
+        for (busy, every) in [(1, 7), (10, 60), (20, 30)] {
+            self.expect_calm(|at| if (at / MINUTE + 2) % every >= every - busy { 5.0 } else { 0.0 }, 0.01, ms);
+        }
+        self.expect_calm(|at| if (70..110).contains(&(at / MINUTE)) { 2.0 } else { 0.0 }, 0.01, ms);
+        self.expect_calm(|at| if at / MINUTE % 20 == 9 { 5.0 } else { 0.1 }, 0.01, ms);
+        // The steepest hours of a day whose night has a hundredth of its peak, and half its latency.
+        for direction in [-1.0, 1.0] {
+            let load = |at: Micros| (0.5 + direction * (at as f64 / (180 * MINUTE) as f64 - 0.5)).powi(2).max(0.01);
+            self.expect_calm(|at| 3.0 * load(at), 0.005, |random, at| random.ms(40.0 + 20.0 * load(at), 0.5));
+        }
+        for per_hour in [3.0, 15.0, 90.0] {
+            self.expect_calm(|_| per_hour / 3_600.0, 0.03, |random, _| random.ms(200.0, 1.0));
+        }
+    }
+}
+
+#[test]
+fn nearly_all_seeds_pass_every_scenario() {
+    let seeds = std::env::var("METLOG_SCENARIO_SEEDS").unwrap_or_else(|_| SEEDS.to_owned());
+    let (first, end) = seeds.split_once("..").unwrap();
+    let [first, end]: [u64; 2] = [first, end].map(|seed| seed.parse().unwrap());
+    let mut passed = 0;
+    for seed in first..end {
+        let mut trial = Trial { seed, mistakes: Vec::new() };
+        let healthy = Shop::new(seed).after(60 * MINUTE + (seed % 60) as i64 * SECOND, &[]);
+        trial.lasting_faults(&healthy);
+        trial.recoveries(&healthy);
+        trial.earlier_events(&healthy);
+        trial.healthy_traffic();
+        match trial.mistakes.first() {
+            Some(mistake) => println!("{mistake}"),
+            None => passed += 1,
+        }
+    }
+    println!("{passed} of the seeds {seeds} passed");
+    assert!(f64::from(passed) >= PASSING_MIN * (end - first) as f64);
+}

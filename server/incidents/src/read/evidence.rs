@@ -1,0 +1,185 @@
+//! What an incident's sentence says beyond its figures: the error of failing calls, a host or a tenant that stands out,
+//! a new exception. Each takes a query over the first minutes of the incident, so it does not change once those are
+//! over.
+use super::traces;
+use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
+use crate::judge::figures::Micros;
+use crate::judge::findings::{Finding, Measure};
+use crate::judge::rules::{Bad, Symptom};
+use crate::judge::system::{Peer, Source, System};
+use crate::requests::{ACCESS_MS, ACCESSES, FAILED_ACCESSES, REQUESTS};
+use crate::version::ENVIRONMENT_OF_SPAN;
+use futures::try_join;
+use metlog_filter::term;
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_model::time::MINUTE;
+
+/// Maximum length of an error's text.
+const ERROR_CHARS_MAX: usize = 80;
+/// Where a span or a message names its host, the narrowest first.
+pub(crate) const HOST_KEYS: [&str; 4] = ["k8s.pod.name", "host.name", "service.instance.id", "hostname"];
+/// Keys with these words tell how a request ended, or repeat its route or its deploy.
+const UNINFORMATIVE: &str = "status|error|exception|response|state|result|outcome|route|method|version|process|thread";
+/// A value stands out if it has this share of the bad requests, and at most this share of all.
+const BAD_SHARE_MIN: f64 = 0.8;
+const ALL_SHARE_MAX: f64 = 0.6;
+/// Fewer requests often share a value by chance.
+const COUNT_MIN: f64 = 10.0;
+/// Of more requests, a sample is compared.
+const REQUESTS_MAX: f64 = 20_000.0;
+/// So many of a finding's operations are compared, and so many of their most frequent values.
+const OPERATIONS_MAX: usize = 20;
+const VALUES_MAX: usize = 300;
+
+#[derive(Debug, Default)]
+pub(crate) struct Evidence {
+    /// What most failed calls say.
+    pub(crate) error: Option<String>,
+    pub(crate) attribute: Option<Attribute>,
+    pub(crate) exception: Option<NewException>,
+}
+
+/// The requests that have one value. An empty key stands for all requests.
+#[derive(Debug, Clone)]
+pub(crate) struct Attribute {
+    pub(crate) key: String,
+    pub(crate) value: String,
+    good: f64,
+    bad: f64,
+}
+
+/// An exception is new if it did not occur from `start` on.
+pub(crate) async fn read(
+    warehouse: &dyn Warehouse,
+    system: &System,
+    finding: &Finding,
+    start: Micros,
+) -> Result<Evidence, Error> {
+    let has_errors = matches!(finding.episode.symptom, Symptom::Failing | Symptom::MoreErrors);
+    if let Measure::Calls(peer) = finding.measure {
+        let error = if has_errors { error(warehouse, &system.peers[peer], finding).await? } else { None };
+        return Ok(Evidence { error, ..Evidence::default() });
+    }
+    // Its first occurrences may be too few to begin the episode.
+    let mut time = finding.first_minutes();
+    time.start -= 2 * MINUTE;
+    let exception = async {
+        if has_errors && time.start > start {
+            warehouse.new_exception(finding.service.clone(), time, start).await
+        } else {
+            Ok(None)
+        }
+    };
+    let (attributes, exception) = try_join!(attributes(warehouse, system, finding), exception)?;
+    Ok(Evidence { error: None, attribute: outstanding(&attributes).cloned(), exception })
+}
+
+async fn error(warehouse: &dyn Warehouse, peer: &Peer, finding: &Finding) -> Result<Option<String>, Error> {
+    let failed =
+        format!("{} and service = {} and status = 'error'", within(&finding.first_minutes()), string(&finding.service));
+    let sql = format!(
+        "select left(coalesce(nullif(attribute_values(events, 'exception.message')[1], ''), \
+           nullif(status_message, ''), \
+           'HTTP ' || coalesce(attributes['http.response.status_code'], attributes['http.status_code']), \
+           attributes['error.type'], attribute_values(events, 'exception.type')[1], ''), {ERROR_CHARS_MAX}) as said, \
+           count(*) as n \
+         from ({}) group by 1 order by n desc, said limit 2",
+        peer.spans(&failed)
+    );
+    let texts = select(warehouse, sql, |row| row.text("said")).await?;
+    Ok(texts.iter().find_map(|text| text.lines().next().map(str::to_owned)))
+}
+
+/// The most frequent values of the bad requests. Only operations that have any are compared.
+async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Finding) -> Result<Vec<Attribute>, Error> {
+    let mut operations = finding.worst_operations();
+    operations.truncate(if finding.main_operation().is_some() { 1 } else { OPERATIONS_MAX });
+    let sent = system.services.get(&finding.service).filter(|_| finding.measure == Measure::Requests);
+    let Some((sent, (_, worst))) = sent.zip(operations.first()) else { return Ok(Vec::new()) };
+    let time = within(&finding.first_minutes());
+    let own = |table: Table, requests: &str| {
+        condition(table, &format!("{} {requests}", term("service", "=", &finding.service)))
+    };
+    let pairs = match sent.source {
+        Source::Timer(_) => return Ok(Vec::new()),
+        Source::AccessLog => format!(
+            "select {} as is_bad, unnest(['', 'hostname']) as key, unnest(['', hostname]) as value \
+             from messages where {time} and {}",
+            match worst.criterion {
+                Bad::Failed => format!("coalesce({}, false)", condition(Table::Messages, FAILED_ACCESSES)?),
+                Bad::SlowerThan(limit) => format!("{ACCESS_MS} > {limit}"),
+            },
+            own(Table::Messages, ACCESSES)?
+        ),
+        Source::Spans => format!(
+            "select case {}end as is_bad, \
+               unnest(array_concat([''], map_keys(attributes), map_keys(resource_attributes))) as key, \
+               unnest(array_concat([''], map_values(attributes), map_values(resource_attributes))) as value \
+             from spans where {time} and {} and {ENVIRONMENT_OF_SPAN} = {} and {}",
+            String::from_iter(operations.iter().map(|(name, outcome)| {
+                format!("when {} then {} ", traces::has_name(finding, name), traces::is_bad(outcome.criterion))
+            })),
+            own(Table::Spans, REQUESTS)?,
+            string(finding.environment.as_deref().unwrap_or_default()),
+            some_traces(REQUESTS_MAX, operations.iter().map(|(_, outcome)| outcome.stored).sum())
+        ),
+    };
+    let sql = format!(
+        "select key, value, count(*) filter (where not is_bad) as good, count(*) filter (where is_bad) as bad \
+         from ({pairs}) group by 1, 2 order by bad desc, key, value limit {VALUES_MAX}"
+    );
+    select(warehouse, sql, |row| {
+        Ok(Attribute {
+            key: row.text("key")?,
+            value: row.text("value")?,
+            good: row.number("good")?,
+            bad: row.number("bad")?,
+        })
+    })
+    .await
+}
+
+/// The value that sets the bad requests apart. A host comes first, since many other values follow from it.
+fn outstanding(attributes: &[Attribute]) -> Option<&Attribute> {
+    let all = attributes.iter().find(|it| it.key.is_empty() && it.good >= COUNT_MIN)?;
+    let stands_out = |it: &&Attribute| {
+        let is_informative = !it.value.is_empty() && !UNINFORMATIVE.split('|').any(|word| it.key.contains(word));
+        // A value that nearly all requests have now, such as the only pod after a restart, sets nothing apart.
+        let is_minority = it.good + it.bad <= ALL_SHARE_MAX * (all.good + all.bad);
+        is_informative && is_minority && it.bad >= COUNT_MIN.max(BAD_SHARE_MIN * all.bad)
+    };
+    let rank =
+        |it: &&Attribute| (HOST_KEYS.iter().position(|key| *key == it.key).unwrap_or(HOST_KEYS.len()), it.good as u64);
+    attributes.iter().filter(stands_out).min_by_key(rank)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_named_only_if_others_do_well() {
+        let named = |key: &str, values: &[(&str, f64, f64)]| {
+            let attribute = |key: &str, (value, good, bad): (&str, f64, f64)| Attribute {
+                key: key.into(),
+                value: value.into(),
+                good,
+                bad,
+            };
+            let mut all =
+                vec![attribute("", ("", values.iter().map(|it| it.1).sum(), values.iter().map(|it| it.2).sum()))];
+            all.extend(values.iter().map(|value| attribute(key, *value)));
+            outstanding(&all).map(|it| it.value.clone())
+        };
+        assert_eq!(named("host.name", &[("a", 299.0, 1.0), ("b", 150.0, 150.0), ("c", 298.0, 2.0)]).unwrap(), "b");
+        assert_eq!(named("host.name", &[("a", 210.0, 90.0), ("b", 150.0, 150.0)]), None);
+        assert_eq!(named("host.name", &[("a", 150.0, 150.0)]), None, "it is the only host");
+        assert_eq!(named("host.name", &[("a", 296.0, 4.0), ("b", 300.0, 0.0)]), None, "it may be chance");
+        assert_eq!(
+            named("http.status_code", &[("200", 300.0, 0.0), ("500", 0.0, 50.0)]),
+            None,
+            "it is the failure itself"
+        );
+    }
+}

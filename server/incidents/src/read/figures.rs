@@ -1,0 +1,88 @@
+//! The query for figures by minute. It has one aggregate over the rows, in which the time range appears only as a
+//! predicate, so the engine's cache of aggregates serves it for all objects that it has read before. Other objects are
+//! answered from their stored tallies, as long as the keys are among those that the warehouse's writer tallies by.
+use super::operations::Chosen;
+use super::warehouse::{Error, Row};
+use crate::judge::figures::{Bin, Figures, Micros};
+use crate::judge::system::{Operation, Operations};
+use crate::version::ENVIRONMENT_OF_SPAN;
+use metlog_model::time::SECOND;
+
+/// The columns that [`sql`] needs, for a span. Its name and duration count only if it meets a condition.
+pub(super) fn of_span(is_timed: &str, chosen: &Chosen) -> String {
+    format!(
+        "service, {ENVIRONMENT_OF_SPAN} as environment, case when {is_timed} then {} else '' end as span_name, \
+         timestamp, coalesce(1.0 / nullif(sampling_probability, 0.0), 1.0) as weight, status = 'error' as is_error, \
+         duration_nanos, ({is_timed}) as is_timed",
+        chosen.span_name()
+    )
+}
+
+/// The same but `service` and `environment` for a message, given SQL for whether it is an error, and for its duration.
+pub(super) fn of_message(is_error: &str, nanos: Option<&str>) -> String {
+    let nanos = nanos.unwrap_or("cast(null as bigint)");
+    format!(
+        "'' as span_name, timestamp, 1.0 as weight, ({is_error}) as is_error, \
+         {nanos} as duration_nanos, true as is_timed"
+    )
+}
+
+/// A row for each bucket of time, service, environment, operation and combination of further `keys`. `rows` is a query
+/// with these, and the columns of [`of_span`] or [`of_message`]. Each row also has the time of its `first_success`.
+pub(super) fn sql(rows: &str, keys: &[&str], chosen: &Chosen, bucket: Micros) -> String {
+    let keys = [&["service", "environment"], keys].concat().join(", ");
+    let seconds = bucket / SECOND;
+    let bins = format!(
+        "select {keys}, span_name, time_bucket(interval '{seconds} seconds', timestamp) as at, \
+           case when is_timed then duration_bucket(duration_nanos) end as bin, sum(weight) as n, \
+           sum(weight) filter (where is_error) as errors, count(*) as stored, \
+           count(*) filter (where is_error) as stored_errors, avg(duration_nanos) / 1e6 as mean, \
+           min(timestamp) as earliest, max(timestamp) as latest, \
+           min(timestamp) filter (where not is_error) as first_success \
+         from ({rows}) group by {keys}, span_name, at, bin"
+    );
+    let sums = "sum(n) as n, sum(errors) as errors, sum(stored) as stored, sum(stored_errors) as stored_errors, \
+         min(earliest) as earliest, max(latest) as latest, min(first_success) as first_success";
+    let by_operation = format!(
+        "select {keys}, {} as operation, at, bin, {sums}, round(sum(mean * stored) / sum(stored), 6) as mean \
+         from ({bins}) group by {keys}, operation, at, bin",
+        chosen.operation()
+    );
+    format!(
+        "select {keys}, operation, at, {sums}, \
+           string_agg(concat(mean, ':', n), ' ') filter (where bin is not null) as bins \
+         from ({by_operation}) group by {keys}, operation, at"
+    )
+}
+
+/// A row of [`sql`].
+pub(super) struct Counted {
+    pub(super) service: String,
+    pub(super) operation: Operation,
+    pub(super) at: Micros,
+    pub(super) figures: Figures,
+}
+
+impl Counted {
+    pub(super) fn from_row(row: &Row<'_>) -> Result<Counted, Error> {
+        let bin = |text: &str| {
+            let (ms, count) = text.split_once(':')?;
+            Some(Bin { ms: ms.parse().ok()?, count: count.parse().ok()? })
+        };
+        let figures = Figures {
+            count: row.number("n")?,
+            errors: row.number("errors")?,
+            stored: row.number("stored")?,
+            stored_errors: row.number("stored_errors")?,
+            first: row.time("earliest")?,
+            last: row.time("latest")?,
+            bins: row.text("bins")?.split(' ').filter_map(bin).collect(),
+        };
+        let operation = Operation { environment: row.text("environment")?, name: row.text("operation")? };
+        Ok(Counted { service: row.text("service")?, operation, at: row.time("at")?, figures })
+    }
+
+    pub(super) fn add_to(&self, operations: &mut Operations) {
+        operations.entry(self.operation.clone()).or_default().entry(self.at).or_default().add(&self.figures);
+    }
+}

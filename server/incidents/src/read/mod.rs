@@ -1,0 +1,13 @@
+//! The queries, which all go through a `warehouse`.
+//!
+//! `system` reads the `figures` of all services by minute: of their `operations`, `peers`, `queues` and `timers`.
+//! `traces` and `evidence` run only if something is wrong, and read only its first minutes.
+pub(crate) mod evidence;
+mod figures;
+mod operations;
+pub(crate) mod peers;
+mod queues;
+pub(crate) mod system;
+mod timers;
+pub(crate) mod traces;
+pub(crate) mod warehouse;

@@ -1,0 +1,58 @@
+//! How long jobs waited in queues: from the start of a producer's span to that of the consumer's span below it.
+use super::warehouse::{Error, Warehouse, select, some_traces, within};
+use crate::judge::figures::{Figures, Micros};
+use crate::judge::system::{Operation, System};
+use crate::version::ENVIRONMENT_OF_SPAN;
+use metlog_model::time::minute_of;
+use std::collections::HashMap;
+use std::ops::Range;
+
+/// Of more producers' and consumers' spans, a sample is read.
+const SPANS_MAX: f64 = 20_000.0;
+
+/// A job's way into its queue, or out of it.
+struct Passage {
+    job: String,
+    is_consumer: bool,
+    service: String,
+    operation: Operation,
+    at: Micros,
+}
+
+/// `spans` is the number of producers' and consumers' spans in that time.
+pub(super) async fn add_waits(
+    warehouse: &dyn Warehouse,
+    system: &mut System,
+    time: &Range<Micros>,
+    spans: f64,
+) -> Result<(), Error> {
+    // A job that is delivered again has waited only until its first delivery.
+    let sql = format!(
+        "select concat(trace_id, case when kind = 'producer' then span_id else parent_span_id end) as job, \
+           kind = 'consumer' as is_consumer, service, {ENVIRONMENT_OF_SPAN} as environment, name, min(timestamp) as at \
+         from spans where {} and kind in ('producer', 'consumer') and {} group by 1, 2, 3, 4, 5",
+        within(time),
+        some_traces(SPANS_MAX, spans)
+    );
+    let passages = select(warehouse, sql, |row| {
+        let operation = Operation { environment: row.text("environment")?, name: row.text("name")? };
+        Ok(Passage {
+            job: row.text("job")?,
+            is_consumer: row.flag("is_consumer")?,
+            service: row.text("service")?,
+            operation,
+            at: row.time("at")?,
+        })
+    });
+    let (taken, sent): (Vec<_>, Vec<_>) = passages.await?.into_iter().partition(|passage| passage.is_consumer);
+    let sent: HashMap<String, Micros> = sent.into_iter().map(|passage| (passage.job, passage.at)).collect();
+    for Passage { job, service, mut operation, at, .. } in taken.into_iter().filter(|it| it.at < system.observed.end) {
+        let Some((sent_at, service)) = sent.get(&job).zip(system.services.get_mut(&service)) else { continue };
+        if !service.requests.contains_key(&operation) {
+            operation.name.clear();
+        }
+        let wait = Figures::from_row(at, (at - sent_at).max(0) as f64 / 1e3, false);
+        service.waits.entry(operation).or_default().entry(minute_of(at)).or_default().add(&wait);
+    }
+    Ok(())
+}

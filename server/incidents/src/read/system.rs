@@ -1,0 +1,242 @@
+//! Reads all services' spans, calls, messages, access logs and request timers.
+//!
+//! Each query is grouped by minute, and its range begins and ends at whole hours. So it is the same from one time to
+//! the next, and the engine's cache of aggregates leaves only new objects to be read.
+use super::figures::{self, Counted};
+use super::operations::Chosen;
+use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
+use super::{peers, queues, timers};
+use crate::judge::activity::{Seen, Sender};
+use crate::judge::deploys::{self, Deploy};
+use crate::judge::figures::{Figures, Micros};
+use crate::judge::rules;
+use crate::judge::system::{Operation, Operations, Source, System};
+use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS, access_nanos};
+use crate::version;
+use futures::try_join;
+use metlog_filter::service::OF_MESSAGE;
+use metlog_model::table::Table;
+use metlog_model::time::{HOUR, MINUTE, minute_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// The past that is read is twice the time range, within these limits, and back to a whole hour.
+const PAST_MIN: Micros = 2 * HOUR;
+const PAST_MAX: Micros = 6 * HOUR;
+/// To notice a slowdown that fills all of that, a glimpse of this length is taken this long before it.
+const GLIMPSE: Micros = 10 * MINUTE;
+const GLIMPSES: [Micros; 2] = [3 * HOUR, 12 * HOUR];
+
+pub(crate) struct Observed {
+    pub(crate) system: System,
+    /// From when rows were read.
+    pub(crate) start: Micros,
+    /// Those of the time range; `None` if it reaches back further than what was read.
+    pub(crate) deploys: Option<Vec<Deploy>>,
+}
+
+/// A minute of one version's spans or messages.
+struct Versioned {
+    counted: Counted,
+    version: String,
+    is_request: bool,
+}
+
+impl Versioned {
+    fn from_row(row: &Row<'_>) -> Result<Versioned, Error> {
+        Ok(Versioned {
+            counted: Counted::from_row(row)?,
+            version: row.text("version")?,
+            is_request: row.flag("is_request")?,
+        })
+    }
+
+    fn add_to(&self, versions: &mut BTreeMap<String, Operations>) {
+        if !self.version.is_empty() {
+            self.counted.add_to(versions.entry(self.version.clone()).or_default());
+        }
+    }
+}
+
+pub(crate) async fn read(warehouse: &dyn Warehouse, range: &Range<Micros>, now: Micros) -> Result<Observed, Error> {
+    let before = (2 * range.start - range.end).max(range.start.min(0));
+    let end = range.end.min(now);
+    let start = (end - (end - before).clamp(PAST_MIN, PAST_MAX)).div_euclid(HOUR) * HOUR;
+    // Only a range in the past has rows after its end.
+    let time = start..if end == now { end.div_euclid(HOUR) * HOUR + HOUR } else { end };
+    let in_time = within(&time);
+    let is_request = condition(Table::Spans, REQUESTS)?;
+    let (requests, calls) =
+        try_join!(Chosen::read(warehouse, &time, &is_request), Chosen::read(warehouse, &time, peers::CALLS))?;
+    let (mut spans, mut messages, mut accesses, mut peers, timers) = try_join!(
+        select(warehouse, of_spans(&in_time, &requests)?, Versioned::from_row),
+        select(warehouse, of_messages(&in_time)?, Versioned::from_row),
+        select(warehouse, of_accesses(&in_time)?, Counted::from_row),
+        peers::read(warehouse, &in_time, None, &calls, MINUTE),
+        timers::read(warehouse, &in_time),
+    )?;
+    // A sender's clock may be ahead.
+    spans.retain(|row| row.counted.at < end);
+    messages.retain(|row| row.counted.at < end);
+    accesses.retain(|row| row.at < end);
+    for operations in peers.iter_mut().flat_map(|peer| peer.calls.values_mut()) {
+        operations.values_mut().for_each(|minutes| minutes.retain(|at, _| *at < end));
+    }
+
+    let deploys_from = |from: Micros| deploys::between(&senders(&spans, from), &senders(&messages, from), from);
+    let mut system = System { peers, deploys: deploys_from(start), ..System::default() };
+    add_rows(&mut system, &spans, &messages, &accesses);
+    timers::add(warehouse, &mut system.services, &timers, end);
+    system.observed = first_row(&system, &spans).min(end)..end;
+    if requests.jobs > 0.0 && calls.jobs > 0.0 {
+        queues::add_waits(warehouse, &mut system, &time, requests.jobs + calls.jobs).await?;
+    }
+    add_better_past(warehouse, &mut system, &requests, start).await?;
+    system.is_partial = warehouse.is_partial();
+
+    let mut deploys = deploys_from(before);
+    deploys.retain(|deploy| deploy.at >= range.start);
+    Ok(Observed { system, start, deploys: (before >= start).then_some(deploys) })
+}
+
+fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned], accesses: &[Counted]) {
+    for row in spans {
+        let sent = system.services.entry(row.counted.service.clone()).or_default();
+        if row.is_request {
+            row.counted.add_to(&mut sent.requests);
+            row.add_to(&mut sent.requests_by_version);
+        }
+    }
+    for row in messages {
+        let sent = system.services.entry(row.counted.service.clone()).or_default();
+        sent.messages.entry(row.counted.at).or_default().add(&row.counted.figures);
+        row.add_to(&mut sent.messages_by_version);
+    }
+    for row in accesses {
+        let sent = system.services.entry(row.service.clone()).or_default();
+        if sent.requests.is_empty() || sent.source == Source::AccessLog {
+            sent.source = Source::AccessLog;
+            row.add_to(&mut sent.requests);
+        }
+    }
+}
+
+fn first_row(system: &System, spans: &[Versioned]) -> Micros {
+    let series = system.services.values().flat_map(|sent| sent.requests.values().chain([&sent.messages]));
+    let firsts =
+        series.filter_map(|minutes| minutes.values().next()).chain(spans.iter().map(|row| &row.counted.figures));
+    firsts.map(|figures| figures.first).min().unwrap_or(Micros::MAX)
+}
+
+/// Reads further back for the operations that used to be far quicker than at the `start` of what was read, so that a
+/// long slowdown does not become usual.
+async fn add_better_past(
+    warehouse: &dyn Warehouse,
+    system: &mut System,
+    chosen: &Chosen,
+    start: Micros,
+) -> Result<(), Error> {
+    let mut recent: BTreeMap<(String, Operation), Figures> = BTreeMap::new();
+    for (service, sent) in system.services.iter().filter(|(_, sent)| sent.source == Source::Spans) {
+        for (operation, minutes) in &sent.requests {
+            let early = minutes.range(start + GLIMPSE..start + HOUR).map(|(_, figures)| figures);
+            recent.insert((service.clone(), operation.clone()), Figures::sum(early));
+        }
+    }
+    recent.retain(|_, figures| figures.stored > 0.0);
+    let key = |row: &Versioned| (row.counted.service.clone(), row.counted.operation.clone());
+    for from in GLIMPSES.map(|earlier| start - earlier) {
+        if recent.is_empty() {
+            break;
+        }
+        let mut slowed: BTreeMap<(String, Operation), Figures> = BTreeMap::new();
+        let glimpse =
+            select(warehouse, of_spans(&within(&(from..from + GLIMPSE)), chosen)?, Versioned::from_row).await?;
+        for row in glimpse.iter().filter(|row| row.is_request) {
+            slowed.entry(key(row)).or_default().add(&row.counted.figures);
+        }
+        slowed.retain(|key, once| recent.get(key).is_some_and(|now| rules::is_far_slower(now, once)));
+        if slowed.is_empty() {
+            continue;
+        }
+        recent.retain(|key, _| !slowed.contains_key(key));
+        let services = one_of("service", BTreeSet::from_iter(slowed.keys().map(|(service, _)| service)));
+        let sql = of_spans(&format!("{} and {services}", within(&(from..start))), chosen)?;
+        let mut past = select(warehouse, sql, Versioned::from_row).await?;
+        past.retain(|row| slowed.contains_key(&key(row)));
+        system.deploys.extend(deploys::between(&senders(&past, from), &[], from));
+        add_rows(system, &past, &[], &[]);
+    }
+    Ok(())
+}
+
+fn of_spans(wanted: &str, chosen: &Chosen) -> Result<String, Error> {
+    let is_request = condition(Table::Spans, REQUESTS)?;
+    let columns = figures::of_span(&is_request, chosen);
+    let rows = format!(
+        "select {} as raw_version, {is_request} as is_request, {columns} from spans where {wanted}",
+        version::OF_SPAN
+    );
+    Ok(by_version(&rows, chosen))
+}
+
+fn of_messages(time: &str) -> Result<String, Error> {
+    let rows = format!(
+        "select {OF_MESSAGE} as service, {} as environment, {} as raw_version, false as is_request, {} \
+         from messages where {time}",
+        version::environment_of_message(),
+        version::of_message(),
+        figures::of_message(&condition(Table::Messages, ERRORS)?, None)
+    );
+    Ok(by_version(&rows, &Chosen::default()))
+}
+
+/// Access logs have a query of their own, since their durations are in no stored tally.
+fn of_accesses(time: &str) -> Result<String, Error> {
+    let rows = format!(
+        "select {OF_MESSAGE} as service, '' as environment, {} from messages where {time} and {}",
+        figures::of_message(&condition(Table::Messages, FAILED_ACCESSES)?, Some(&access_nanos())),
+        condition(Table::Messages, ACCESSES)?
+    );
+    Ok(figures::sql(&rows, &[], &Chosen::default(), MINUTE))
+}
+
+fn by_version(rows: &str, chosen: &Chosen) -> String {
+    let figures = figures::sql(rows, &["raw_version", "is_request"], chosen, MINUTE);
+    format!("select *, {} as version from ({figures})", version::normalised("raw_version"))
+}
+
+/// What each version sent from a time on.
+fn senders(rows: &[Versioned], from: Micros) -> Vec<Sender> {
+    let mut versions: BTreeMap<[&String; 3], BTreeMap<Micros, Seen>> = BTreeMap::new();
+    for Versioned { counted, version, .. } in rows.iter().filter(|row| row.counted.at >= minute_of(from)) {
+        let Figures { stored: count, first, last, .. } = counted.figures;
+        let seen = Seen { count, errors: 0.0, buckets: 1, busy: MINUTE, first, last };
+        let minutes = versions.entry([&counted.service, &counted.operation.environment, version]).or_default();
+        let in_same_minute = |known: &mut Seen| *known = Seen { buckets: 1, busy: MINUTE, ..known.and(seen) };
+        minutes.entry(counted.at).and_modify(in_same_minute).or_insert(seen);
+    }
+    let senders = versions.into_iter().filter_map(|(names, minutes)| {
+        let [service, environment, version] = names.map(String::clone);
+        Some(Sender { service, environment, version, period: 0, seen: minutes.into_values().reduce(Seen::and)? })
+    });
+    senders.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_search::dimensions::OF_TABLES;
+
+    /// Otherwise the first load of the overview would read every row.
+    #[test]
+    fn stored_tallies_have_every_field_that_the_passes_over_all_rows_use() {
+        let sql =
+            [of_spans("true", &Chosen::default()).unwrap(), of_messages("true").unwrap(), peers::target_columns()]
+                .concat();
+        let entry = regex::Regex::new(r"(\w+)\['([^']*)'\]").unwrap();
+        let used = BTreeSet::from_iter(entry.captures_iter(&sql).map(|found| found.extract().1));
+        let tallied = OF_TABLES.into_iter().flatten().filter_map(|it| Some([it.column, it.key?]));
+        assert_eq!(used, tallied.collect());
+    }
+}

@@ -1,0 +1,165 @@
+//! Reads the traces that explain an onset: some with its bad spans, and some with the same operations before it.
+use super::peers::{CALLS, target_columns};
+use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
+use crate::judge::figures::Micros;
+use crate::judge::findings::{Finding, Measure};
+use crate::judge::onsets::{Onset, Suspect};
+use crate::judge::rules::Bad;
+use crate::judge::sample::{Role, Sample, Span};
+use crate::judge::system::{System, Target};
+use crate::requests::REQUESTS;
+use crate::version::ENVIRONMENT_OF_SPAN;
+use futures::try_join;
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_model::time::MINUTE;
+use regex::Regex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::LazyLock;
+
+/// The most spans in a sample.
+const SPANS_MAX: usize = 60_000;
+/// Further suspects are left out once their conditions take this much of a query's text.
+const TEXT_BYTES_MAX: usize = 32_000;
+const STATEMENT: &str = "left(coalesce(attributes['db.query.text'], attributes['db.statement'], ''), 200)";
+
+/// The texts and numbers in a statement. They would make each statement unique, and may be private.
+static LITERAL: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"'[^']*'?|\$?\b[0-9][0-9.]*").expect("a constant pattern is valid"));
+
+/// The samples before and during an onset.
+pub(crate) async fn samples(
+    warehouse: &dyn Warehouse,
+    system: &System,
+    findings: &[Finding],
+    onset: &Onset,
+) -> Result<[Sample; 2], Error> {
+    let mut services = BTreeSet::new();
+    let mut usual = Vec::new();
+    let mut bad = Vec::new();
+    for suspect in onset.suspects(findings) {
+        let own = spans_of(system, suspect);
+        if usual.iter().map(String::len).sum::<usize>() + own.len() > TEXT_BYTES_MAX {
+            continue;
+        }
+        bad.extend(
+            suspect
+                .operation
+                .and_then(|name| suspect.finding.criterion(name))
+                .map(|it| format!("{own} and {}", is_bad(it))),
+        );
+        usual.push(own);
+        services.insert(&suspect.finding.service);
+    }
+    let services = one_of("service", services);
+    let (before, during) = try_join!(
+        whole_traces(warehouse, system, &onset.before, &services, &usual),
+        whole_traces(warehouse, system, &onset.during, &services, &bad),
+    )?;
+    let before = Sample::new(system, before, &Sample::default());
+    let during = Sample::new(system, during, &before);
+    Ok([before, during])
+}
+
+/// The SQL condition for a bad span.
+pub(crate) fn is_bad(criterion: Bad) -> String {
+    match criterion {
+        Bad::Failed => "status = 'error'".to_owned(),
+        Bad::SlowerThan(ms) => format!("duration_nanos > {}", (ms * 1e6) as i64),
+    }
+}
+
+/// A suspect's spans, as a condition on those of [`classified`].
+fn spans_of(system: &System, Suspect { finding, operation }: Suspect<'_>) -> String {
+    let mut terms = vec![format!("service = {}", string(&finding.service))];
+    terms.push(match finding.measure {
+        Measure::Calls(peer) => format!("is_call and ({})", system.peers[peer].condition()),
+        _ => "is_request".to_owned(),
+    });
+    terms.extend(finding.environment.as_ref().map(|environment| format!("environment = {}", string(environment))));
+    terms.extend(operation.map(|name| has_name(finding, name)));
+    terms.join(" and ")
+}
+
+/// The SQL condition for the spans of one of a finding's operations.
+pub(super) fn has_name(finding: &Finding, operation: &str) -> String {
+    match operation {
+        "" => format!("not ({})", one_of("name", finding.outcomes.keys().filter(|name| !name.is_empty()))),
+        name => format!("name = {}", string(name)),
+    }
+}
+
+/// The query for the spans that meet a condition, with what they are and what they call.
+fn classified(wanted: &str) -> Result<String, Error> {
+    Ok(format!(
+        "select trace_id, span_id, parent_span_id, timestamp, service, name, kind, status, duration_nanos, \
+           {ENVIRONMENT_OF_SPAN} as environment, {STATEMENT} as statement, {} as is_request, {CALLS} as is_call, {} \
+         from spans where {wanted}",
+        condition(Table::Spans, REQUESTS)?,
+        target_columns()
+    ))
+}
+
+/// For each condition, up to 16 traces with such a span: one for each last digit of their IDs.
+async fn whole_traces(
+    warehouse: &dyn Warehouse,
+    system: &System,
+    time: &Range<Micros>,
+    services: &str,
+    conditions: &[String],
+) -> Result<Vec<Span>, Error> {
+    if conditions.is_empty() {
+        return Ok(Vec::new());
+    }
+    let columns =
+        conditions.iter().enumerate().map(|(at, own)| format!(", min(trace_id) filter (where {own}) as id{at}"));
+    let sql = format!(
+        "select right(trace_id, 1) as digit{} from ({}) group by 1",
+        String::from_iter(columns),
+        classified(&format!("{} and {services}", within(time)))?
+    );
+    let ids: Vec<Vec<String>> =
+        select(warehouse, sql, |row| (0..conditions.len()).map(|at| row.text(&format!("id{at}"))).collect()).await?;
+    let ids = BTreeSet::from_iter(ids.into_iter().flatten().filter(|id| !id.is_empty()));
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    // A trace's other spans may begin a little earlier or later. `distinct` drops spans that were sent twice, and makes
+    // this an aggregate that the engine caches.
+    let wanted = format!("{} and {}", within(&(time.start - MINUTE..time.end + MINUTE)), one_of("trace_id", &ids));
+    let sql = format!(
+        "select distinct * from ({}) order by trace_id, timestamp, span_id limit {SPANS_MAX}",
+        classified(&wanted)?
+    );
+    let mut peers = BTreeMap::new();
+    for (at, peer) in system.peers.iter().enumerate() {
+        peers.extend(peer.targets.iter().map(|target| (target, at)));
+    }
+    select(warehouse, sql, |row| span(row, &peers)).await
+}
+
+fn span(row: &Row<'_>, peers: &BTreeMap<&Target, usize>) -> Result<Span, Error> {
+    let role = if row.flag("is_call")? {
+        peers.get(&Target::from_row(row)?).map_or(Role::Step, |peer| Role::Call(*peer))
+    } else if row.text("kind")? == "consumer" {
+        Role::Job
+    } else if row.flag("is_request")? {
+        Role::Request
+    } else {
+        Role::Step
+    };
+    let trace = row.text("trace_id")?;
+    Ok(Span {
+        id: format!("{trace}{}", row.text("span_id")?),
+        parent: format!("{trace}{}", row.text("parent_span_id")?),
+        service: row.text("service")?,
+        environment: row.text("environment")?,
+        name: row.text("name")?,
+        statement: Vec::from_iter(LITERAL.replace_all(&row.text("statement")?, "?").split_whitespace()).join(" "),
+        role,
+        start: row.time("timestamp")?,
+        ms: row.number("duration_nanos")?.max(0.0) / 1e6,
+        has_failed: row.text("status")? == "error",
+    })
+}

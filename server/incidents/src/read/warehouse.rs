@@ -1,0 +1,158 @@
+//! What the analysis needs from its caller, and the rows that it gets.
+use crate::judge::figures::Micros;
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Float64Type, TimeUnit, TimestampMicrosecondType};
+use chrono::{DateTime, SecondsFormat};
+use futures::future::BoxFuture;
+use metlog_filter::Filter;
+use metlog_model::table::Table;
+use std::ops::Range;
+
+/// Why the services cannot be judged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Error {
+    /// What happened, for the reader.
+    pub message: String,
+    /// True if trying again may help.
+    pub is_temporary: bool,
+}
+
+impl Error {
+    fn new(cause: impl std::fmt::Display) -> Error {
+        Error { message: cause.to_string(), is_temporary: false }
+    }
+}
+
+/// An exception that a service did not have before.
+#[derive(Debug, Clone)]
+pub struct NewException {
+    /// The ID of its group.
+    pub id: String,
+    /// Its type and place.
+    pub name: String,
+}
+
+/// The rows that one reader may see.
+pub trait Warehouse: Sync {
+    /// Runs SQL.
+    fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
+
+    /// True if any result so far lacked rows.
+    fn is_partial(&self) -> bool;
+
+    /// True if the reader may know of this service.
+    fn may_see(&self, service: &str) -> bool;
+
+    /// A service's most frequent exception in a time, of those that it did not have between `start` and that time.
+    fn new_exception(
+        &self,
+        service: String,
+        time: Range<Micros>,
+        start: Micros,
+    ) -> BoxFuture<'_, Result<Option<NewException>, Error>>;
+}
+
+/// A row of a result. Asking for a column that it lacks, or has with another type, is an error.
+pub(super) struct Row<'r> {
+    columns: &'r [(&'r str, ArrayRef)],
+    at: usize,
+}
+
+impl Row<'_> {
+    /// The column, unless it has a null in this row.
+    fn column<A>(&self, name: &str, downcast: fn(&ArrayRef) -> Option<&A>) -> Result<Option<&A>, Error> {
+        let found = self.columns.iter().find(|(own, _)| *own == name);
+        let typed = found.and_then(|(_, column)| Some(column.is_valid(self.at).then_some(downcast(column)?)));
+        typed.ok_or_else(|| Error::new(format!("the result has no column `{name}` of the expected type")))
+    }
+
+    /// Empty for a null.
+    pub(super) fn text(&self, name: &str) -> Result<String, Error> {
+        let column = self.column(name, |column| column.as_string_opt::<i32>())?;
+        Ok(column.map_or("", |column| column.value(self.at)).to_owned())
+    }
+
+    pub(super) fn optional_number(&self, name: &str) -> Result<Option<f64>, Error> {
+        Ok(self.column(name, |column| column.as_primitive_opt::<Float64Type>())?.map(|column| column.value(self.at)))
+    }
+
+    /// 0 for a null, which is the sum of no rows.
+    pub(super) fn number(&self, name: &str) -> Result<f64, Error> {
+        Ok(self.optional_number(name)?.unwrap_or_default())
+    }
+
+    pub(super) fn flag(&self, name: &str) -> Result<bool, Error> {
+        Ok(self.column(name, |column| column.as_boolean_opt())?.is_some_and(|column| column.value(self.at)))
+    }
+
+    pub(super) fn optional_time(&self, name: &str) -> Result<Option<Micros>, Error> {
+        let column = self.column(name, |column| column.as_primitive_opt::<TimestampMicrosecondType>())?;
+        Ok(column.map(|column| column.value(self.at)))
+    }
+
+    pub(super) fn time(&self, name: &str) -> Result<Micros, Error> {
+        self.optional_time(name)?.ok_or_else(|| Error::new(format!("the column `{name}` has a null")))
+    }
+}
+
+/// Runs a query, and makes a value of each row.
+pub(super) async fn select<T>(
+    warehouse: &dyn Warehouse,
+    sql: String,
+    read: impl Fn(&Row<'_>) -> Result<T, Error>,
+) -> Result<Vec<T>, Error> {
+    let mut values = Vec::new();
+    for batch in warehouse.query(sql).await? {
+        let mut columns = Vec::new();
+        for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
+            let wanted = match column.data_type() {
+                DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
+                DataType::Boolean => DataType::Boolean,
+                other if other.is_numeric() => DataType::Float64,
+                _ => DataType::Utf8,
+            };
+            columns.push((field.name().as_str(), cast(column, &wanted).map_err(Error::new)?));
+        }
+        for at in 0..batch.num_rows() {
+            values.push(read(&Row { columns: &columns, at })?);
+        }
+    }
+    Ok(values)
+}
+
+/// A time in RFC 3339.
+pub(crate) fn iso(at: Micros) -> String {
+    DateTime::from_timestamp_micros(at).unwrap_or_default().to_rfc3339_opts(SecondsFormat::AutoSi, true)
+}
+
+/// A time as an SQL literal.
+pub(super) fn timestamp(at: Micros) -> String {
+    format!("timestamp '{}'", iso(at))
+}
+
+/// The SQL condition for the rows of a time.
+pub(super) fn within(time: &Range<Micros>) -> String {
+    format!("timestamp >= {} and timestamp < {}", timestamp(time.start), timestamp(time.end))
+}
+
+/// A filter as an SQL condition.
+pub(super) fn condition(table: Table, filter: &str) -> Result<String, Error> {
+    Ok(format!("({})", Filter::parse(table, filter).map_err(Error::new)?.to_sql()))
+}
+
+/// The SQL condition that an expression is one of some texts.
+pub(super) fn one_of(expression: &str, texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let texts = Vec::from_iter(texts.into_iter().map(|text| metlog_model::sql::string(text.as_ref())));
+    if texts.is_empty() { "false".to_owned() } else { format!("{expression} in ({})", texts.join(", ")) }
+}
+
+/// The SQL condition for at most about `wanted` of so many spans, in whole traces. The share is a power of two, so that
+/// the query rarely changes and stays cached.
+pub(super) fn some_traces(wanted: f64, spans: f64) -> String {
+    match (spans / wanted).log2().ceil().clamp(0.0, 16.0) as u32 {
+        0 => "true".to_owned(),
+        halvings => format!("right(trace_id, 4) < '{:04x}'", 0x1_0000 >> halvings),
+    }
+}

@@ -1,0 +1,78 @@
+//! `GET /api/incidents`: what is wrong with the services that the user may read.
+use axum::extract::{self, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use futures::FutureExt;
+use metlog_engine::{Permissions, Pool, Query};
+use metlog_http::error;
+use metlog_incidents::{Incident, Loss, Member, Phrase};
+use metlog_reports::incidents::Reader;
+use metlog_reports::number::iso;
+use metlog_reports::range::{FROM, Range};
+use metlog_runtime::openapi::Description;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+/// The description of this file's route.
+pub const OPENAPI: Description = Description::new(include_str!("incidents.json"));
+
+/// The route.
+pub fn routes(pool: Arc<Pool>) -> Router {
+    OPENAPI.register(Router::new(), Router::route, [("/api/incidents", get(incidents))]).with_state(pool)
+}
+
+async fn incidents(
+    State(pool): State<Arc<Pool>>,
+    user: Permissions,
+    parameters: extract::Query<BTreeMap<String, String>>,
+) -> Response {
+    let from = parameters.get("from").map_or(FROM, String::as_str);
+    let to = parameters.get("to").map_or("now", String::as_str);
+    let range = match Range::read(from, to, chrono::Utc::now().timestamp_micros()) {
+        Ok(range) => range,
+        Err(why) => return error::response(StatusCode::BAD_REQUEST, "request", &why),
+    };
+    let partial = Arc::new(OnceLock::<String>::new());
+    let run = |sql: String| {
+        let query = Query::batches(sql, &user);
+        let pool = Arc::clone(&pool);
+        let partial = Arc::clone(&partial);
+        async move { Ok(pool.query(query).await?.report(|why| _ = partial.set(why.to_owned())).batches) }.boxed()
+    };
+    let reader = Reader { run: &run, user: &user, is_partial: &|| partial.get().is_some() };
+    match reader.incidents(&range).await {
+        Ok(all) => Json(json!({ "incidents": Value::from_iter(all.iter().map(to_json)), "partial": partial.get() }))
+            .into_response(),
+        Err(why) if why.kind == metlog_engine::ErrorKind::Request => {
+            error::response(StatusCode::BAD_REQUEST, "request", &why.message)
+        }
+        Err(why) => error::response(StatusCode::SERVICE_UNAVAILABLE, "storage", &why.message),
+    }
+}
+
+fn to_json(incident: &Incident) -> Value {
+    let member = |member: &Member| {
+        let Member { name, symptom, since, until } = member;
+        json!({ "name": name, "symptom": symptom.name(), "since": iso(*since), "until": until.map(iso) })
+    };
+    let claim = |phrase: &Phrase| {
+        let link = phrase.link.as_ref()?;
+        let parameters = Value::from_iter(link.parameters.iter().cloned());
+        Some(json!({ "text": phrase.text, "path": link.path, "parameters": parameters }))
+    };
+    let loss = |loss: &Loss| json!({ "place": loss.place, "operation": loss.operation, "ms": loss.ms });
+    json!({
+        "cause": incident.cause,
+        "environment": incident.environment,
+        "state": incident.state(),
+        "since": iso(incident.since),
+        "until": incident.until.map(iso),
+        "sentence": incident.text(),
+        "affected": Value::from_iter(incident.members.iter().map(member)),
+        "claims": Value::from_iter(incident.sentence.iter().filter_map(claim)),
+        "lost_time": Value::from_iter(incident.losses.iter().map(loss)),
+    })
+}

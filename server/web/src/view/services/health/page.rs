@@ -1,0 +1,84 @@
+//! The page of incidents: for each, its sentence, its timeline, and where the time went.
+use super::sentence::{badge, clock};
+use super::{Health, list};
+use crate::part::bars::{Bar, bars};
+use crate::part::block;
+use crate::part::save::NEW_ALERT;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
+use maud::{Markup, html};
+use metlog_incidents::{Incident, Loss};
+use metlog_reports::incidents::RULE_SQL;
+use metlog_reports::number::with_unit;
+use metlog_reports::range::Micros;
+
+pub(in crate::view) async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Incidents");
+    page.now(html! {
+        p.actions {
+            @if request.get("cause").is_some() {
+                a.button href=(request.here_with(&[("cause", "")])) { "All incidents" }
+            }
+            @if request.rights.can_edit() { a.button href=(alert_link(&request)) { "Alert on incidents" } }
+        }
+        (block::restricted(&request))
+    });
+    page.later("In this time range", content(request.clone()));
+    page
+}
+
+/// The form for a new alert, filled in.
+fn alert_link(request: &RequestContext) -> String {
+    let report = [("title", "Incidents"), ("sql", RULE_SQL), ("from", "-5m"), ("to", ""), ("chart.type", "none")];
+    request.link(NEW_ALERT, &[&report[..], &[("alert.threshold", "0"), ("alert.window", "5m")]].concat())
+}
+
+async fn content(request: RequestContext) -> Result<Markup, ViewError> {
+    let report = Health::new(&request).report().await?;
+    let cause = request.get("cause");
+    let incidents = Vec::from_iter(report.incidents.iter().filter(|it| cause.is_none_or(|cause| cause == it.cause)));
+    if incidents.is_empty() {
+        return Ok(block::empty(
+            "No incidents in this time range.",
+            "Of a long range, only the last six hours are judged.",
+        ));
+    }
+    Ok(html! {
+        (list(&request, &report, &incidents, 0))
+        @for incident in incidents { div.incident {
+            h3 { (visible(&incident.cause)) ", from " (clock(incident.since)) }
+            (timeline(incident, request.range.start.min(incident.since)..report.system.observed.end))
+            @if !incident.losses.is_empty() {
+                (bars(["where a slow request lost time", "added"], &Vec::from_iter(incident.losses.iter().map(bar))))
+            }
+        } }
+    })
+}
+
+/// When each member was in trouble, as a bar across some time.
+fn timeline(incident: &Incident, time: std::ops::Range<Micros>) -> Markup {
+    let percent =
+        |at: Micros| (100.0 * (at - time.start) as f64 / (time.end - time.start).max(1) as f64).clamp(0.0, 100.0);
+    html! { div.scroll tabindex="0" { table.bars {
+        thead { tr { th scope="col" { "timeline" } th.n scope="col" { "when" } th aria-hidden="true" {} } }
+        tbody { @for member in &incident.members { tr {
+            @let left = percent(member.since);
+            @let width = percent(member.until.unwrap_or(time.end)) - left;
+            th scope="row" { (visible(&member.name)) " " (badge(Some(member.symptom))) }
+            td.n { @match member.until {
+                Some(until) => { (clock(member.since)) " to " (clock(until)) }
+                None => { "since " (clock(member.since)) }
+            } }
+            td.track aria-hidden="true" { svg.track viewBox="0 0 100 8" preserveAspectRatio="none" {
+                rect.fill x=(format!("{left:.2}")) y="0" width=(format!("{width:.2}")) height="8" {}
+            } }
+        } } }
+    } } }
+}
+
+fn bar(loss: &Loss) -> Bar {
+    let label = html! { (visible(&loss.place)) " " span.note { (visible(&loss.operation)) } };
+    Bar { label, value: loss.ms, shown: with_unit(loss.ms, "ms") }
+}
