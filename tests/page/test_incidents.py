@@ -24,8 +24,8 @@ def attributes(values):
 class Traffic:
     """Spans by their resource, at times before one moment."""
 
-    def __init__(self):
-        self.now, self.spans = time.time(), {}
+    def __init__(self, now=None):
+        self.now, self.spans = now or time.time(), {}
 
     def span(self, service, ago, kind=SERVER, parent=None, error=None, about=None, host="a", ms=10):
         start = int((self.now - ago) * 1e9)
@@ -68,6 +68,12 @@ def metlog(start_metlog):
     return metlog
 
 
+@pytest.fixture(params=[0, 3, 30, 59])
+def now(request):
+    """A moment in the past, at each of these seconds of its minute."""
+    return time.time() // 60 * 60 - 60 + request.param
+
+
 def incidents(metlog, path):
     page = metlog.get(path).decode()
     assert 'class="fault"' not in page and "could not be read" not in page, text(page)
@@ -85,8 +91,8 @@ def exported(metlog, link):
     return metlog.sql(sql)
 
 
-def test_failing_calls_are_followed_to_the_dependency(metlog):
-    traffic, ages = Traffic(), range(2, 1800, 6)
+def test_failing_calls_are_followed_to_the_dependency(metlog, now):
+    traffic, ages = Traffic(now), range(2, 1800, 6)
     for ago in ages:
         error = "HTTP 500" if ago < 240 else None
         request = traffic.span("api", ago, error=error)
@@ -117,8 +123,8 @@ def test_failing_calls_are_followed_to_the_dependency(metlog):
     assert "calls Redis cache 300 new 13.3 %" in rows(card(metlog, "/services?service=stock", "dependencies"))
 
 
-def test_dead_service_behind_an_access_log(metlog):
-    traffic, ages = Traffic(), range(2, 1800, 6)
+def test_dead_service_behind_an_access_log(metlog, now):
+    traffic, ages = Traffic(now), range(2, 1800, 6)
     for ago in ages[40:]:
         traffic.span("stock", ago, SERVER, traffic.span("api", ago))
     traffic.send(metlog)
@@ -133,8 +139,8 @@ def test_dead_service_behind_an_access_log(metlog):
     assert "13.3 %" in row(card(metlog, "/services", "all-services"), "nginx")
 
 
-def test_one_bad_host_is_named_and_its_recovery_shown(metlog):
-    traffic = Traffic()
+def test_one_bad_host_is_named_and_its_recovery_shown(metlog, now):
+    traffic = Traffic(now)
     for ago in range(1, 1800, 2):
         host = f"web-{ago % 3}"
         traffic.span("api", ago, host=host, ms=900 if host == "web-1" and 400 < ago < 700 else 10)
