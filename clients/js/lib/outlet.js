@@ -35,6 +35,8 @@ class Outlet {
     this.bytesMax = bytesMax
     this.onError = onError
     this.threadLookups = threadLookups
+    /** @type {((from: string, to: string) => void) | undefined} called when its name has got another address */
+    this.onMove = undefined
     this.socket = undefined
     this.isConnected = false
     this.waiting = []
@@ -228,10 +230,12 @@ class Outlet {
   moveTo(found) {
     // Prefer IPv4, like the other clients.
     const { address, family } = found.find((one) => one.family === 4) || found[0]
-    if (address !== this.address) {
+    const former = this.address
+    if (address !== former) {
       this.disconnect()
       this.address = address
       this.family = family
+      if (former !== undefined) this.onMove?.(former, address)
     }
     this.open()
   }

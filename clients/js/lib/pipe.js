@@ -14,6 +14,10 @@ const { isEnding, isExiting, unwatch, watch } = require('./shutdown.js')
 const { QUEUED, DROPPED, OVERSIZE } = Outcome
 /** How long a datagram that is not full waits for more. */
 const TICK_MS = 20
+/** Beyond this many former addresses of a destination, all are forgotten. */
+const ADDRESSES_MAX = 256
+/** How often the notice of a move is sent, since it may be lost. */
+const NOTICE_REPEATS = 3
 /** Milliseconds between heartbeats (see `schemas/wire.v1.md`). The first three follow a flush. */
 const HEARTBEAT_PAUSES_MS = [0, 5, 15, 100, 1_000, 5_000, 30_000]
 const AFTER_TRAFFIC = 3
@@ -56,6 +60,7 @@ class Pipe {
     }
     const threadLookups = new Map()
     this.outlets = destinations.map((one) => new Outlet(one, queueBytes, onError, threadLookups))
+    for (const outlet of this.outlets) this.announceMoves(outlet)
     this.statsdOutlet = statsdDestination && new Outlet(statsdDestination, queueBytes, onError, threadLookups)
     this.datagram = new Datagram(settings.datagramBytes, {
       sender: randomBytes(8).readBigUInt64LE() || 1n,
@@ -197,6 +202,20 @@ class Pipe {
     }, HEARTBEAT_PAUSES_MS[beat])
     this.beatTimer.beat = beat
     if (typeof this.beatTimer.unref === 'function') this.beatTimer.unref()
+  }
+
+  /** Tells each new address of an outlet which datagrams went elsewhere, or its listener would count them as lost. */
+  announceMoves(outlet) {
+    // For each former address, the first sequence number that was not sent there.
+    const leftAt = new Map()
+    outlet.onMove = (from, to) => {
+      const next = this.stats.datagrams
+      if (next === 0) return
+      const notice = this.datagram.heartbeat(now(), next, 0, leftAt.get(to) ?? 0)
+      if (leftAt.size >= ADDRESSES_MAX) leftAt.clear()
+      leftAt.set(from, next)
+      for (let i = 0; i < NOTICE_REPEATS; i += 1) outlet.send(notice)
+    }
   }
 
   sendHeartbeat() {

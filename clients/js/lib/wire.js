@@ -146,13 +146,17 @@ class Datagram {
     return signed(Buffer.from(buffer.subarray(0, end)), key)
   }
 
-  /** Repeats how many datagrams were sent: `next` is the sequence of the next one. */
-  heartbeat(now, next, dropped) {
+  /**
+   * Repeats how many datagrams were sent: `next` is the sequence of the next one. With `leftAt`, it tells a new address
+   * that those from there on went elsewhere.
+   */
+  heartbeat(now, next, dropped, leftAt = -1) {
     const header = Buffer.alloc(this.start + 24)
     this.buffer.copy(header, 0, 0, this.start)
     header.writeUInt16LE(this.start - 7 + 24, 5)
     header.fill(0, 7, 39)
     header.writeBigInt64LE(BigInt(now), 23)
+    header.writeBigUInt64LE(BigInt(leftAt + 1), 31)
     header.writeBigUInt64LE(this.sender, this.start)
     header.writeBigUInt64LE(BigInt(next), this.start + 8)
     header.writeBigUInt64LE(BigInt(dropped), this.start + 16)

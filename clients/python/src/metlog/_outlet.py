@@ -13,6 +13,7 @@ import time
 from typing import Any, List, Optional, Tuple
 
 from . import _native, _wire
+from ._moves import Moves
 
 #: After an error, how long until a destination is opened again, in seconds.
 REOPEN_UDP_AFTER = 5.0
@@ -126,6 +127,7 @@ class Outlet:
 
     __slots__ = (
         "destination",
+        "moves",
         "_socket",
         "_address",
         "_opened_at",
@@ -138,6 +140,8 @@ class Outlet:
 
     def __init__(self, destination: Destination, timeout: Optional[float] = None) -> None:
         self.destination = destination
+        #: Set if its datagrams are numbered.
+        self.moves: Optional[Moves] = None
         self._timeout = timeout
         self._socket: Any = None
         self._address: Optional[Tuple[int, Any]] = None
@@ -165,6 +169,8 @@ class Outlet:
             if not self._open():
                 return False
             try:
+                while self.moves is not None and self.moves.notices:
+                    self._try(self.moves.notices.pop())
                 self._try(datagram)
             except ConnectionRefusedError:
                 # On UDP this error refers to an earlier datagram; this one has not been sent.
@@ -256,6 +262,8 @@ class Outlet:
             return
         found, self._look_up = self._look_up.address, None
         if found is not None and found != self._address:
+            if self.moves is not None:
+                self.moves.note(self._address, found)
             self._address = found
             self.close()
             self._opened_at = None

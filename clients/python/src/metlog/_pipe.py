@@ -19,6 +19,7 @@ from . import _messages, _native, _process, _switch, _wire, _workers
 from ._config import Filters, Settings
 from ._frames import FRAME_OVERHEAD, Frames
 from ._jaeger import Agent
+from ._moves import Moves
 from ._outlet import Outlet, is_numeric_udp
 from ._statsd import Lines
 from ._stderr import complain, warn_once
@@ -74,6 +75,8 @@ class Pipe:
         )
         timeout = settings.send_timeout
         self._outlets = [Outlet(where, timeout) for where in settings.destinations if not where.is_jaeger]
+        for outlet in self._outlets:
+            outlet.moves = Moves(self.datagrams)
         self._agents = [
             Agent(Outlet(destination, timeout), settings.logger, settings.hostname, self.pid, settings.service_version)
             for destination in settings.destinations
@@ -345,6 +348,8 @@ class Pipe:
         for outlet in self._outlets:
             if not outlet.send(datagram):
                 self.refused += 1
+            if outlet.moves is not None:
+                outlet.moves.sequence = self.sequence
 
     def _beat(self, is_asked: bool) -> None:
         """Sends a heartbeat if one is due. Captured destinations get none."""
