@@ -17,7 +17,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("logs", "listener schemas/formats query/filter cli/src cli/daemon tests/logs tests/rules tests/tracing"),
     ("fleet", "server/fleet server/http query/read listener/src sink cli/daemon cli/agent tests/fleet tests/reload"),
     ("warehouse", "warehouse sink listener/src query/engine cli/src cli/daemon tests/warehouse tests/stores"),
-    ("queries", "query warehouse server/reports tests/query tests/graphite"),
+    ("queries", "query warehouse server/reports sink/src/graphite tests/query tests/graphite"),
     ("metrics", "query/promql query/engine listener/src schemas/formats warehouse tests/metrics tests/prometheus"),
     ("manual", "README.md docs/getting-started.md docs/guides docs/deploying.md docker cli tests/manual"),
     ("openapi", "query server/http server/src server/fleet listener/src tests/query/openapi.py"),
