@@ -133,6 +133,7 @@ def test_restricted_reader_learns_nothing_of_other_services(start):
     for path in ["/api/incidents?", "/incidents?", "/services?service=web&", "/explore?sql=select+*+from+:incidents&"]:
         answer = metlog.get(path + traffic.range).decode()
         assert "web fails" in text(answer) and "vault" not in answer, path
+    metlog.headers = {"Authorization": "Bearer root"}
 
 
 def test_slowdown_of_a_whole_night_does_not_become_usual(start):

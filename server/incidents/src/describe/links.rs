@@ -94,7 +94,7 @@ pub(super) fn comparison(system: &System, finding: &Finding) -> Option<Link> {
     };
     let bad = match criterion(finding)? {
         Bad::Failed => "status=error".to_owned(),
-        Bad::SlowerThan(ms) => format!("duration>{ms:.0}ms"),
+        Bad::SlowerThan(ms) => format!("duration_nanos>{:.0}", ms * 1e6),
     };
     Some(during(system, finding, "/traces/compare", vec![("base", filter(finding, &[kind])), ("filter", bad)]))
 }

@@ -223,9 +223,10 @@ fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) ->
         if minute_of(tallies[now].at) + MINUTE + arrival > end {
             break;
         }
-        // A few stray errors must not keep a far worse episode open.
+        // A few stray errors must not keep a far worse episode open. One or two such minutes may be luck.
         let is_stray = |first: usize, tally: Tally| {
-            surprise(tally, usual) < DIFFERS && FAR_BETTER * tally.share() < Tally::sum(&tallies[start..first]).share()
+            let is_far_better = FAR_BETTER * tally.share() < Tally::sum(&tallies[start..first]).share();
+            now - first >= 2 && is_far_better && surprise(tally, usual) < DIFFERS
         };
         let good = latest.filter(|(first, tally)| *first > start && (tally.share() < bar || is_stray(*first, *tally)));
         let change = |first: usize, tally| surprise(tally, Tally::sum(&tallies[start..first]).expected_share());
