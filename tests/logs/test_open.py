@@ -204,7 +204,7 @@ def test_mistake_in_sql_is_found_before_any_file_is_read(binary, here, tmp_path)
 @pytest.mark.parametrize("output", ["csv", "parquet", "ndjson"])
 def test_reader_that_leaves_is_no_error(binary, here, tmp_path, output):
     (tmp_path / "a.log").write_bytes(lines(range(5000)))
-    command = [binary, "query", "--format", output, "--from-files", "a.log", "select md5(payload) from messages"]
+    command = [binary, "query", "--format", output, "--from-files", "a.log", "select * from messages"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **here) as process:
         process.stdout.close()
         assert "error" not in process.stderr.read() and process.wait() == 0
