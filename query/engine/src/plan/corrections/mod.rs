@@ -140,6 +140,11 @@ pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) 
         };
         aggregate.group_expr.is_empty() && !aggregate.aggr_expr.iter().all(is_safe)
     });
+    // The bound of a sort orders the nulls within a list in another way than the sort does (datafusion#25999).
+    options.optimizer.enable_topk_dynamic_filter_pushdown &= !any_node(plan, |node| {
+        let LogicalPlan::Sort(sort) = node else { return false };
+        sort.expr.iter().any(|key| key.expr.get_type(sort.input.schema()).is_ok_and(|kind| kind.is_nested()))
+    });
     // The bounds that one step of a recursion has found would also filter the next (datafusion#26056,
     // datafusion#26670).
     if any_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(_))) {

@@ -1,8 +1,11 @@
 //! Subqueries that give one value: the first row for each outer row, and null if there is none.
+use super::refused;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::first_value;
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    Expr, FetchType, JoinType, LogicalPlan, LogicalPlanBuilder, SkipType, SortExpr, Subquery, lit, try_cast,
+    Expr, FetchType, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType, SortExpr, Subquery, lit, try_cast,
 };
 use std::sync::Arc;
 
@@ -15,6 +18,10 @@ pub(super) fn correct(subquery: &mut Subquery) -> Result<bool> {
     let name = format!("value of {}", field.name());
     let is_correlated = !subquery.outer_ref_columns.is_empty();
     let corrected = if let Some((rows, order)) = first_row(plan).filter(|_| is_correlated) {
+        if rows.as_ref().exists(|node| Ok(has_other_correlation(node)))? {
+            let what = "LIMIT in a subquery that refers to the outer query other than with =";
+            return Err(refused(what, "use a join or a window such as lag(x)").into());
+        }
         // DataFusion can make a join of an aggregate, but not of a limit.
         let first =
             LogicalPlanBuilder::from(Arc::clone(rows)).aggregate(Vec::<Expr>::new(), [first_value(value, order)])?;
@@ -50,6 +57,13 @@ fn first_row(plan: &LogicalPlan) -> Option<(&Arc<LogicalPlan>, Vec<SortExpr>)> {
         LogicalPlan::Sort(sort) => (&sort.input, sort.expr.clone()),
         _ => (&limit.input, Vec::new()),
     })
+}
+
+/// True for a filter that refers to the outer query in anything but an equality.
+fn has_other_correlation(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Filter(filter) = node else { return false };
+    let is_equality = |condition: &Expr| matches!(condition, Expr::BinaryExpr(it) if it.op == Operator::Eq);
+    split_conjunction(&filter.predicate).into_iter().any(|it| it.contains_outer() && !is_equality(it))
 }
 
 fn always_has_a_row(plan: &LogicalPlan) -> bool {

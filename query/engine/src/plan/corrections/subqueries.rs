@@ -27,6 +27,7 @@ enum Place {
 pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Subquery(subquery) = &node {
         check_above_correlation(&subquery.subquery)?;
+        return node.map_children(without_idle_sorts);
     }
     let is_test = |expr: &Expr| Ok(matches!(expr, Expr::InSubquery(_) | Expr::Exists(_)));
     let computes = matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_));
@@ -74,6 +75,15 @@ fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr
 fn is_correlated(plan: &LogicalPlan) -> bool {
     !matches!(plan, LogicalPlan::Subquery(_))
         && (plan.contains_outer_reference() || plan.inputs().into_iter().any(is_correlated))
+}
+
+/// Removes the sorts that no limit needs, since they keep DataFusion from making a join of a correlated subquery.
+fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match plan {
+        _ if matches!(plan, LogicalPlan::Limit(_)) || !is_correlated(&plan) => Ok(Transformed::no(plan)),
+        LogicalPlan::Sort(sort) => Ok(Transformed::yes(without_idle_sorts(Arc::unwrap_or_clone(sort.input))?.data)),
+        other => other.map_children(without_idle_sorts),
+    }
 }
 
 /// Refuses a plan with a subquery that the optimiser could not turn into a join. Nothing could execute it.

@@ -11,10 +11,13 @@ use datafusion::logical_expr::{ReversedUDAF, SetMonotonicity};
 use datafusion::physical_expr::AcrossPartitions;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
@@ -62,7 +65,7 @@ fn add_fences(plan: Plan, consumer: Option<Consumer>) -> Result<Transformed<Plan
     } else {
         consumer
     };
-    let hides_input = misuses_order(&plan);
+    let hides_input = misuses_order(&plan) || tests_random_column(&plan);
     let fenced = |plan| Ok(Transformed::yes(Fence::Opaque.above(plan)));
     let rebuilt = plan.map_children(|input| {
         let input = add_fences(input, nearest)?;
@@ -86,6 +89,13 @@ fn misuses_order(plan: &Plan) -> bool {
     // To save a sort, a window runs backwards. `array_agg` then collects its values backwards too.
     let mut ordered = windows(plan).iter().filter(|window| !window.order_by().is_empty()).filter_map(aggregate_in);
     ordered.any(|function| matches!(function.fun().reverse_udf(), ReversedUDAF::Reversed(_)))
+}
+
+/// A filter, or the bound of a sort, would move below `random() AS r` and draw numbers of its own.
+fn tests_random_column(plan: &Plan) -> bool {
+    let draws = |projection: &ProjectionExec| projection.expr().iter().any(|column| is_volatile(&column.expr));
+    (plan.is::<FilterExec>() || plan.is::<SortExec>())
+        && plan.children()[0].downcast_ref::<ProjectionExec>().is_some_and(draws)
 }
 
 /// True if what a node says about its output may be false.
