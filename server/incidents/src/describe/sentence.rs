@@ -210,7 +210,10 @@ impl Writer<'_> {
         {
             self.say(&format!(" Jobs waited more than {:.0} s in the queue.", (ms / 1e3).floor()));
         }
-        let Some(top) = verdict.contributions.first() else { return };
+        // Repeated calls also cost their caller time, often more than they take themselves.
+        let repeated =
+            verdict.contributions.iter().find(|it| it.repeats.is_some() && verdict.cause.as_ref() == Some(&it.node));
+        let Some(top) = repeated.or(verdict.contributions.first()) else { return };
         let total: f64 = verdict.contributions.iter().map(|contribution| contribution.amount).sum();
         let name = &top.part.name;
         if verdict.cause.is_none() {
