@@ -9,7 +9,6 @@ import yaml
 
 import grafana_sql
 from containers import Network, stand_in
-from graphite_server import configure_carbon
 from host import DOCKER, column, eventually, folder, get, sh
 from image import build, volume, wait_healthy
 from kafka_broker import CONSOLE_CONSUMER, format_storage, java, write_properties
@@ -39,8 +38,11 @@ def prometheus(service):
 
 def graphite(_):
     """Only the image's carbon."""
-    directory = folder()
-    configure_carbon(directory, GRAPHITE_STORAGE, "0.0.0.0", 2003)
+    settings = [f"{name}_DIR = {GRAPHITE_STORAGE}" for name in ("STORAGE", "LOG", "PID")]
+    settings += [f"LOCAL_DATA_DIR = {GRAPHITE_STORAGE}/whisper", "ENABLE_TAGS = False", "MAX_CREATES_PER_MINUTE = inf"]
+    settings += ["LINE_RECEIVER_INTERFACE = 0.0.0.0", "LINE_RECEIVER_PORT = 2003"]
+    schemas = "[all]\npattern = .*\nretentions = 10s:1h\n"
+    directory = folder({"carbon.conf": "\n".join(["[cache]", *settings]), "storage-schemas.conf": schemas})
     return stand_in("carbon-cache", "--config=/conf/carbon.conf", "--nodaemon", "start", mounts={"/conf": directory})
 
 

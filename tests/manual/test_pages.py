@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 import requests
-from graphite_server import graphite_program, run_carbon, serving
+from carbon_cache import CarbonCache
+from graphite_server import serving
 from manual_reader import ROOT, Reader, matches
 from metlog_process import free_port, until
 from s3_server import CREDENTIALS, create_bucket
@@ -67,15 +68,13 @@ def test_commands_that_need_only_metlog(binary, tmp_path, page):
 
 
 def test_statsd_guide_feeds_carbon(binary, tmp_path):
-    carbon = tmp_path / "carbon"
-    carbon.mkdir()
+    carbon = CarbonCache(tmp_path / "carbon", "10s")
+    port = carbon.ports["plaintext"]
 
     def values(name):
-        command = [graphite_program("whisper-fetch.py"), "--json", carbon / f"whisper/{name.replace('.', '/')}.wsp"]
-        output = subprocess.run(command, capture_output=True, check=False).stdout
-        return [value for value in json.loads(output)["values"] if value] if output else []
+        return list(carbon.points(name).values())
 
-    with run_carbon(carbon) as port, Reader(binary, "guides/statsd.md", tmp_path, ports={2003: port}) as reader:
+    with carbon, Reader(binary, "guides/statsd.md", tmp_path, ports={2003: port}) as reader:
         reader.follow()
         until("carbon has the counter", lambda: values("stats_counts.logins") == [2])
         until("carbon has the timer", lambda: values("stats.timers.login_time.mean") == [100])

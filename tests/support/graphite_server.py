@@ -1,11 +1,10 @@
-"""carbon and graphite-web on loopback, from the Python environment `graphite`."""
+"""Runs graphite-web, or another server, on loopback."""
 
 import contextlib
-import os
-import socket
 import subprocess
 from pathlib import Path
 
+from carbon_cache import is_listening
 from metlog_process import free_port, until
 
 SERVE_WEB = """
@@ -18,52 +17,27 @@ wsgiref.simple_server.make_server("127.0.0.1", int(sys.argv[3]), get_wsgi_applic
 """
 
 
-def graphite_program(name):
-    return Path(os.environ["METLOG_CACHE"]) / "python/graphite/bin" / name
-
-
 @contextlib.contextmanager
 def serving(command, port, directory):
     """Runs a server, and waits until it listens."""
 
-    def is_listening():
+    def is_ready():
         assert process.poll() is None, Path(log.name).read_text()
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
+        return is_listening(port)
 
     with open(directory / f"{port}.log", "wb") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
         try:
-            until(f"{command[0]} listens", is_listening, 120)
+            until(f"{command[0]} listens", is_ready, 120)
             yield
         finally:
             process.terminate()
 
 
-def configure_carbon(directory, data, interface, port):
-    """Writes its two files into `directory`. carbon keeps its whisper files in `data/whisper`."""
-    settings = {f"{name}_DIR": data for name in ["STORAGE", "LOG", "PID"]}
-    settings |= {"LOCAL_DATA_DIR": f"{data}/whisper", "ENABLE_TAGS": False, "MAX_CREATES_PER_MINUTE": "inf"}
-    for name, number in {"LINE_RECEIVER": port, "PICKLE_RECEIVER": free_port(), "CACHE_QUERY": free_port()}.items():
-        settings |= {f"{name}_INTERFACE": interface, f"{name}_PORT": number}
-    lines = [f"{key} = {value}\n" for key, value in settings.items()]
-    (directory / "carbon.conf").write_text("".join(["[cache]\n", *lines]))
-    (directory / "storage-schemas.conf").write_text("[all]\npattern = .*\nretentions = 10s:1h\n")
-
-
 @contextlib.contextmanager
-def run_carbon(directory):
-    """Yields its port."""
-    port = free_port()
-    configure_carbon(directory, directory, "127.0.0.1", port)
-    command = [graphite_program("carbon-cache.py"), f"--config={directory}/carbon.conf", "--nodaemon", "start"]
-    with serving(command, port, directory):
-        yield port
-
-
-@contextlib.contextmanager
-def run_graphite_web(directory):
-    """Serves the files of a carbon in the same directory, and yields its port."""
+def run_graphite_web(carbon):
+    """Serves the files of a `CarbonCache` whose directory is named `whisper`, and yields its port."""
+    directory = carbon.directory.parent
     port = free_port()
     modules = Path(__file__).parents[1] / "graphite"
-    with serving([graphite_program("python"), "-c", SERVE_WEB, modules, directory, str(port)], port, directory):
+    with serving([carbon.programs / "python", "-c", SERVE_WEB, modules, directory, str(port)], port, directory):
         yield port

@@ -3,7 +3,8 @@
 import contextlib
 import sys
 
-from graphite_server import run_carbon, run_graphite_web
+from carbon_cache import CarbonCache
+from graphite_server import run_graphite_web
 from manual_reader import ROOT, Reader
 from s3_server import CREDENTIALS, create_bucket
 
@@ -15,8 +16,8 @@ def open_guide(binary, seaweedfs, tmp_path_factory):
     """Yields a `Reader` at the top of the page. Clients with its `environment` send to its metlog."""
     create_bucket(seaweedfs, "metlog")
     graphite = tmp_path_factory.mktemp("graphite")
-    with run_carbon(graphite) as carbon, run_graphite_web(graphite) as web:
-        ports = {2003: carbon, 8080: web, 8333: int(seaweedfs.rpartition(":")[2])}
+    with CarbonCache(graphite / "whisper", "10s") as carbon, run_graphite_web(carbon) as web:
+        ports = {2003: carbon.ports["plaintext"], 8080: web, 8333: int(seaweedfs.rpartition(":")[2])}
         paths = {"python3": sys.executable}
         with Reader(binary, PAGE, tmp_path_factory.mktemp("guide"), ports=ports, paths=paths) as reader:
             reader.environment |= CREDENTIALS | {
