@@ -2,6 +2,16 @@
 import { check, clickChart } from "../browser.mjs";
 import { Server } from "../server.mjs";
 
+/** The history ends twelve minutes after the rollback. Its last minute has the same causes at any second. */
+async function sweepLastMinute(server) {
+  const [{ at }] = await server.sql("select to_unixtime(max(timestamp)) as at from messages where type = 'release'");
+  for (const second of [0, 1, 30, 59]) {
+    const { incidents } = await (await fetch(`${server.base}/api/incidents?to=${at + 11 * 60 + second}`)).json();
+    const found = incidents.map(({ cause, state }) => `${cause} ${state}`).join(", ");
+    check(found === "Redis slow, shop.payments recovered", `the incidents at second ${second}: ${found}`);
+  }
+}
+
 export default async function demo(browser, shared) {
   const server = await Server.startDemo(shared.binary);
   try {
@@ -41,6 +51,7 @@ export default async function demo(browser, shared) {
       await browser.judge(page, `demo-services${from}`);
     }
     await page.close();
+    await sweepLastMinute(server);
   } finally {
     await server.stop();
   }
