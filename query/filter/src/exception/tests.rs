@@ -50,7 +50,8 @@ fn causes_follow_the_exception_with_their_own_frames() {
         (FIXTURES[4], "KeyError", "tax"),
     ] {
         let stack = fixture.split("\n=== ").find(|section| section.contains("billing failed")).unwrap();
-        let chain = stack::parse(stack.split_once('\n').unwrap().1).unwrap();
+        let (_, printed) = stack.split_once('\n').unwrap();
+        let chain = stack::parse(printed).or_else(|| scripts::parse(printed)).unwrap();
         assert_eq!((chain.len(), chain[0].message), (2, "billing failed"), "{stack}");
         assert!(chain[0].frames[0].function.to_lowercase().ends_with("guard"), "{stack}");
         assert_eq!((chain[1].kind, chain[1].frames[0].function), (cause, function));
