@@ -76,7 +76,6 @@ impl Data {
 pub(super) fn page(service: Service) -> Page {
     let mut page = service.request.page(service.name.clone());
     page.now(links(&service));
-    page.when_ready(Health::new(&service.request).incidents_of(service.name.clone()));
     let data = Data {
         messages: SharedQuery::new(
             &service,
@@ -113,6 +112,10 @@ pub(super) fn page(service: Service) -> Page {
     let alerted = service.clone();
     page.later("Alerts", async move { Ok(alerts::card(&alerted).await) });
     page.later("Lost on the way", losses::card(data));
+    page.end();
+    // Judging all services must not hold up the cards, so this is sent late, and the style sheet moves it up.
+    page.begin("moved-up");
+    page.when_ready(Health::new(&service.request).incidents_of(service.name.clone()));
     page.end();
     // Last, since it may read a week of messages whatever the range, and cards are sent in order.
     page.later("Unique users per day", users::card(service));
