@@ -138,9 +138,7 @@ pub fn run_with_limit(arguments: &Arguments) -> TaskResult {
     let stage = find(&arguments.names.concat())?;
     limit::enforce(stage.name, stage.time_limit());
     let binary = arguments.file("--binary")?.unwrap_or_default();
-    let result = (stage.run)(&Context { binary, arguments: Arguments::default() });
-    eprintln!("stage {}: used {} CPU s", stage.name, limit::cpu_seconds());
-    result
+    (stage.run)(&Context { binary, arguments: Arguments::default() })
 }
 
 /// Prints the recorded result of each stage for the present files.
