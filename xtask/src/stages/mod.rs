@@ -59,9 +59,9 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// How many of its stages run at a time. A system test waits, or uses one core, for much of its time.
+    /// How many of its stages run at a time. Many run several tests at once themselves.
     pub fn width(self) -> usize {
-        if self == System { 3 } else { 1 }
+        if self == System { 2 } else { 1 }
     }
 }
 

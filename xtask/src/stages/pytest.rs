@@ -6,9 +6,6 @@ use crate::tools::Tool::{self, Jars, Node, Python, System};
 use crate::tools::{self, CHROMIUM};
 use std::path::Path;
 
-/// The tests spend much of their time waiting for windows and segments, so this may be more than the cores.
-const IN_PARALLEL: [&str; 2] = ["--numprocesses=3", "--dist=worksteal"];
-
 /// Directories of tests that are a stage of their own. The stage `pytest` runs all others.
 pub struct Area {
     pub stage: &'static str,
@@ -54,8 +51,16 @@ const AREAS: [Area; 6] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS];
 
 impl Area {
     pub fn test(&self, context: &Context) -> TaskResult {
-        run(pytest_command(context, PYTEST).args(IN_PARALLEL).args(["-m", "not full"]).args(self.directories))
+        run(pytest_command(context, PYTEST)
+            .args(in_parallel(self.stage))
+            .args(["-m", "not full"])
+            .args(self.directories))
     }
+}
+
+/// Most tests spend their time waiting for windows and segments, but a single page keeps two cores busy.
+fn in_parallel(stage: &str) -> [&'static str; 3] {
+    ["--dist=worksteal", "--numprocesses", if stage == VIEWS.stage { "2" } else { "3" }]
 }
 
 /// The stage of CI that runs a file of tests.
@@ -73,7 +78,7 @@ pub fn others(context: &Context) -> TaskResult {
         return run(pytest.args(&context.arguments.names));
     }
     let elsewhere = AREAS.iter().flat_map(|area| area.directories).map(|directory| format!("--ignore={directory}"));
-    run(pytest.args(IN_PARALLEL).args(elsewhere).arg("tests"))
+    run(pytest.args(in_parallel("pytest")).args(elsewhere).arg("tests"))
 }
 
 /// The tests marked `full`, one at a time.
