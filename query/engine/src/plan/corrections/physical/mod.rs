@@ -24,6 +24,7 @@ use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, InputOrderMode, WindowExpr};
 use fence::Fence;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -120,8 +121,14 @@ fn misleads(plan: &Plan, consumer: Consumer) -> bool {
         // A subquery's sort without a limit is of no use here, and DataFusion removes it from below a fence.
         return plan.fetch().is_none() || consumer == Consumer::Sorting;
     }
-    // Grouping sets add nulls too, and `unnest` confuses the columns of two tables if they have the same name.
-    grouping_sets(plan).is_some() || plan.is::<UnnestExec>() || windows(plan).iter().any(claims_to_rise_or_fall)
+    if plan.is::<UnnestExec>() {
+        // It confuses the columns of two tables if they have the same name.
+        let schema = plan.schema();
+        let names: HashSet<&String> = schema.fields().iter().map(|field| field.name()).collect();
+        return names.len() < schema.fields().len();
+    }
+    // Grouping sets add nulls too.
+    grouping_sets(plan).is_some() || windows(plan).iter().any(claims_to_rise_or_fall)
 }
 
 /// A running `min`, `max` or `count` is taken to be sorted, even if it begins with nulls or its frame slides.
