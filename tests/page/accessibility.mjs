@@ -21,7 +21,7 @@ function markNewLooks(settled) {
     const style = getComputedStyle(element);
     const layer = `${style.backgroundColor} ${style.backgroundImage} ${style.opacity};`;
     layers.set(element, (layers.get(element.parentElement) ?? "") + (layer === "rgba(0, 0, 0, 0) none 1;" ? "" : layer));
-    const hasText = element.matches("input, select, textarea") || [...element.childNodes].some((node) => node.nodeType === Node.TEXT_NODE && /\w/.test(node.data));
+    const hasText = element.matches("input, select, textarea") || [...element.childNodes].some((node) => node.nodeType === document.TEXT_NODE && /\w/.test(node.data));
     if (!hasText || !element.checkVisibility()) continue;
     const asLink = element.matches("a") ? [style.textDecorationLine, getComputedStyle(element.parentElement).color] : [];
     const look = [element.tagName, element.getAttribute("class"), style.color, style.fontSize, style.fontWeight, layers.get(element), ...asLink].join();
