@@ -133,11 +133,11 @@ fn promql(text: String) -> Statement {
     Statement { language: Language::Promql, text }
 }
 
-/// The card, which is left out if the service has none of these metrics.
+/// The card, which is left out if the service is known to have none of these metrics.
 pub(super) async fn card(service: Service) -> Markup {
     let (body, partial) = crate::partial::collect(charts(&service)).await;
     let body = body.unwrap_or_else(|error| block::error(&error));
-    html! { @if !body.0.is_empty() {
+    html! { @if !body.0.is_empty() || partial.is_some() {
         section.card #runtime { div.card-head { h2 { "Runtime" } } (block::partial(partial.as_deref())) (body) }
     } }
 }
