@@ -42,6 +42,7 @@ pub struct Graphite {
     connection: Connection,
     last: Flush,
     flush_interval: Duration,
+    confirms: bool,
     confirm_after: Duration,
     queue: Option<Arc<Queue>>,
 }
@@ -55,6 +56,7 @@ impl Graphite {
             config,
             last: Flush::default(),
             flush_interval,
+            confirms: true,
             confirm_after: CONFIRM_AFTER,
             queue: None,
         }
@@ -70,6 +72,12 @@ impl Graphite {
     #[must_use]
     pub fn with_confirm_after(self, confirm_after: Duration) -> Graphite {
         Graphite { confirm_after, ..self }
+    }
+
+    /// Without confirmation there is no queue: a window counts as delivered once it is written to the one connection.
+    #[must_use]
+    pub fn with_confirmation(self, confirms: bool) -> Graphite {
+        Graphite { confirms, ..self }
     }
 
     /// Queues or writes points that stand for this many values, and returns their size in bytes.
@@ -141,6 +149,9 @@ impl Sink for Graphite {
     }
 
     fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Option<Arc<Queue>>> {
+        if !self.confirms {
+            return Ok(None);
+        }
         let queue = Queue::open(self.config.clone(), self.confirm_after, data.join(self.name()), bytes_max)?;
         self.queue = Some(Arc::new(queue));
         Ok(self.queue.clone())
