@@ -129,7 +129,7 @@ fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &
     let mut shop = Shop { random: StdRng::from_rng(&mut rand::rng()), start: now() };
     let mut datagrams = Datagrams::new(&this_host(), key);
     let mut at = shop.start;
-    let mut request = shop.request(at);
+    let mut request = shop.first_request();
     while !end.load(Ordering::Relaxed) {
         if now() < request.end {
             std::thread::sleep(LOOK);

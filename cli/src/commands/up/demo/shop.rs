@@ -217,6 +217,16 @@ impl Shop {
         })
     }
 
+    /// A checkout, so that every service shows at once. By chance alone, a minute can pass without one.
+    pub(super) fn first_request(&mut self) -> Request {
+        loop {
+            let request = self.request(self.start);
+            if request.spans.iter().any(|span| span.service.name == PAYMENTS.name) {
+                return request;
+            }
+        }
+    }
+
     pub(super) fn request(&mut self, at: i64) -> Request {
         // A few users visit often: squaring favours low numbers.
         let user = (self.random.random::<f64>().powi(2) * 5_000.0) as u64;
