@@ -1,4 +1,4 @@
-"""The reports "Unique users per day" and "Request time" on Spark. Prints them as JSON; see docs/scaling.md."""
+"""The reports "Unique users per day" and "Request time" on Spark, as JSON; see docs/reference/scaling.md."""
 
 import argparse
 import json

@@ -36,7 +36,8 @@ mod undated;
 /// Remote sampling: the strategies that Jaeger and OpenTelemetry clients request, and how they adapt to traffic.
 ///
 /// A client that gets no response samples nothing: that is the client's decision, and nothing here changes it. Each
-/// listener adapts only to the root spans it receives, so multiple listeners do not agree; see `docs/tracing.md`.
+/// listener adapts only to the root spans it receives, so multiple listeners do not agree; see
+/// `docs/reference/tracing.md`.
 // Declared here because its public path also names `serve`, which is part of `intake`, a layer above.
 pub mod sampling {
     pub mod adaptive;

@@ -48,7 +48,7 @@ def archives(binary):
     assert sorted(name.rsplit(".", 1)[1] for name in checked) == ["deb", "deb", "gz", "gz", "tgz", "whl"]
 
     unpack("metlog-agent", version)
-    with Reader(str(unpack("metlog", version) / "bin/metlog"), "getting-started.md", folder()) as reader:
+    with Reader(str(unpack("metlog", version) / "bin/metlog"), "start/getting-started.md", folder()) as reader:
         reader.follow()
         assert "payment provider is slow" in reader.views[0].text
 

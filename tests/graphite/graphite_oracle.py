@@ -3,7 +3,7 @@ own `/render`. The same questions have to have equal answers.
 
     python3 graphite_oracle.py BINARY       (with the packages graphite-web, carbon and whisper)
 
-What differs on purpose is listed in docs/graphite.md and left out here by name: carbon's own `statsd` statistics.
+What differs on purpose is listed in docs/reference/graphite.md and left out here by name: carbon's own `statsd` statistics.
 """
 import json, math, os, pathlib, socket, struct, subprocess, sys, tempfile, time, urllib.error, urllib.parse, urllib.request
 import whisper
@@ -48,7 +48,7 @@ class CarbonCache:
         return [at for at, value in zip(range(*times), values) if value is not None]
 
     def fill(self, at):
-        """Adds the idle values of a window that a stalled listener skipped, as `/render` does: see docs/graphite.md."""
+        """Adds the idle values of a window that a stalled listener skipped, as `/render` does: see docs/reference/graphite.md."""
         for file in map(str, self.whisper.rglob("*.wsp")):
             _, [before] = whisper.fetch(file, at - 2, at - 1)
             path = self.path_of(file).split(";")[0]

@@ -7,7 +7,7 @@ STORE_SOON = {"# metlog.toml\n": '# metlog.toml\nsink.parquet.roll_after = "2s"\
 
 
 def test_rules_page(binary, tmp_path):
-    with Reader(binary, "rules.md", tmp_path) as reader:
+    with Reader(binary, "reference/rules.md", tmp_path) as reader:
         reader.follow()
 
 

@@ -36,7 +36,7 @@ def test_every_guide_is_followed():
 
 
 def test_getting_started(binary, node_modules, tmp_path):
-    with Reader(binary, "getting-started.md", tmp_path) as reader:
+    with Reader(binary, "start/getting-started.md", tmp_path) as reader:
         reader.follow("Chart a counter")
         assert "payment provider is slow" in reader.views[0].text
         reader.follow("Set retention")
@@ -45,7 +45,7 @@ def test_getting_started(binary, node_modules, tmp_path):
         assert "order 18 failed" in errors.text and "order 17 paid" not in errors.text
 
         steps = r"Choose \*\*(.+)\*\*\.\n3\. Enter `(.+)` as the \*\*(.+)\*\*, and choose \*\*(.+)\*\*"
-        link, title, field, button = re.search(steps, (ROOT / "docs/getting-started.md").read_text()).groups()
+        link, title, field, button = re.search(steps, (ROOT / "docs/start/getting-started.md").read_text()).groups()
         browser = ["node", Path(__file__).with_name("save_report.mjs"), node_modules("browser"), errors.url]
         assert subprocess.check_output([*browser, link, field, title, button], text=True) == f"{title}\n"
         reader.follow()
@@ -55,7 +55,7 @@ def test_getting_started(binary, node_modules, tmp_path):
 @pytest.mark.parametrize(
     "page",
     [
-        "concepts.md",
+        "start/concepts.md",
         "guides/logstash.md",
         "guides/fluent-bit-and-vector.md",
         "guides/opentelemetry-collector.md",

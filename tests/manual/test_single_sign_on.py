@@ -22,7 +22,7 @@ def log_in(request):
 
 
 def test_groups_choose_role_and_loggers(start_metlog, binary, conda_program, tmp_path):
-    section = (ROOT / "docs/security.md").read_text().partition("## Single sign-on")[2]
+    section = (ROOT / "docs/reference/security.md").read_text().partition("## Single sign-on")[2]
     settings, site = (re.search(rf"```{kind}\n(.*?)```", section, re.DOTALL)[1] for kind in ("toml", "nginx"))
     metlog, port = start_metlog(extra=settings + '[[access.users]]\nname = "jo"\nloggers = ["mail"]\n'), free_port()
     metlog.headers = {"X-Forwarded-User": "cy", "X-Forwarded-Groups": "sre"}

@@ -1,4 +1,4 @@
-"""The measured tables of docs/benchmarks.md, each between two marker comments."""
+"""The measured tables of docs/internals/benchmarks.md, each between two marker comments."""
 import pathlib
 
 

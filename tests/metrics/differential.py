@@ -469,7 +469,9 @@ class Pair(SimpleNamespace):
 
 
 def test_differences_are_those_of_the_manual(start_metlog, tmp_path):
-    table = (HERE / "../../docs/metrics-in-promql.md").read_text().split("## Differences")[1].split("\n## ")[0]
+    table = (
+        (HERE / "../../docs/reference/metrics-in-promql.md").read_text().split("## Differences")[1].split("\n## ")[0]
+    )
     assert [row.split(" | ")[0][2:] for row in table.splitlines() if row.startswith("| ")][1:] == list(DIFFERENCES)
     metlog = with_otlp(start_metlog, statsd='idle_after = "20s"\n')
     with exporter(tmp_path / "prometheus") as peer:

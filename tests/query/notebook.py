@@ -1,17 +1,17 @@
-"""The lines of Python in docs/querying.md for notebooks, run as they stand there, but for the address and the folder of this test's metlog.
+"""The lines of Python in docs/reference/querying.md for notebooks, run as they stand there, but for the address and the folder of this test's metlog.
 
     python3 notebook.py BINARY       (with the packages duckdb, pandas, pyarrow and requests)
 """
 import pathlib, re, sys
 from metlog_process import run, running, until
 
-README = pathlib.Path(__file__).parents[2] / "docs" / "querying.md"
+README = pathlib.Path(__file__).parents[2] / "docs" / "reference/querying.md"
 SECTION = README.read_text().split("\n## From a notebook\n")[1].split("\n## ")[0]
 BLOCKS = re.findall(r"```python\n(.*?)```", SECTION, re.DOTALL)
 
 
 def lines(binary):
-    assert len(BLOCKS) >= 2, "docs/querying.md has no lines of Python"
+    assert len(BLOCKS) >= 2, "docs/reference/querying.md has no lines of Python"
     with running(binary) as metlog:
         metlog.send(metlog.metlog, ['{"type": "login", "logger": "shop", "payload": "jo"}'] * 3)
         url = f"file://{metlog.folder}/warehouse"

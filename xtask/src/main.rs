@@ -39,7 +39,7 @@ cargo xtask mesh [--binary FILE]             verdicts of the mesh, and discovery
 cargo xtask mesh [--binary FILE] [--write FILE] cost | simulation | compare [TOOL…]
                                              measurements of the mesh
 cargo xtask tidy                             the house rules that are tests
-cargo xtask reference [configuration]        rewrite docs/cli.md, docs/http-api.md and docs/configuration.md, or only the last
+cargo xtask reference [configuration]        rewrite the manual's generated pages, or only configuration.md
 cargo xtask kafka [--binary FILE] [CHECK…]   the Kafka sink against a real broker; `tls` and `cost` run only if named
 cargo xtask deploy [--binary FILE] [CHECK…]  everything in docker/, as root: lint, chart, image, archives, wheel, deb, pipeline, compose, cluster
 cargo xtask package [--binary FILE] [NAME…]  build packages into dist/: deb, wheel

@@ -58,7 +58,7 @@ pub enum Command {
     Listen(ListenOptions),
     /// Run a prober of the mesh: probe the network to other nodes, and send the results to a listener.
     #[command(
-        after_help = "Examples:\n  metlog mesh --config metlog.toml\n  metlog mesh --name web-1 --peer 10.0.0.7:5571 --to 10.0.0.1:5565\n\nPeer discovery is configured in [mesh]. See docs/mesh.md."
+        after_help = "Examples:\n  metlog mesh --config metlog.toml\n  metlog mesh --name web-1 --peer 10.0.0.7:5571 --to 10.0.0.1:5565\n\nPeer discovery is configured in [mesh]. See docs/reference/mesh.md."
     )]
     Mesh(MeshOptions),
     /// Serve the web UI and SQL over a warehouse written by other processes, without receiving messages.

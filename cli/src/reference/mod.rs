@@ -18,14 +18,14 @@ fn escape(text: &str) -> String {
 
 #[track_caller]
 fn assert_current(name: &str, text: &str) {
-    let file = Path::new("../docs").join(name);
+    let file = Path::new("../docs/reference").join(name);
     let text = format!("{NOTICE}\n{text}");
     if std::env::var_os("METLOG_REWRITE").is_some() {
         std::fs::write(&file, &text).unwrap();
     }
     let stored = std::fs::read_to_string(&file).unwrap_or_default();
     let difference = stored.lines().zip(text.lines()).find(|(stored, new)| stored != new);
-    assert!(stored == text, "docs/{name} is stale; run `cargo xtask reference`. First difference: {difference:#?}");
+    assert!(stored == text, "{name} is stale; run `cargo xtask reference`. First difference: {difference:#?}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `docs/http-api.md`, from the server's OpenAPI description.
+//! `docs/reference/http-api.md`, from the server's OpenAPI description.
 use super::escape;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-# See docs/deploying.md. The `config` maps take any key of docker/metlog.toml and override what the chart generates.
+# See docs/reference/deploying.md. The `config` maps take any key of docker/metlog.toml and override what the chart generates.
 
 image:
   # Required: the registry path to which you pushed the image of docker/Dockerfile.
@@ -65,7 +65,7 @@ listener:
     enabled: true
     maxUnavailable: 1
   # metlog takes three quarters of this limit as its budget, which leaves 512 MiB for the compactor and 256 MiB for code and buffers.
-  # See docs/sizing.md. When one process exceeds the limit, Kubernetes may kill the whole container.
+  # See docs/reference/sizing.md. When one process exceeds the limit, Kubernetes may kill the whole container.
   resources:
     requests: {cpu: 250m, memory: 1Gi}
     limits: {memory: 3Gi}
@@ -119,7 +119,7 @@ prober:
   extraVolumes: []
   extraVolumeMounts: []
 
-# An existing Kafka cluster, to which the listener copies tables. See docs/kafka.md.
+# An existing Kafka cluster, to which the listener copies tables. See docs/reference/kafka.md.
 kafka:
   brokers: []
   topics: [{table: pings, format: trace_report}]

@@ -163,11 +163,11 @@ mod tests {
 
     #[test]
     fn each_has_its_line_in_the_manual() {
-        let manual = std::fs::read_to_string("../docs/monitoring.md").unwrap();
+        let manual = std::fs::read_to_string("../docs/reference/monitoring.md").unwrap();
         for name in Metric::ALL.map(Metric::name).into_iter().chain([FILTERED, GAUGES_FORGOTTEN]) {
             // Match the whole name, with or without labels: some names are prefixes of others.
             let told = manual.contains(&format!("`{name}`")) || manual.contains(&format!("`{name}{{"));
-            assert!(told, "{name} is not in docs/monitoring.md");
+            assert!(told, "{name} is not in docs/reference/monitoring.md");
         }
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! Rows from several hosts, and windows shorter than the step, merge into one point: counts and sums add up, bounds
 //! widen, and a mean covers all samples; a gauge takes the last value, by time and then by host. The median, and the
-//! means and bounds within percentiles, cannot be merged exactly: see `docs/graphite.md`.
+//! means and bounds within percentiles, cannot be merged exactly: see `docs/reference/graphite.md`.
 //!
 //! Series that share a path merge in the same way, as in the Graphite sink, except that their gauges add up.
 use super::names::key_of;

@@ -4,7 +4,7 @@
 //! Names are those that the Graphite sink sends (`metlog_model::carbon`), looked up in an index (`names`, `tree`,
 //! `tags`). Targets are parsed (`target`), their points fetched in one query (`fetch`), and functions applied
 //! (`evaluate`, `functions`), all in a query worker (`worker`).
-//! `docs/graphite.md` lists all known differences from carbon and graphite-web.
+//! `docs/reference/graphite.md` lists all known differences from carbon and graphite-web.
 //!
 //! **Invariants.** Everything that a request can inflate is bounded: targets, depth, names, points and refetched
 //! ranges. Anything unsupported is an explicit error, never an empty result. So is a partial read, which Graphite's

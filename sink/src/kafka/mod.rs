@@ -1,4 +1,4 @@
-//! The Kafka sink: rows of any table to a topic, as JSON or Arrow. See `docs/kafka.md`.
+//! The Kafka sink: rows of any table to a topic, as JSON or Arrow. See `docs/reference/kafka.md`.
 //!
 //! The configuration is always compiled, so that a build without the feature `kafka` can explain what it lacks.
 mod config;

@@ -6,7 +6,7 @@ use crate::paths::{read, root};
 use parse::{Group, Table};
 
 const SOURCE: &str = "docker/metlog.toml";
-const PAGE: &str = "docs/configuration.md";
+const PAGE: &str = "docs/reference/configuration.md";
 const INTRODUCTION: &str = r#"# Configuration
 
 <!-- Generated from docker/metlog.toml by `cargo xtask reference configuration`. -->
@@ -26,7 +26,7 @@ metlog up --config metlog.toml
 Durations are written `"100ms"`, `"10s"`, `"1h30m"`, `"1d"` or `"1y"`, and sizes `"64MiB"`, `"1GB"` or as a number of bytes. In any string,
 `${env:NAME}` and `${file:/path}` are [replaced](security.md#secrets); write `$${env:NAME}` for the text itself. A table in double brackets may be repeated.
 Every key below has its default, "none" if it is unset, or "required" if its table needs it. Examples are marked as such.
-[`metlog.toml`](../docker/metlog.toml) has this page as a file to start from.
+[`metlog.toml`](../../docker/metlog.toml) has this page as a file to start from.
 "#;
 /// The stated default of a key that is commented out with its default value, since setting it changes something else.
 const AS_SHOWN: &str = "as shown";
@@ -144,7 +144,7 @@ fn markdown(comment: &str) -> String {
 }
 
 fn word(word: &str) -> String {
-    if let Some((page, rest)) = word.strip_prefix("docs/").and_then(|path| path.split_once(".md")) {
+    if let Some((page, rest)) = word.strip_prefix("docs/reference/").and_then(|path| path.split_once(".md")) {
         return format!("[{page}]({page}.md){rest}");
     }
     ['\\', '*', '<', '$'].iter().fold(word.to_owned(), |word, special| word.replace(*special, &format!("\\{special}")))
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn comments_stay_text_and_name_pages_by_links() {
-        let source = "[a]\n# \"*\" or `*|<`, see docs/logs.md.\nx = 1\n";
+        let source = "[a]\n# \"*\" or `*|<`, see docs/reference/logs.md.\nx = 1\n";
         assert_shows(source, r#"| "\*" or `*\|<`, see [logs](logs.md). |"#);
     }
 

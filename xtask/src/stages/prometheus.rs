@@ -1,5 +1,5 @@
 //! Compares metlog with Prometheus 3 and statsd_exporter: remote write, scraping, replicas, OTLP and statsd.
-//! `docs/metrics-in-promql.md` names their versions.
+//! `docs/reference/metrics-in-promql.md` names their versions.
 use super::Context;
 use crate::TaskResult;
 use crate::command::run;

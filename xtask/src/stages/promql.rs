@@ -1,4 +1,4 @@
-//! Runs the test scripts of Prometheus's own evaluator against ours. `docs/prometheus.md` has the results.
+//! Runs the test scripts of Prometheus's own evaluator against ours. `docs/reference/prometheus.md` has the results.
 use crate::TaskResult;
 use crate::command::run;
 use crate::workspace::cargo_test;

@@ -19,7 +19,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("warehouse", "warehouse sink listener/src query/engine cli/src cli/daemon tests/warehouse tests/stores"),
     ("queries", "query warehouse server/reports sink/src/graphite tests/query tests/graphite"),
     ("metrics", "query/promql query/engine listener/src schemas/formats warehouse tests/metrics tests/prometheus"),
-    ("manual", "README.md docs/getting-started.md docs/guides docs/deploying.md docker cli tests/manual"),
+    ("manual", "README.md docs/start docs/guides docs/reference/deploying.md docker cli tests/manual"),
     ("openapi", "query server/http server/src server/fleet listener/src tests/query/openapi.py"),
     ("engines", "warehouse sink/src/parquet cli/src/commands/ddl tests/query/engines.py"),
     ("mesh", "mesh cli/src/commands/mesh server/web/reports tests/mesh"),
@@ -30,7 +30,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("iceberg", "warehouse tests/engines"),
     ("otlp", "schemas/formats listener/src/intake query/traces query/engine tests/tracing"),
     ("s3", "sink warehouse cli/daemon cli/tests/binary/s3.rs"),
-    ("notebook", "query/engine clients/python docs/querying.md tests/query/notebook.py"),
+    ("notebook", "query/engine clients/python docs/reference/querying.md tests/query/notebook.py"),
 ];
 /// What all of them build on.
 const FOUNDATIONS: &str = "Cargo. rust-toolchain.toml schemas/model schemas/runtime xtask/src/stages \

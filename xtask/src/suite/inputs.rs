@@ -4,8 +4,8 @@
 //! lets a stage count as proven when it is not. There are two kinds of exception:
 //!
 //! - A test file matters only to the stages that run it. Editing `tests/attacks/junk.py` reruns `attacks`.
-//! - A page of the manual matters only to the stages whose code names it. Editing `docs/querying.md` reruns `notebook`,
-//!   because `tests/query/notebook.py` has the string `"querying.md"`.
+//! - A page of the manual matters only to the stages whose code names it. Editing `querying.md` reruns `notebook`,
+//!   because `tests/query/notebook.py` has the string `"reference/querying.md"`.
 //!
 //! `tidy` and `lint` read all files, and the two `manual` stages all pages.
 use crate::command::output;

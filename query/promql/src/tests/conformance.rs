@@ -46,7 +46,8 @@ fn prometheus_scripts_pass() {
         failures.join("\n"),
         failures.len()
     );
-    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/prometheus.md")).unwrap();
+    let manual =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/prometheus.md")).unwrap();
     let rows = skipped.iter().map(|(why, count)| format!("| skipped: {why} | {count} |\n"));
     let rows: Vec<String> = rows.chain([format!("| passed | {passed} |\n")]).collect();
     assert!(rows.iter().all(|row| manual.replace(',', "").contains(row)), "the manual should say:\n{}", rows.concat());

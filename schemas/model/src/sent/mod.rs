@@ -1,6 +1,6 @@
 //! What a row of `metrics` keeps of what was sent, beyond its increase: for an OTLP point, entries of `percentiles`
-//! whose keys start with [`PREFIX`]; for a statsd timer, its [`TimerTypes`]. `docs/design.md` says why they are not
-//! columns.
+//! whose keys start with [`PREFIX`]; for a statsd timer, its [`TimerTypes`]. `docs/internals/design.md` says why they
+//! are not columns.
 //!
 //! | key | value |
 //! |---|---|

@@ -59,7 +59,7 @@ impl Column {
 pub enum Owner {
     /// The logger or service named in this string column.
     Column(&'static str),
-    /// The series in the `name` and `tags` columns; see `docs/security.md`.
+    /// The series in the `name` and `tags` columns; see `docs/reference/security.md`.
     Series,
 }
 

@@ -1,4 +1,5 @@
-//! When requests or calls were failing or slow, from their figures by minute. `docs/incidents.md` states these rules.
+//! When requests or calls were failing or slow, from their figures by minute.
+//! `docs/reference/incidents.md` states these rules.
 //!
 //! Failing, slow and logging errors are all judged alike: the share of bad requests in the last minutes against the
 //! usual share, which comes from the best parts of the past so that an incident does not become its own baseline.
