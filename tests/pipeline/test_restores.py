@@ -185,12 +185,13 @@ def test_a_reverted_machine_skips_no_line_of_its_own(start, tmp_path):
 
 
 @pytest.mark.parametrize("newer", ["messages", "_owners/.checkpoints"])
-def test_lines_are_stored_once_whichever_part_of_a_backup_is_newer(start, tmp_path, newer):
+@pytest.mark.parametrize("has_same_inode", [False, True])
+def test_lines_are_stored_once_whichever_part_of_a_backup_is_newer(start, tmp_path, newer, has_same_inode):
     metlog, log = backed_up_follower(start, tmp_path, tmp_path / "web/data/warehouse")
     log_and_store(metlog, log, "b", "c")
     metlog.stop()
     shutil.copytree(metlog.data / "warehouse" / newer, tmp_path / "backup/warehouse" / newer, dirs_exist_ok=True)
-    restore(metlog, tmp_path / "backup", is_image=False)
+    restore(metlog, tmp_path / "backup", is_image=has_same_inode)
     log_and_store(metlog, log, "d")
     assert payloads(metlog) == list("abcd")
 

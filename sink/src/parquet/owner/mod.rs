@@ -75,14 +75,16 @@ impl Owner {
         // A copy that brought its warehouse along shares nothing with the original.
         let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
         let former_names = found.as_ref().map_or(0, |found| found.record.former.len());
+        // Taking such a directory for a backup costs only a listing, so a suspicion is enough.
+        let is_backup = has_warehouse && found.as_ref().is_some_and(|found| found.may_be_copy);
         let record = match found {
-            Some(FoundRecord { record, is_copy }) if !is_copy || has_warehouse => match last_segment {
-                Some(last) if registry.is_ahead(&record.name, last, is_copy).await => {
+            Some(FoundRecord { record, is_copy, .. }) if !is_copy || has_warehouse => match last_segment {
+                Some(last) if registry.is_ahead(&record.name, last, is_backup).await => {
                     let renamed = renamed(&record, &wanted, last, data)?;
                     registry.withdraw(&record.name, &record.id).await;
                     renamed
                 }
-                _ if is_copy => record.write(data).map(|()| record)?,
+                _ if is_backup => record.write(data).map(|()| record)?,
                 _ => record,
             },
             Some(FoundRecord { record, .. }) => {

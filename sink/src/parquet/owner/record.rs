@@ -36,6 +36,8 @@ pub struct FoundRecord {
     pub record: Record,
     /// True if its file is not the one that was written, but a copy of it.
     pub is_copy: bool,
+    /// True also if only one of the signs of a copy is there: a restored file often gets the inode of the deleted one.
+    pub may_be_copy: bool,
 }
 
 /// The name that a data directory shared with a twin.
@@ -54,7 +56,7 @@ struct Saved {
 }
 
 /// What a copy of a file does not share with its original.
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 struct FileIdentity {
     inode: u64,
     created: Option<SystemTime>,
@@ -98,8 +100,9 @@ impl Record {
             tracing::error!("{} is damaged; the data directory gets a new ID", path.display());
             return Ok(None);
         };
-        let is_copy = saved.file.differs_from(&FileIdentity::new(&fs::metadata(&path)?));
-        Ok(Some(FoundRecord { record: saved.record, is_copy }))
+        let file = FileIdentity::new(&fs::metadata(&path)?);
+        let is_copy = saved.file.differs_from(&file);
+        Ok(Some(FoundRecord { record: saved.record, is_copy, may_be_copy: saved.file != file }))
     }
 
     /// Changes the file's time. A restore that skips unchanged files then replaces it, and so is recognised as a copy.
