@@ -74,7 +74,10 @@ pub fn others(context: &Context) -> TaskResult {
     let mut pytest = pytest_command(context, PYTEST);
     pytest.args(["-m", "not full"]);
     if !context.arguments.names.is_empty() {
-        AREAS.iter().try_for_each(|area| tools::install(area.needs))?;
+        for name in &context.arguments.names {
+            let mut areas = AREAS.iter().filter(|area| name == "tests" || area.stage == stage_of(Path::new(name)));
+            areas.try_for_each(|area| tools::install(area.needs))?;
+        }
         return run(pytest.args(&context.arguments.names));
     }
     let elsewhere = AREAS.iter().flat_map(|area| area.directories).map(|directory| format!("--ignore={directory}"));

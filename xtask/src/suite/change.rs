@@ -6,19 +6,21 @@ use super::inputs::may_use;
 use crate::TaskResult;
 use crate::command::output;
 use crate::paths::cache;
+use crate::stages::pytest;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Stages that run only after a change to a path with one of these beginnings. The others of CI always run.
+/// Stages that run only after a change to a path with one of these beginnings, or to their directories of pytest
+/// files. The others of CI always run.
 const SUBJECTS: &[(&str, &str)] = &[
     ("page", "server/web server/reports server/incidents server/src cli/src/commands/up tests/page"),
-    ("views", "server/web server/reports server/incidents query/filter query/engine tests/page"),
+    ("views", "server/web server/reports server/incidents query/filter query/engine"),
     ("clients", "clients/js clients/python schemas/examples schemas/wire listener/src/senders"),
-    ("logs", "listener schemas/formats query/filter cli/src cli/daemon tests/logs tests/rules tests/tracing"),
-    ("fleet", "server/fleet server/http query/read listener/src sink cli/daemon cli/agent tests/fleet tests/reload"),
-    ("warehouse", "warehouse sink listener/src query/engine cli/src cli/daemon tests/warehouse tests/stores"),
-    ("queries", "query warehouse server/reports sink/src/graphite tests/query tests/graphite"),
-    ("metrics", "query/promql query/engine listener/src schemas/formats warehouse tests/metrics tests/prometheus"),
+    ("logs", "listener schemas/formats query/filter cli/src cli/daemon"),
+    ("fleet", "server/fleet server/http query/read listener/src sink cli/daemon cli/agent"),
+    ("warehouse", "warehouse sink listener/src query/engine cli/src cli/daemon"),
+    ("queries", "query warehouse server/reports sink/src/graphite"),
+    ("metrics", "query/promql query/engine listener/src schemas/formats warehouse"),
     ("manual", "README.md docs/start docs/guides docs/reference/deploying.md docker cli tests/manual"),
     ("openapi", "query server/http server/src server/fleet listener/src tests/query/openapi.py"),
     ("engines", "warehouse sink/src/parquet cli/src/commands/ddl tests/query/engines.py"),
@@ -43,11 +45,11 @@ pub struct Change {
 }
 
 impl Change {
-    /// The change since the `given` commit, or else the usual one. `None` if there is no history to compare with.
-    pub fn read(given: Option<&str>) -> Result<Option<Change>, String> {
+    /// The change since the `given` commit, or else the stage's usual one. `None` if there is none to compare with.
+    pub fn read(stage: &str, given: Option<&str>) -> Result<Option<Change>, String> {
         let base = match given {
             Some(name) => Some(commit(name).ok_or_else(|| format!("--since: there is no commit `{name}`"))?),
-            None => usual_base()?,
+            None => usual_base(stage)?,
         };
         let Some(base) = base else { return Ok(None) };
         let changed = git(&["diff", "-z", "--name-only", "--no-renames", &base, "--"])?;
@@ -59,7 +61,7 @@ impl Change {
     pub fn calls_for(&self, stage: &str) -> bool {
         let Some((_, subjects)) = SUBJECTS.iter().find(|(name, _)| *name == stage) else { return true };
         let mut used = self.files.iter().filter(|file| may_use(stage, file));
-        used.any(|file| is_among(file, subjects) || is_among(file, FOUNDATIONS))
+        used.any(|file| is_among(file, subjects) || is_among(file, FOUNDATIONS) || pytest::stage_of(file) == stage)
     }
 }
 
@@ -68,26 +70,29 @@ pub fn clean_commit() -> Option<String> {
     git(&["status", "--porcelain"]).ok().filter(String::is_empty).and_then(|_| commit("HEAD"))
 }
 
-/// Makes later runs on this machine test what has changed since this commit.
-pub fn remember_base(commit: &str) -> TaskResult {
-    let written = std::fs::create_dir_all(cache()).and_then(|()| std::fs::write(base_file(), commit));
-    written.map_err(|error| format!("{}: {error}", base_file().display()))
+/// Makes later runs of the stage on this machine depend on what has changed since this commit. After `None`, it runs
+/// whatever has changed.
+pub fn remember_base(stage: &str, commit: Option<&str>) -> TaskResult {
+    let file = bases().join(stage);
+    let written = std::fs::create_dir_all(bases()).and_then(|()| std::fs::write(&file, commit.unwrap_or_default()));
+    written.map_err(|error| format!("{}: {error}", file.display()))
 }
 
-/// The last commit that passed on this machine; on a new one, where the branch left `origin/main`, or else the parent.
-fn usual_base() -> Result<Option<String>, String> {
-    if let Ok(remembered) = std::fs::read_to_string(base_file()) {
+/// The last commit on which the stage passed on this machine. On a new one, it is where the branch left `origin/main`,
+/// or else the parent.
+fn usual_base(stage: &str) -> Result<Option<String>, String> {
+    if let Ok(remembered) = std::fs::read_to_string(bases().join(stage)) {
         return Ok(commit(&remembered));
     }
     let fork = git(&["merge-base", "HEAD", "origin/main"]).ok();
     let base = if fork.is_some() && fork != commit("HEAD") { fork } else { commit("HEAD~") };
-    // Otherwise one more commit would move the base, and hide a stage that has just failed.
-    base.iter().try_for_each(|base| remember_base(base))?;
+    // Otherwise one more commit would move the base, and hide a stage that an interrupted run did not reach.
+    remember_base(stage, base.as_deref())?;
     Ok(base)
 }
 
-fn base_file() -> PathBuf {
-    cache().join("base-commit")
+fn bases() -> PathBuf {
+    cache().join("bases")
 }
 
 fn is_among(file: &Path, beginnings: &str) -> bool {

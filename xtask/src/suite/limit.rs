@@ -1,14 +1,19 @@
 //! A stage's time limit. Each stage runs in a process of its own, so that all it has started can be found and ended.
 use std::process::Command;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::Duration;
 
-/// Ends this process, and all that it has started, once the limit has passed.
-pub fn enforce(stage: &'static str, limit: Duration) {
+/// Ends this process, and all that it has started, unless the returned value is dropped within the limit.
+#[must_use]
+pub fn enforce(work: String, limit: Duration) -> Sender<()> {
+    let (running, ended) = mpsc::channel();
     std::thread::spawn(move || {
-        std::thread::sleep(limit);
-        eprintln!("error: stage {stage} did not end within its limit of {} minutes", limit.as_secs() / 60);
-        kill_with_descendants(std::process::id());
+        if ended.recv_timeout(limit) == Err(RecvTimeoutError::Timeout) {
+            eprintln!("error: {work} did not end within its limit of {} minutes", limit.as_secs() / 60);
+            kill_with_descendants(std::process::id());
+        }
     });
+    running
 }
 
 /// A process group would be simpler, but Ctrl-C would not reach it, and browsers leave theirs.

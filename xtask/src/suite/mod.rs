@@ -17,7 +17,10 @@ use change::Change;
 use inputs::Tree;
 use record::{Record, Records, Verdict};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// Enough for a first development build and a first optimised one on two cores.
+const PREPARATION_LIMIT: Duration = Duration::from_mins(120);
 
 /// A stage with all that its result depends on.
 struct Job {
@@ -62,8 +65,16 @@ impl Job {
         eprintln!("stage {name}: {} after {} s", record.verdict.word(), record.seconds);
         if Tree::read()?.fingerprint(name, &self.build_name) == self.fingerprint {
             records().put(name, &self.fingerprint, record)?;
+            let is_built_here = !matches!(self.build, Build::Given(_));
+            if let Some(commit) = change::clean_commit().filter(|_| is_built_here && record.verdict == Verdict::Passed)
+            {
+                change::remember_base(name, Some(&commit))?;
+            }
         } else {
             eprintln!("stage {name}: not recorded, because its files changed meanwhile");
+        }
+        if record.verdict == Verdict::Failed {
+            change::remember_base(name, None)?;
         }
         result.map_err(|why| format!("{name}: {why}"))
     }
@@ -75,7 +86,6 @@ impl Job {
 /// The stages that failed or could not run, or a name that no stage has.
 pub fn test(arguments: &Arguments) -> TaskResult {
     let start = Instant::now();
-    let commit = change::clean_commit();
     let is_due = |job: &Job| arguments.has("--again") || !job.is_proven();
     let (due, proven): (Vec<Job>, Vec<Job>) = called_for(arguments)?.into_iter().partition(is_due);
     for job in &proven {
@@ -88,14 +98,7 @@ pub fn test(arguments: &Arguments) -> TaskResult {
     let skipped = count(Verdict::Skipped);
     let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
     println!("stages: {passed} passed, {} failed, {skipped} skipped", failures.len());
-    if !failures.is_empty() {
-        return Err(failures.join("\n"));
-    }
-    let is_whole = arguments.names.is_empty() && !arguments.has("--since") && !arguments.has("--binary");
-    match commit {
-        Some(commit) if is_whole && change::clean_commit().as_ref() == Some(&commit) => change::remember_base(&commit),
-        _ => Ok(()),
-    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 
 /// The selected jobs, without those that the change gives no reason to run.
@@ -104,10 +107,15 @@ fn called_for(arguments: &Arguments) -> Result<Vec<Job>, String> {
     if !arguments.names.is_empty() || ["--all", "--full", "--binary"].iter().any(|option| arguments.has(option)) {
         return Ok(jobs);
     }
-    let Some(change) = Change::read(arguments.option("--since"))? else { return Ok(jobs) };
-    let (called_for, others): (Vec<Job>, Vec<Job>) = jobs.into_iter().partition(|job| change.calls_for(job.stage.name));
-    for job in others {
-        eprintln!("stage {}: left out, as its subject has not changed since {:.8}", job.stage.name, change.base);
+    let mut called_for = Vec::new();
+    for job in jobs {
+        let name = job.stage.name;
+        match Change::read(name, arguments.option("--since"))? {
+            Some(change) if !change.calls_for(name) => {
+                eprintln!("stage {name}: left out, as its subject has not changed since {:.8}", change.base);
+            }
+            _ => called_for.push(job),
+        }
     }
     Ok(called_for)
 }
@@ -122,9 +130,11 @@ fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
             return Ok(results);
         }
     }
+    let preparing = limit::enforce("building and installing".to_owned(), PREPARATION_LIMIT);
     // Installing mostly waits for the network, so it runs while the compiler does.
     let (installed, compiled) =
         both(|| tests.iter().map(|job| tools::install(job.stage.needs)).collect::<Vec<_>>(), || compile(jobs));
+    drop(preparing);
     compiled?;
     for lane in [Lane::Source, Lane::System, Lane::Alone] {
         let selected = tests.iter().zip(&installed).filter(|(job, _)| job.stage.lane == lane);
@@ -136,7 +146,7 @@ fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
 /// Runs a stage in this process, which [`test`] has started for it.
 pub fn run_with_limit(arguments: &Arguments) -> TaskResult {
     let stage = find(&arguments.names.concat())?;
-    limit::enforce(stage.name, stage.time_limit());
+    let _running = limit::enforce(format!("stage {}", stage.name), stage.time_limit());
     let binary = arguments.file("--binary")?.unwrap_or_default();
     (stage.run)(&Context { binary, arguments: Arguments::default() })
 }
@@ -204,7 +214,7 @@ fn records() -> Records {
 
 /// Builds what the stages share.
 fn compile(jobs: &[Job]) -> TaskResult {
-    if jobs.iter().any(|job| inputs::RUST_STAGES.contains(&job.stage.name)) {
+    if jobs.iter().any(|job| job.stage.name == "rust") {
         // This builds the development binary too, whose chain of crates alone leaves cores idle.
         run(&mut cargo_test(&["--no-run"]))?;
     }
