@@ -37,6 +37,7 @@ pub use output::Batches;
 pub use plan::meaning::{Bound, Measure, NOTES, notes};
 pub use plan::prepare::SQL_BYTES_MAX;
 pub use plan::statistics::Scanned;
+pub use scan::hot::external::MessageSource;
 pub use scan::peers;
 pub use scan::series::SeriesScan;
 pub use scan::snapshot::SERIES;

@@ -17,6 +17,7 @@ use crate::plan::idioms::lateral::UnnestPerRow;
 use crate::plan::plan_cache::PlanCache;
 use crate::plan::window_fields::WindowFields;
 use crate::plan::{guards, orderings};
+use crate::scan::hot::external::{External, MessageSource};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
 use crate::scan::peers::Peers;
@@ -97,6 +98,7 @@ pub struct Engine {
     pub(crate) plans: Arc<PlanCache>,
     source: Option<Arc<dyn Source>>,
     peers: Option<Arc<dyn Peers>>,
+    external: Option<Arc<External>>,
     spill: Option<Spill>,
     is_for_influxdb: bool,
     /// True if its queries begin with the plan that spills.
@@ -141,6 +143,7 @@ impl Engine {
             plans,
             source,
             peers: None,
+            external: None,
             spill: None,
             is_for_influxdb: false,
             prefers_spilling: false,
@@ -157,6 +160,12 @@ impl Engine {
     /// Includes the rows that these listeners have not stored yet.
     pub fn with_peers(mut self, peers: Option<Arc<dyn Peers>>) -> Engine {
         self.peers = peers;
+        self
+    }
+
+    /// Includes these rows in the table `messages`.
+    pub fn with_messages(mut self, source: Arc<dyn MessageSource>) -> Engine {
+        self.external = Some(Arc::new(External(source)));
         self
     }
 

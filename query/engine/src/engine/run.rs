@@ -135,6 +135,9 @@ impl Run {
         };
         let config = state.config().clone().with_batch_size(self.batch.rows);
         *state.config_mut() = config.with_extension(Arc::clone(&self.batch));
+        if let Some(external) = &engine.external {
+            state.config_mut().set_extension(Arc::clone(external));
+        }
         state.register_catalog_list(Snapshot::catalogs(&sources)?);
         // Files and their statistics cover other users' rows too.
         state.config_mut().options_mut().explain.logical_plan_only = permissions.is_restricted();

@@ -110,6 +110,11 @@ impl Sources {
         Filtered::of(table, Arc::new(FactTable::new(table, Arc::clone(self))), &self.permissions)
     }
 
+    /// The only keys of `fields` that the query reads.
+    pub(crate) fn keys(&self) -> Option<&BTreeSet<String>> {
+        self.keys.get()
+    }
+
     pub(crate) fn permissions(&self) -> &Permissions {
         &self.permissions
     }
@@ -124,6 +129,9 @@ impl Sources {
         let peers = self.peers.as_ref().map(|peers| peers.snapshot(latest, Permissions::clone(&self.permissions)));
         let (hot, peers) = join(hot, OptionFuture::from(peers)).await;
         let hot = hot.transpose().map_err(HotError)?.map(|hot| Arc::new(HotView::new(hot, self.keys.get().cloned())));
+        if let Some(backlog) = hot.as_ref().and_then(|hot| hot.snapshot.backlog()) {
+            self.gaps().miss_backlog(backlog)?;
+        }
         let peers = peers.transpose().map_err(HotError)?;
         let peers =
             peers.map(|peers| PeerView::new(peers, self.gaps().clone(), self.keys.get().cloned())).transpose()?;

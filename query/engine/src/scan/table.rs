@@ -4,6 +4,7 @@
 //! and its objects are hidden; one stored earlier is in the listing, whatever the listener releases afterwards.
 use crate::scan::forward::forward_scan;
 use crate::scan::hot;
+use crate::scan::hot::external::External;
 use crate::scan::objects::estimate::{self, Extent, HasJoin};
 use crate::scan::objects::{Object, Reading, TimeBounds, count_pieces, summary_of};
 use crate::scan::partition::{Hours, Pruning, WantedRows};
@@ -136,7 +137,9 @@ impl FactTable {
             let without_page_index = ArrowReaderOptions::new();
             join_all(readers.iter_mut().map(|reader| reader.get_metadata(Some(&without_page_index)))).await;
         }
-        let estimate = reading.has_join.then(|| {
+        let external = state.config().get_extension::<External>();
+        // Nothing tells how many rows an external source has.
+        let estimate = (reading.has_join && external.is_none()).then(|| {
             let hot_batches = hot.map_or(0, |hot| hot.snapshot.batches(self.table));
             let cold_segments = hot.map_or(0, |hot| hot.snapshot.cold());
             let is_lookup = is_lookup || !reading.required.is_empty();
@@ -156,6 +159,9 @@ impl FactTable {
         }
         if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned()) {
             inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), &times, &predicates)?);
+        }
+        if let Some(external) = external.filter(|_| self.table == Table::Messages && pruning.keeps_unpartitioned()) {
+            inputs.push(external.scan(&self.schema, columns.as_ref(), self.sources.keys().cloned())?);
         }
         let (mut within, others): (Vec<Object>, Vec<Object>) =
             objects.into_iter().partition(|object| times.hold_throughout(object.path.partition));

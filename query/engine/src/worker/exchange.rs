@@ -289,9 +289,10 @@ impl Exchange {
             FrameKind::Take => {
                 // Run in a separate task, so that a panic becomes an error too.
                 let taken = tokio::spawn(async move {
+                    let backlog = hot.backlog();
                     let rows = hot.rows().await?;
                     // This accesses files, so keep it off the threads that serve connections.
-                    let described = tokio::task::spawn_blocking(move || (describe(&rows), rows));
+                    let described = tokio::task::spawn_blocking(move || (describe(&rows, backlog), rows));
                     described.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))
                 });
                 let taken = taken.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?;
@@ -333,10 +334,11 @@ fn fail(head: Option<oneshot::Sender<Result<Begin, Failure>>>, kept: &OnceLock<E
     }
 }
 
-fn describe(hot: &HotRows) -> Taken {
+fn describe(hot: &HotRows, backlog: Option<String>) -> Taken {
     Taken {
         listener: hot.listener.to_string(),
         first_segment: hot.first_segment,
+        backlog,
         tables: Table::ALL.into_iter().map(|table| (table.name().to_owned(), hot.batches[table].len())).collect(),
         cold: hot
             .cold

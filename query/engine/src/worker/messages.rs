@@ -159,6 +159,7 @@ impl Query {
 pub(crate) struct Taken {
     pub(crate) listener: String,
     pub(crate) first_segment: u64,
+    pub(crate) backlog: Option<String>,
     /// The number of batches, by table name.
     pub(crate) tables: Vec<(String, usize)>,
     pub(crate) cold: Vec<Cold>,

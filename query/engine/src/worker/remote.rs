@@ -120,6 +120,10 @@ impl HotSnapshot for RemoteSnapshot {
         self.taken.first_segment
     }
 
+    fn backlog(&self) -> Option<&str> {
+        self.taken.backlog.as_deref()
+    }
+
     fn batches(&self, table: Table) -> usize {
         let found = self.taken.tables.iter().find(|(name, _)| name == table.name());
         found.map_or(0, |(_, batches)| *batches)

@@ -21,6 +21,10 @@ pub trait Hot: Send + Sync + 'static {
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>>;
     /// One row per sender: see `senders_schema` in the listener.
     fn senders(&self) -> Result<RecordBatch, ArrowError>;
+    /// What it has yet to read of an input that queries are meant to see whole. Until then, results are partial.
+    fn backlog(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Segment bytes read at a time.

@@ -1,5 +1,6 @@
 //! Rows that are not stored yet: the view that a plan reads them through ([`HotSnapshot`]),
 //! which is the same whether they are in this process or fetched from the server.
+pub(crate) mod external;
 pub(crate) mod keys;
 pub(crate) mod plan;
 mod request;
@@ -33,6 +34,8 @@ pub(crate) trait HotSnapshot: Send + Sync {
     /// The segment from which on the snapshot has all of the listener's rows. A query must skip the listener's objects
     /// from that segment on, or it would read their rows twice.
     fn first_segment(&self) -> u64;
+    /// What [`Hot::backlog`] said before the rows were taken.
+    fn backlog(&self) -> Option<&str>;
     /// The number of a table's batches.
     fn batches(&self, table: Table) -> usize;
     /// How many segments are cold: their rows are no longer in memory, and must be decoded from the journal.
@@ -52,7 +55,8 @@ pub(crate) struct LocalSource {
 impl Source for LocalSource {
     fn take(&self) -> BoxFuture<'_, Result<Arc<dyn HotSnapshot>, ArrowError>> {
         async move {
-            let snapshot = LocalSnapshot { rows: self.hot.rows().await?, decoder: Arc::clone(&self.decoder) };
+            let backlog = self.hot.backlog();
+            let snapshot = LocalSnapshot { rows: self.hot.rows().await?, backlog, decoder: Arc::clone(&self.decoder) };
             Ok(Arc::new(snapshot) as Arc<dyn HotSnapshot>)
         }
         .boxed()
@@ -65,6 +69,7 @@ impl Source for LocalSource {
 
 struct LocalSnapshot {
     rows: HotRows,
+    backlog: Option<String>,
     decoder: Decoder,
 }
 
@@ -75,6 +80,10 @@ impl HotSnapshot for LocalSnapshot {
 
     fn first_segment(&self) -> u64 {
         self.rows.first_segment
+    }
+
+    fn backlog(&self) -> Option<&str> {
+        self.backlog.as_deref()
     }
 
     fn batches(&self, table: Table) -> usize {

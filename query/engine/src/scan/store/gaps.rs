@@ -37,6 +37,8 @@ struct State {
     listeners: BTreeMap<String, String>,
     /// Why discovery failed, so that further listeners may be missing.
     discovery_error: Option<String>,
+    /// What the listener has yet to read.
+    backlog: Option<String>,
     /// The whole reason, from an evaluator that ran its own scans.
     of_evaluator: Option<String>,
 }
@@ -140,13 +142,26 @@ impl Gaps {
         Err(DataFusionError::External(Box::new(crate::error::Error::new(ErrorKind::Storage, reason))))
     }
 
+    /// Records what the listener has yet to read.
+    ///
+    /// # Errors
+    /// If the query is strict.
+    pub(crate) fn miss_backlog(&self, backlog: &str) -> Result<(), DataFusionError> {
+        if self.is_strict {
+            return Err(crate::error::Error::new(ErrorKind::Storage, backlog.to_owned()).into());
+        }
+        self.state().backlog = Some(backlog.to_owned());
+        Ok(())
+    }
+
     /// Why the result is partial; `None` if it is complete.
     pub(crate) fn reason(&self) -> Option<String> {
         let state = self.state();
         let cause = state.failure.as_deref().unwrap_or("the store failed");
         let stored = state.missing.as_ref().map(|missing| format!("{missing}: {cause}"));
         let stored = stored.or_else(|| state.of_evaluator.clone());
-        stored.into_iter().chain(state.missing_listeners()).reduce(|stored, unstored| format!("{stored}; {unstored}"))
+        let reasons = stored.into_iter().chain(state.missing_listeners()).chain(state.backlog.clone());
+        reasons.reduce(|earlier, next| format!("{earlier}; {next}"))
     }
 
     /// True if this operation is no longer attempted, because the store is down and a partial result is acceptable.

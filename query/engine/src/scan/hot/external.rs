@@ -1,0 +1,85 @@
+//! Messages that the engine's owner makes anew for each scan, such as those of log files.
+use super::plan::{Columns, slices};
+use crate::error::HotError;
+use crate::memory::batches::measured;
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use arrow::error::ArrowError;
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use futures::TryStreamExt;
+use metlog_model::table::Table;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+/// How many batches may wait for the query to take them.
+const WAITING_BATCHES: usize = 2;
+
+/// Rows of `messages` that are neither in a warehouse nor in a listener.
+pub trait MessageSource: Send + Sync + 'static {
+    /// The same rows at each call, with the columns at these ascending indexes. If there are `keys`, `fields` needs no
+    /// others. It may block, and so may the iterator.
+    fn read(
+        &self,
+        columns: &[usize],
+        keys: Option<&BTreeSet<String>>,
+    ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>>;
+}
+
+/// A session's source, as an extension of its configuration.
+pub(crate) struct External(pub(crate) Arc<dyn MessageSource>);
+
+impl External {
+    /// The plan that reads all its rows. `schema` has the table and partition columns.
+    pub(crate) fn scan(
+        &self,
+        schema: &SchemaRef,
+        projection: Option<&Vec<usize>>,
+        keys: Option<BTreeSet<String>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let columns = Arc::new(Columns::new(Table::Messages, schema, projection)?);
+        let schema = Arc::clone(&columns.schema);
+        let partition = Arc::new(Partition { source: Arc::clone(&self.0), columns, keys });
+        Ok(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, None, false, None)?))
+    }
+}
+
+#[derive(Clone)]
+struct Partition {
+    source: Arc<dyn MessageSource>,
+    columns: Arc<Columns>,
+    keys: Option<BTreeSet<String>>,
+}
+
+impl fmt::Debug for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("External").field(&self.keys).finish()
+    }
+}
+
+impl PartitionStream for Partition {
+    fn schema(&self) -> &SchemaRef {
+        &self.columns.schema
+    }
+
+    fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let Partition { source, columns, keys } = self.clone();
+        let mut stream = RecordBatchReceiverStreamBuilder::new(Arc::clone(&columns.schema), WAITING_BATCHES);
+        let sender = stream.tx();
+        stream.spawn_blocking(move || {
+            for batch in source.read(&columns.read, keys.as_ref()) {
+                if sender.blocking_send(columns.finish(&batch.map_err(HotError)?)).is_err() {
+                    break;
+                }
+            }
+            Ok(())
+        });
+        let rows_max = context.session_config().batch_size().max(1);
+        let rows = stream.build().map_ok(move |batch| slices(batch, rows_max)).try_flatten();
+        measured(Arc::clone(&self.columns.schema), rows, &context)
+    }
+}
