@@ -302,38 +302,39 @@ fn readers_see_each_row_once_whatever_fails() {
 #[test]
 fn simulation_finds_each_planted_bug() {
     let mut missed = Vec::new();
-    for (bug, symptom) in [
-        (Bug::NoMarkers, "a query saw"),
-        (Bug::HotRowsInCopies, "twice"),
-        (Bug::UnconditionalCommit, "saw"),
-        (Bug::MergeDropsRow, "not at all"),
-        (Bug::NoGuards, "another engine saw"),
-        (Bug::ReplacesUnsettled, "another engine saw"),
-        (Bug::ExpiresEarly, "not at all"),
-        (Bug::ErasesTooMuch, "not at all"),
-        (Bug::KeepsCopies, "is left"),
-        (Bug::WholeDailyObjects, "twice"),
-        (Bug::KeepsDailyObjects, "daily-"),
-        (Bug::OverlappingJobs, "twice"),
-        (Bug::OverstatedResults, "not at all"),
-        (Bug::KeepsJobs, "catalog/jobs"),
-        (Bug::ReplacesInOldWarehouse, "unasked"),
-        (Bug::ImmortalServers, "a pass without faults failed"),
-        (Bug::EternalTableLeases, "nobody worked"),
-        (Bug::TrustsClock, "not at all"),
-        (Bug::KeepsEarlySeals, "not at all"),
-        (Bug::UnmarkedExpiry, "took"),
-        (Bug::ComparesPartsOfRows, "not at all"),
-        (Bug::UncheckedCopies, "failed without faults"),
-        (Bug::UncheckedReplacements, "failed without faults"),
-        (Bug::MergesDamage, "not at all"),
-        (Bug::ForgetsJoined, "twice"),
-        (Bug::FreesLiveRows, "not at all"),
-        (Bug::SealsTooLittle, "not at all"),
+    // To save time, each search begins at a seed that has shown the bug before. It goes on through all the others.
+    for (bug, symptom, first_seed) in [
+        (Bug::NoMarkers, "a query saw", 3),
+        (Bug::HotRowsInCopies, "twice", 7),
+        (Bug::UnconditionalCommit, "saw", 35),
+        (Bug::MergeDropsRow, "not at all", 0),
+        (Bug::NoGuards, "another engine saw", 0),
+        (Bug::ReplacesUnsettled, "another engine saw", 17),
+        (Bug::ExpiresEarly, "not at all", 0),
+        (Bug::ErasesTooMuch, "not at all", 0),
+        (Bug::KeepsCopies, "is left", 0),
+        (Bug::WholeDailyObjects, "twice", 4),
+        (Bug::KeepsDailyObjects, "daily-", 108),
+        (Bug::OverlappingJobs, "twice", 8),
+        (Bug::OverstatedResults, "not at all", 11),
+        (Bug::KeepsJobs, "catalog/jobs", 1),
+        (Bug::ReplacesInOldWarehouse, "unasked", 1),
+        (Bug::ImmortalServers, "a pass without faults failed", 0),
+        (Bug::EternalTableLeases, "nobody worked", 1),
+        (Bug::TrustsClock, "not at all", 38),
+        (Bug::KeepsEarlySeals, "not at all", 143),
+        (Bug::UnmarkedExpiry, "took", 57),
+        (Bug::ComparesPartsOfRows, "not at all", 4),
+        (Bug::UncheckedCopies, "failed without faults", 15),
+        (Bug::UncheckedReplacements, "failed without faults", 1),
+        (Bug::MergesDamage, "not at all", 1),
+        (Bug::ForgetsJoined, "twice", 35),
+        (Bug::FreesLiveRows, "not at all", 58),
+        (Bug::SealsTooLittle, "not at all", 2),
     ] {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));
-        let seed = (0..SEARCHED_SEEDS).filter(|seed| bug.can_show(*seed)).find(shows);
+        let seed = (first_seed..SEARCHED_SEEDS).chain(0..first_seed).filter(|seed| bug.can_show(*seed)).find(shows);
         println!("{bug:?}: seed {seed:?}");
         missed.extend(seed.is_none().then_some(bug));
     }
