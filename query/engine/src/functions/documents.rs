@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 41] = [
+const OWN: [(&str, &str, &str); 44] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -13,6 +13,7 @@ const OWN: [(&str, &str, &str); 41] = [
         "attribute_values(events, key)",
         "The values of an attribute across events or links, or of a repeated key in a map, as a list of strings.",
     ),
+    ("binned_quantile", "binned_quantile(x, q, weight)", "The weighted q-quantile of the finite values, within 0.4 %."),
     (
         "calendar_bucket",
         "calendar_bucket(interval, timestamp, zone)",
@@ -36,6 +37,8 @@ const OWN: [(&str, &str, &str); 41] = [
         "The type and place of a message's exception; empty if it has none.",
     ),
     ("exception_text", "exception_text(fields)", "The values of the fields that describe an exception, as one string."),
+    ("funnel_steps", "funnel_steps(events, within)", "How many steps were taken in order, within a time of the first."),
+    ("hashed_distinct", "hashed_distinct(text)", "The number of distinct texts, told apart by 64-bit hashes."),
     ("json_contains", "json_contains(json, key, …)", "True if the path exists."),
     ("json_get", "json_get(json, key, …)", "The value at the path: strings unquoted, everything else as JSON."),
     ("json_get_array", "json_get_array(json, key, …)", "The items of an array, as JSON."),

@@ -4,6 +4,7 @@
 //! **Invariant.** Only reviewed functions are available, so a DataFusion upgrade adds nothing unnoticed. A test
 //! compares the list with DataFusion's registry, in both directions.
 pub(crate) mod attributes;
+mod charts;
 mod derived;
 mod documents;
 pub(crate) mod duration;
@@ -49,6 +50,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(time::calendar::function()),
         Arc::new(duration::bucket()),
         Arc::new(duration::unit()),
+        Arc::new(charts::funnel::function()),
         Arc::new(attributes::values()),
         Arc::new(attributes::names()),
         Arc::new(attributes::exception_text()),
@@ -60,6 +62,8 @@ fn own_aggregate() -> Vec<Arc<AggregateUDF>> {
     [
         percentile::continuous(),
         sketch::merge(),
+        charts::distinct::function(),
+        charts::quantile::function(),
         extreme::arg_max(),
         extreme::arg_min(),
         trace_calls::function(),

@@ -1,0 +1,55 @@
+//! `hashed_distinct(text)`: counts distinct texts by their 64-bit hashes, in eight bytes each.
+//!
+//! Among a million texts, the chance that any two are taken for one is 3 in 100 million.
+use arrow::array::ArrayRef;
+use arrow::datatypes::DataType;
+use datafusion::common::cast::{as_binary_array, as_string_array};
+use datafusion::common::{HashSet, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
+use std::hash::{DefaultHasher, Hasher};
+use std::sync::Arc;
+
+pub(crate) fn function() -> AggregateUDF {
+    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Hashes::default()) as Box<dyn Accumulator>));
+    let state = Arc::new(vec![DataType::Binary]);
+    create_udaf("hashed_distinct", vec![DataType::Utf8], Arc::new(DataType::Int64), Volatility::Immutable, new, state)
+}
+
+#[derive(Debug, Default)]
+struct Hashes(HashSet<u64>);
+
+/// States never leave the process, so the hash may change with Rust's version.
+fn hash(text: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(text.as_bytes());
+    hasher.finish()
+}
+
+impl Accumulator for Hashes {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        self.0.extend(as_string_array(&values[0])?.iter().flatten().map(hash));
+        Ok(())
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        for state in as_binary_array(&states[0])?.iter().flatten() {
+            self.0.extend(state.as_chunks::<8>().0.iter().copied().map(u64::from_le_bytes));
+        }
+        Ok(())
+    }
+
+    fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        let hashes = Vec::from_iter(self.0.iter().copied().map(u64::to_le_bytes));
+        Ok(vec![ScalarValue::Binary(Some(hashes.into_flattened()))])
+    }
+
+    fn evaluate(&mut self) -> Result<ScalarValue> {
+        Ok(ScalarValue::Int64(Some(self.0.len() as i64)))
+    }
+
+    fn size(&self) -> usize {
+        size_of_val(self) + self.0.allocation_size()
+    }
+}

@@ -1,0 +1,99 @@
+//! `binned_quantile(x, q, weight)`: a weighted quantile in bounded memory.
+//!
+//! Values are counted in bins that are at most 0.4 % wide, and the result is the least value in the bin of its rank. So
+//! it is one that occurred, and does not depend on the order of the rows, as that of a t-digest does.
+use arrow::array::ArrayRef;
+use arrow::datatypes::DataType;
+use datafusion::common::cast::{as_binary_array, as_float64_array};
+use datafusion::common::{HashMap, ScalarValue, exec_err};
+use datafusion::error::Result;
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
+use std::sync::Arc;
+
+/// A bin's values share their sign, their exponent and the first eight bits of their mantissa.
+const IGNORED_BITS: u32 = 44;
+/// Sums are rounded, and a rank that falls between two bins must not depend on how.
+const TOLERANCE: f64 = 1e-10;
+
+pub(crate) fn function() -> AggregateUDF {
+    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Bins::default()) as Box<dyn Accumulator>));
+    let takes = vec![DataType::Float64; 3];
+    let state = Arc::new(vec![DataType::Binary, DataType::Float64]);
+    create_udaf("binned_quantile", takes, Arc::new(DataType::Float64), Volatility::Immutable, new, state)
+}
+
+#[derive(Debug)]
+struct Bin {
+    least: f64,
+    weight: f64,
+}
+
+#[derive(Debug, Default)]
+struct Bins {
+    bins: HashMap<u64, Bin>,
+    q: Option<f64>,
+}
+
+impl Bins {
+    fn add(&mut self, value: f64, weight: f64) {
+        let bin = self.bins.entry(value.to_bits() >> IGNORED_BITS).or_insert(Bin { least: value, weight: 0.0 });
+        bin.least = bin.least.min(value);
+        bin.weight += weight;
+    }
+
+    fn set_q(&mut self, column: &ArrayRef) -> Result<()> {
+        for q in as_float64_array(column)?.iter().flatten() {
+            if *self.q.get_or_insert(q) != q || !(0.0..=1.0).contains(&q) {
+                return exec_err!("binned_quantile: the second argument must be a constant from 0 to 1, not {q}");
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Accumulator for Bins {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        for row in as_float64_array(&values[0])?.iter().zip(as_float64_array(&values[2])?) {
+            if let (Some(value), Some(weight)) = row
+                && value.is_finite()
+                && weight > 0.0
+            {
+                self.add(value, weight);
+            }
+        }
+        self.set_q(&values[1])
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        for state in as_binary_array(&states[0])?.iter().flatten() {
+            let (numbers, _) = state.as_chunks::<8>();
+            for [least, weight] in numbers.as_chunks::<2>().0 {
+                self.add(f64::from_le_bytes(*least), f64::from_le_bytes(*weight));
+            }
+        }
+        self.set_q(&states[1])
+    }
+
+    fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        let numbers = self.bins.values().flat_map(|bin| [bin.least, bin.weight]).map(f64::to_le_bytes);
+        Ok(vec![ScalarValue::Binary(Some(Vec::from_iter(numbers).into_flattened())), ScalarValue::Float64(self.q)])
+    }
+
+    fn evaluate(&mut self) -> Result<ScalarValue> {
+        let Some(q) = self.q else { return Ok(ScalarValue::Float64(None)) };
+        let mut bins = Vec::from_iter(self.bins.values());
+        bins.sort_unstable_by(|one, two| one.least.total_cmp(&two.least));
+        let rank = (q - TOLERANCE) * bins.iter().map(|bin| bin.weight).sum::<f64>();
+        let mut so_far = 0.0;
+        let found = bins.iter().find(|bin| {
+            so_far += bin.weight;
+            so_far >= rank
+        });
+        Ok(ScalarValue::Float64(found.map(|bin| bin.least)))
+    }
+
+    fn size(&self) -> usize {
+        size_of_val(self) + self.bins.allocation_size()
+    }
+}
