@@ -15,7 +15,7 @@ use crate::output::batch_bytes;
 use crate::permissions::Permissions;
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::{aggregate_cache, corrections, explain, guards, iox};
-use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_memory};
+use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
 use crate::scan::spans;
@@ -170,6 +170,7 @@ impl Run {
         let plan = corrections::physical::joins::without_second_execution(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
+        let plan = window_batches::apply(plan)?;
         let context = self.context(&state)?;
         let rows = self.execute(plan, Arc::clone(&context))?;
         let rows = if spilling::may_fail_late(&optimized) { held_back(rows) } else { rows };

@@ -20,5 +20,6 @@ pub(crate) mod rollups;
 pub(crate) mod single_stage;
 pub(crate) mod spilling;
 pub(crate) mod statistics;
+pub(crate) mod window_batches;
 pub(crate) mod window_fields;
 pub(crate) mod window_memory;

@@ -39,6 +39,17 @@ impl PassThrough {
         Arc::new(PassThrough { name, input, through, reshaped: None, rows: Precision::Inexact(rows) })
     }
 
+    /// Takes the place of a node with one input, in a plan that is optimised already. It must return the same rows.
+    pub(crate) fn replacing(
+        name: &'static str,
+        node: &Arc<dyn ExecutionPlan>,
+        through: Through,
+    ) -> Arc<dyn ExecutionPlan> {
+        let input = Arc::clone(node.children()[0]);
+        let reshaped = Some(Arc::clone(node.properties()));
+        Arc::new(PassThrough { name, input, through, reshaped, rows: Precision::Absent })
+    }
+
     /// Wraps `input` in a node whose function makes other rows of it, with this schema and in no particular order.
     pub(crate) fn reshaping(
         name: &'static str,
@@ -97,9 +108,12 @@ impl ExecutionPlan for PassThrough {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let input = children.swap_remove(0);
         let through = Arc::clone(&self.through);
-        Ok(match self.reshaped {
-            Some(_) => PassThrough::reshaping(self.name, input, self.schema(), through),
-            None => Arc::new(PassThrough { name: self.name, input, through, reshaped: None, rows: self.rows }),
+        let partitions = input.properties().partitioning.partition_count();
+        Ok(match self.reshaped.clone() {
+            Some(own) if own.partitioning.partition_count() != partitions => {
+                PassThrough::reshaping(self.name, input, self.schema(), through)
+            }
+            reshaped => Arc::new(PassThrough { name: self.name, input, through, reshaped, rows: self.rows }),
         })
     }
 
