@@ -14,6 +14,7 @@ use crate::plan::corrections::dependencies::WithoutKeys;
 use crate::plan::corrections::{Corrections, OperandTypes};
 use crate::plan::fields::PushDownFields;
 use crate::plan::idioms::lateral::UnnestPerRow;
+use crate::plan::idioms::replace::ReplacedColumns;
 use crate::plan::plan_cache::PlanCache;
 use crate::plan::window_fields::WindowFields;
 use crate::plan::{guards, orderings};
@@ -324,5 +325,6 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
         .with_file_formats(Vec::new())
         .with_table_factories(Default::default());
     builder.expr_planners().get_or_insert_default().push(Arc::new(OperandTypes));
+    builder.expr_planners().get_or_insert_default().push(Arc::new(ReplacedColumns));
     guards::install(builder)
 }

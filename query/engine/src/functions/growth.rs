@@ -4,15 +4,17 @@ use super::listed::Growth;
 use super::{documents, formats, json, regex, types};
 use crate::error::{Error, ErrorKind};
 use crate::output::slice_bytes;
-use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
+use arrow::buffer::NullBuffer;
 use arrow::compute::take;
 use arrow::datatypes::DataType;
+use datafusion::common::utils::list_ndims;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::{
-    ColumnarValue, Documentation, Expr, ExpressionPlacement, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, StructFieldMapping, Volatility,
+    ColumnarValue, Documentation, Expr, ExprSchemable, ExpressionPlacement, ReturnFieldArgs, ScalarFunctionArgs,
+    ScalarUDF, ScalarUDFImpl, Signature, StructFieldMapping, Volatility,
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use std::sync::Arc;
@@ -93,7 +95,10 @@ impl ScalarUDFImpl for Guarded {
         let given = call.args.iter().map(|value| Given::of(value, rows, self.growth)).collect::<Result<Vec<_>>>()?;
         check(self.name(), made(self.name(), self.growth, &given, rows))?;
         normalize(self.name(), &mut call.args)?;
-        self.inner.invoke_with_args(call)
+        match self.name() {
+            "array_has_all" | "array_has_any" => null_for_null_lists(&self.inner, call),
+            _ => self.inner.invoke_with_args(call),
+        }
     }
 
     fn documentation(&self) -> Option<&Documentation> {
@@ -124,6 +129,25 @@ fn normalize(function: &str, arguments: &mut [ColumnarValue]) -> Result<()> {
         _ => (),
     }
     Ok(())
+}
+
+/// Calls a test of two lists. It overlooks the nulls of both if one has no items in the whole batch.
+fn null_for_null_lists(test: &ScalarUDF, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    let rows = call.number_rows;
+    let mut nulls = None;
+    for lists in &call.args {
+        match lists {
+            ColumnarValue::Array(lists) => nulls = NullBuffer::union(nulls.as_ref(), lists.logical_nulls().as_ref()),
+            ColumnarValue::Scalar(list) if list.is_null() => return Ok(ScalarValue::Boolean(None).into()),
+            ColumnarValue::Scalar(_) => (),
+        }
+    }
+    let found = test.invoke_with_args(call)?;
+    if nulls.is_none() {
+        return Ok(found);
+    }
+    let values = found.into_array(rows)?.as_boolean().values().clone();
+    Ok(ColumnarValue::Array(Arc::new(BooleanArray::new(values, nulls))))
 }
 
 /// One argument, across a whole batch.
@@ -208,6 +232,7 @@ pub(super) struct Operators {
     short: Arc<ScalarUDF>,
     list: Arc<ScalarUDF>,
     map: Arc<ScalarUDF>,
+    has_all: Arc<ScalarUDF>,
     json: Arc<ScalarUDF>,
     json_text: Arc<ScalarUDF>,
 }
@@ -219,6 +244,7 @@ impl Operators {
             short: Arc::new(ScalarUDF::new_from_impl(Short { signature: Signature::any(1, Volatility::Immutable) })),
             list: text(datafusion::functions_nested::make_array::make_array_udf()),
             map: text(datafusion::functions_nested::map::map_udf()),
+            has_all: text(datafusion::functions_nested::array_has::array_has_all_udf()),
             json: json::json(),
             json_text: json::text(),
         }
@@ -226,9 +252,16 @@ impl Operators {
 }
 
 impl ExprPlanner for Operators {
-    /// `a || b`, and JSON access with `->` and `->>`.
-    fn plan_binary_op(&self, mut raw: RawBinaryExpr, _: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+    /// `a || b`, `a @> b`, and JSON access with `->` and `->>`.
+    fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+        let is_list = |operand: &Expr| operand.get_type(schema).is_ok_and(|kind| list_ndims(&kind) > 0);
         match raw.op {
+            BinaryOperator::AtArrow if is_list(&raw.left) && is_list(&raw.right) => {
+                Ok(PlannerResult::Planned(self.has_all.call(vec![raw.left, raw.right])))
+            }
+            BinaryOperator::ArrowAt if is_list(&raw.left) && is_list(&raw.right) => {
+                Ok(PlannerResult::Planned(self.has_all.call(vec![raw.right, raw.left])))
+            }
             BinaryOperator::StringConcat => {
                 raw.left = self.short.call(vec![raw.left]);
                 raw.right = self.short.call(vec![raw.right]);

@@ -2,20 +2,65 @@
 use super::*;
 use crate::Condition;
 use datafusion::prelude::{SessionConfig, SessionContext};
+use std::panic::AssertUnwindSafe;
 
-/// The tables that the cases use.
-const TABLES: &str = "with t (id, z) as (values (1, 10), (2, 20), (null, 30), (4, 40)), \
-    u (id, z) as (values (1, 5), (null, 50)), \
-    ages (d) as (select timestamp '2026-03-01' - t::timestamp from \
-        (values ('2026-02-28 21:00:00'), ('2026-02-26'), ('2026-01-10'), (null)) v (t)), \
-    words (s) as (values ('ping'), ('shipping'), ('a\\b'), (null)), \
-    docs (d) as (values ('{\"user\": \"ann\", \"n\": {\"a\": 5}}'), ('{\"user\": \"bo\"}'), ('{}'))";
+/// The tables that the cases use, besides `messages`.
+const TABLES: [&str; 6] = [
+    "t (id, z) as (values (1, 10), (2, 20), (null, 30), (4, 40))",
+    "u (id, z) as (values (1, 5), (null, 50))",
+    "ages (d) as (select timestamp '2026-03-01' - t::timestamp from \
+        (values ('2026-02-28 21:00:00'), ('2026-02-26'), ('2026-01-10'), (null)) v (t))",
+    r"words (s) as (values ('ping'), ('shipping'), ('a\b'), (null))",
+    r#"docs (d) as (values ('{"user": "ann", "n": {"a": 5}}'), ('{"user": "bo"}'), ('{}'))"#,
+    "floats (k, x) as (values (1, 9.0), (1, 'nan'::double), (1, 2.0), (2, 5.0), (3, '-inf'::double))",
+];
 
-/// The queries of a file, each with what it must give.
-fn cases(file: &str) -> Vec<(String, String)> {
-    let text = std::fs::read_to_string(format!("{}/src/tests/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with("--"));
-    lines.map(|line| line.rsplit_once(" => ").unwrap()).map(|(sql, rows)| (sql.to_owned(), rows.to_owned())).collect()
+/// A line of a file: `[set …; ]query => [rows][ or ][error: part]`.
+struct Case {
+    line: String,
+    /// Statements that prepare plain DataFusion.
+    settings: Vec<String>,
+    sql: String,
+    rows: String,
+    /// A part of the message with which the engine refuses the query.
+    refusal: Option<String>,
+}
+
+impl Case {
+    fn from_line(line: &str) -> Case {
+        let (statements, outcome) = line.rsplit_once(" => ").unwrap();
+        let mut settings: Vec<String> = statements.split("; ").map(str::to_owned).collect();
+        let query = settings.pop().unwrap();
+        let words: Vec<&str> = query.split(|letter: char| !letter.is_alphanumeric()).collect();
+        let tables = TABLES.into_iter().filter(|table| words.contains(&table.split_once(' ').unwrap().0));
+        let tables = Vec::from_iter(tables).join(", ");
+        let mut outcomes = outcome.split("error: ");
+        Case {
+            line: line.to_owned(),
+            settings,
+            sql: if tables.is_empty() { query } else { format!("with {tables} {query}") },
+            rows: outcomes.next().unwrap().trim_end_matches(" or ").to_owned(),
+            refusal: outcomes.next().map(str::to_owned),
+        }
+    }
+}
+
+fn cases(file: &str) -> Vec<Case> {
+    let text = std::fs::read_to_string(format!("src/tests/{file}")).unwrap();
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with("--")).map(Case::from_line).collect()
+}
+
+/// An object for each of the payloads `a`, `b` and `c`, an hour apart.
+async fn stored_messages() -> Arc<InMemory> {
+    let store = Arc::new(InMemory::new());
+    for (hour, payload) in (HOUR.0..).map(Hour).zip(["a", "b", "c"]) {
+        put(&*store, &key(Table::Messages, hour, "b", 1), &messages(hour, &[payload])).await;
+    }
+    store
+}
+
+fn with_hot_messages() -> Engine {
+    engine(&Arc::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["a", "b"])])))
 }
 
 /// Rows are separated by `;` and values by `,`.
@@ -34,48 +79,56 @@ fn shown(batches: Vec<RecordBatch>) -> String {
 
 #[test]
 fn each_case_is_right_or_refused() {
-    check_cases("corrections.txt");
+    on_a_workers_stack(check_cases("corrections.txt", with_hot_messages()));
 }
 
 #[test]
 fn idioms_of_hive_give_its_results() {
-    check_cases("hive.txt");
+    on_a_workers_stack(check_cases("hive.txt", with_hot_messages()));
 }
 
 #[test]
 fn each_workaround_gives_the_right_result() {
-    check_cases("upstream.txt");
+    on_a_workers_stack(async { check_cases("upstream.txt", engine(&stored_messages().await, None)).await });
 }
 
 #[test]
 fn each_workaround_is_still_needed() {
     let mended = on_a_workers_stack(async {
         let plain = SessionContext::new_with_config(SessionConfig::new().with_target_partitions(2));
+        plain.register_object_store(&"memory://warehouse".parse().unwrap(), stored_messages().await);
+        plain.register_parquet("messages", "memory://warehouse/messages/", Default::default()).await.unwrap();
         let mut mended = Vec::new();
-        for (sql, expected) in cases("upstream.txt") {
-            let found = async { plain.sql(&format!("{TABLES} {sql}")).await?.collect().await }.await;
-            mended.extend(found.is_ok_and(|found| shown(found) == expected).then_some(sql));
+        for case in cases("upstream.txt") {
+            assert!(!case.rows.is_empty(), "the right rows are missing: {}", case.line);
+            let session = SessionContext::new_with_state(plain.state());
+            for setting in &case.settings {
+                session.sql(setting).await.unwrap();
+            }
+            let rows = async { session.sql(&case.sql).await?.collect().await };
+            let found = match AssertUnwindSafe(rows).catch_unwind().await {
+                Ok(rows) => rows.map_or_else(|error| error.to_string(), shown),
+                Err(_) => "a panic".to_owned(),
+            };
+            println!("{}\n    DataFusion gives {found}", case.line);
+            mended.extend((found == case.rows).then_some(case.line));
         }
         mended
     });
-    assert!(mended.is_empty(), "DataFusion now gets these right by itself: {mended:#?}");
+    assert!(mended.is_empty(), "DataFusion now gets these right by itself:\n{}", mended.join("\n"));
 }
 
-fn check_cases(file: &'static str) {
-    let wrong = on_a_workers_stack(async move {
-        let engine = engine(&Arc::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["a", "b"])])));
-        let mut wrong = Vec::new();
-        for (sql, expected) in cases(file) {
-            let found = async { engine.query(&format!("{TABLES} {sql}")).await?.collect().await }.await.map(shown);
-            let is_right = match (&found, expected.strip_prefix("error: ")) {
-                (Ok(found), None) => *found == expected,
-                (Err(error), Some(part)) => error.kind == crate::ErrorKind::Sql && error.message.contains(part),
-                _ => false,
-            };
-            wrong.extend((!is_right).then(|| format!("{sql} => {expected}\n    found {found:?}")));
-        }
-        wrong
-    });
+async fn check_cases(file: &str, engine: Engine) {
+    let mut wrong = Vec::new();
+    for case in cases(file) {
+        let found = async { engine.query(&case.sql).await?.collect().await }.await.map(shown);
+        let is_right = match (&found, &case.refusal) {
+            (Ok(found), None) => *found == case.rows,
+            (Err(error), Some(part)) => error.kind == crate::ErrorKind::Sql && error.message.contains(part),
+            _ => false,
+        };
+        wrong.extend((!is_right).then(|| format!("{}\n    found {found:?}", case.line)));
+    }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 

@@ -1,33 +1,37 @@
 //! The calls of single functions that DataFusion computes wrongly.
-use super::refused;
-use arrow::datatypes::DataType::{Float64, UInt64};
-use datafusion::common::ScalarValue;
+use super::{groups, refused};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::functions_aggregate::correlation::CorrelationAccumulator;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::utils::find_aggregate_exprs;
-use datafusion::logical_expr::{AggregateUDF, Expr, LogicalPlan, Volatility, create_udaf};
-use std::sync::{Arc, LazyLock};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 
-/// `corr` without its fast path for groups, which loses all digits of large numbers such as times (datafusion#24953).
-static STABLE_CORRELATION: LazyLock<Arc<AggregateUDF>> = LazyLock::new(|| {
-    Arc::new(create_udaf(
-        "corr",
-        vec![Float64, Float64],
-        Arc::new(Float64),
-        Volatility::Immutable,
-        Arc::new(|_| Ok(Box::new(CorrelationAccumulator::try_new()?))),
-        Arc::new(vec![UInt64, Float64, Float64, Float64, Float64, Float64]),
-    ))
-});
+/// How the names of the aggregates begin that count duplicates in spite of `DISTINCT`.
+const IGNORING_DISTINCT: [&str; 6] = ["approx_percentile_cont", "corr", "covar", "nth_value", "regr_", "sketch_merge"];
 
-pub(super) fn correct_aggregate(call: &mut AggregateFunction) {
-    match call.func.name() {
-        // The keys would be taken for further arguments (datafusion#24997, datafusion#25402).
-        "avg" | "count" | "max" | "min" | "sum" => call.params.order_by.clear(),
-        "corr" if !call.params.distinct => call.func = Arc::clone(&STABLE_CORRELATION),
-        _ => (),
+pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema) {
+    // The keys would be taken for further arguments (datafusion#24997, datafusion#25402).
+    if matches!(call.func.name(), "avg" | "bit_xor" | "corr" | "count" | "max" | "min" | "sum") {
+        call.params.order_by.clear();
     }
+    groups::correct(&mut call.func, &call.params.args, call.params.distinct, schema);
+}
+
+/// Refuses a `DISTINCT` that the optimiser has not turned into groups, if its function would ignore it.
+pub(super) fn check_distinct(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
+    let check = |expr: &Expr| {
+        let name = match expr {
+            Expr::AggregateFunction(call) if call.params.distinct => call.func.name(),
+            Expr::WindowFunction(call) if call.params.distinct => call.fun.name(),
+            _ => return Ok(TreeNodeRecursion::Continue),
+        };
+        match IGNORING_DISTINCT.iter().any(|start| name.starts_with(start)) {
+            true => Err(refused(&format!("DISTINCT in {name}"), "use SELECT DISTINCT in a subquery").into()),
+            false => Ok(TreeNodeRecursion::Continue),
+        }
+    };
+    node.apply_expressions(|expr| expr.apply(check))
 }
 
 /// Refuses a call that cannot be made right.

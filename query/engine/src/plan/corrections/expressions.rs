@@ -1,5 +1,5 @@
 //! The operators and functions that DataFusion simplifies or evaluates wrongly.
-use super::{calls, intervals, literals, refused, similar};
+use super::{calls, groups, intervals, literals, refused, similar};
 use crate::functions::short_circuit::fallible::{can_fail, is_regex, is_widening};
 use crate::functions::short_circuit::sealed::{Seal, is_literal};
 use arrow::datatypes::DataType;
@@ -9,7 +9,8 @@ use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr::{NullTreatment, WindowFunction};
 use datafusion::logical_expr::{
-    BinaryExpr, Case, Cast, Expr, ExprSchemable, Operator, TryCast, binary_expr, lit, try_cast,
+    BinaryExpr, Case, Cast, Expr, ExprSchemable, Operator, TryCast, WindowFunctionDefinition, binary_expr, lit,
+    try_cast,
 };
 
 /// Corrects an expression whose types are coerced, before it is simplified.
@@ -76,7 +77,7 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         }
         _ if is_lossy_cast(&expr, schema) => seal(Seal::Hidden, expr)?,
         Expr::AggregateFunction(mut call) => {
-            calls::correct_aggregate(&mut call);
+            calls::correct_aggregate(&mut call, schema);
             if call.params.distinct && call.func.name() == "count" {
                 for value in call.params.args.iter_mut().filter(|value| is_float(value)) {
                     let zero = ScalarValue::new_zero(&value.get_type(schema)?)?;
@@ -89,6 +90,9 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         }
         Expr::WindowFunction(mut call) => {
             check_window(&call)?;
+            if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
+                groups::correct(function, &call.params.args, call.params.distinct, schema);
+            }
             guard_by_filter(call.params.args.iter_mut(), &mut call.params.filter, schema);
             Expr::WindowFunction(call)
         }

@@ -1,12 +1,13 @@
 //! Works around what DataFusion 55 gets wrong: each known case is rewritten, spared the faulty optimisation, or refused.
 //!
-//! `tests/corrections.rs` has the right result of each. After an upgrade, a workaround can go if its tests pass without it.
-//! The cases in `tests/upstream.txt` also fail once DataFusion alone gets them right.
+//! `tests/upstream.txt` has cases for each workaround, with DataFusion's reports. They fail once DataFusion alone gets
+//! them right. The workaround can then go, if the cases of `tests/corrections.txt` pass without it.
 mod calls;
 mod comparisons;
 mod correlation;
 pub(crate) mod dependencies;
 mod expressions;
+mod groups;
 mod ignored;
 mod intervals;
 pub(crate) mod keys;
@@ -23,7 +24,6 @@ pub(crate) mod syntax;
 mod times;
 
 pub(crate) use expressions::{condition, expression};
-pub(crate) use subqueries::check_optimized;
 pub(crate) use sums::WIDE;
 
 use crate::error::{Error, ErrorKind};
@@ -124,6 +124,15 @@ pub(crate) fn before_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions)
         };
         !matches!(projection.input.as_ref(), LogicalPlan::Aggregate(_)) && projection.expr.iter().any(shadows)
     });
+}
+
+/// Refuses what the optimiser has left in a form that cannot be executed, or not rightly.
+///
+/// # Errors
+/// [`ErrorKind::Sql`], with what to write instead.
+pub(crate) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
+    plan.apply_with_subqueries(calls::check_distinct)?;
+    subqueries::check_optimized(plan)
 }
 
 /// Turns off the physical optimisations that are wrong for this optimised plan.

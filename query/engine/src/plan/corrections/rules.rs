@@ -3,7 +3,7 @@ use super::{any_node, dependencies};
 use datafusion::common::NullEquality;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
-use datafusion::logical_expr::{Join, JoinType, LogicalPlan};
+use datafusion::logical_expr::{Expr, Join, JoinType, LogicalPlan};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
@@ -31,9 +31,17 @@ pub(crate) fn restrained(rule: Rule) -> Rule {
         "eliminate_cross_join" => {
             Skips(|plan| any_node(plan, |node| null_safe_join(node).is_some_and(|it| it.join_type == JoinType::Inner)))
         }
+        // It takes `f(DISTINCT x, x)` for a call with one argument, and fails.
+        "single_distinct_aggregation_to_group_by" => Skips(has_distinct_pairs),
         _ => return rule,
     };
     Arc::new(Restrained { rule, restraint })
+}
+
+fn has_distinct_pairs(node: &LogicalPlan) -> bool {
+    let has_pairs =
+        |it: &Expr| matches!(it, Expr::AggregateFunction(call) if call.params.distinct && call.params.args.len() > 1);
+    matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.iter().any(has_pairs))
 }
 
 fn null_safe_join(node: &LogicalPlan) -> Option<&Join> {

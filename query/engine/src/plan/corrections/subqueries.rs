@@ -87,10 +87,7 @@ fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 }
 
 /// Refuses a plan with a subquery that the optimiser could not turn into a join. Nothing could execute it.
-///
-/// # Errors
-/// [`crate::ErrorKind::Sql`], with what to write instead.
-pub(crate) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
+pub(super) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
     if any_node(plan, |node| matches!(node, LogicalPlan::Subquery(it) if is_correlated(&it.subquery))) {
         let instead = "refer to it only with = in the subquery's WHERE, or use a join or a window such as lag(x)";
         return Err(refused("this reference from a subquery to the outer query", instead).into());

@@ -2,12 +2,15 @@
 //!
 //! A clause that has no translation is left as it is, for `corrections::syntax` to refuse.
 mod calls;
+mod having;
 pub(crate) mod lateral;
+pub(crate) mod replace;
 
 use crate::error::Error;
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, GroupByExpr, GroupByWithModifier, NamedWindowDefinition, NamedWindowExpr, Select, SelectFlavor,
-    SelectItem, Value, VisitMut, VisitorMut, WindowSpec, WindowType, visit_expressions_mut,
+    Distinct, Expr, GroupByExpr, GroupByWithModifier, Ident, NamedWindowDefinition, NamedWindowExpr, PipeOperator,
+    Query, Select, SelectFlavor, SelectItem, Value, VisitMut, VisitorMut, WindowSpec, WindowType,
+    visit_expressions_mut,
 };
 use std::mem::take;
 use std::ops::ControlFlow;
@@ -27,6 +30,15 @@ pub(crate) fn position(key: &Expr) -> Option<usize> {
     number.parse::<usize>().ok()?.checked_sub(1)
 }
 
+/// A name as DataFusion looks it up.
+fn normalized(name: &Ident) -> String {
+    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
+}
+
+fn stop_on_error(outcome: Result<(), Error>) -> ControlFlow<Error> {
+    outcome.err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
+}
+
 struct Idioms;
 
 impl VisitorMut for Idioms {
@@ -39,11 +51,22 @@ impl VisitorMut for Idioms {
         lateral::translate(select);
         translate_totals(&mut select.group_by);
         extend_windows(select);
-        resolve_positions(select).err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
+        having::translate(select);
+        stop_on_error(select.projection.iter_mut().try_for_each(replace::translate))?;
+        stop_on_error(resolve_positions(select))
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+        for operator in &mut query.pipe_operators {
+            if let PipeOperator::Select { exprs } | PipeOperator::Extend { exprs } = operator {
+                stop_on_error(exprs.iter_mut().try_for_each(replace::translate))?;
+            }
+        }
+        ControlFlow::Continue(())
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        calls::translate(expr).err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
+        stop_on_error(calls::translate(expr))
     }
 }
 

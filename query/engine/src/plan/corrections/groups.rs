@@ -1,0 +1,86 @@
+//! The aggregates whose fast path for `GROUP BY` differs from what they compute for a single group.
+//!
+//! - `corr` loses all digits of large numbers such as times (datafusion#24953).
+//! - `bit_xor` ignores `DISTINCT`.
+//! - `min` and `max` of floating-point numbers forget all that came before a NaN, and begin with a finite number.
+use arrow::array::{ArrowNativeTypeOp, ArrowPrimitiveType};
+use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
+use datafusion::common::DFSchema;
+use datafusion::error::Result;
+use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, Expr, ExprSchemable, GroupsAccumulator, Signature,
+};
+use datafusion_functions_aggregate_common::aggregate::groups_accumulator::prim_op::PrimitiveGroupsAccumulator;
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// Replaces the function of a call if it is one of these. A window needs that too, since it may spill as groups.
+pub(super) fn correct(function: &mut Arc<AggregateUDF>, arguments: &[Expr], is_distinct: bool, schema: &DFSchema) {
+    let is_faulty = match function.name() {
+        "corr" => true,
+        "bit_xor" => is_distinct,
+        "min" | "max" => arguments.iter().any(|it| it.get_type(schema).is_ok_and(|kind| kind.is_floating())),
+        _ => false,
+    };
+    if is_faulty {
+        *function = Arc::new(AggregateUDF::new_from_impl(SoundGroups(Arc::clone(function))));
+    }
+}
+
+/// It does not declare itself an extreme either, which turns off a shortcut for `LIMIT` that also mistakes NaN.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct SoundGroups(Arc<AggregateUDF>);
+
+impl AggregateUDFImpl for SoundGroups {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn signature(&self) -> &Signature {
+        self.0.signature()
+    }
+
+    fn coerce_types(&self, arguments: &[DataType]) -> Result<Vec<DataType>> {
+        self.0.coerce_types(arguments)
+    }
+
+    fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
+        self.0.return_type(arguments)
+    }
+
+    fn state_fields(&self, call: StateFieldsArgs) -> Result<Vec<FieldRef>> {
+        self.0.state_fields(call)
+    }
+
+    fn accumulator(&self, call: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        self.0.accumulator(call)
+    }
+
+    fn create_sliding_accumulator(&self, call: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        self.0.create_sliding_accumulator(call)
+    }
+
+    fn groups_accumulator_supported(&self, call: AccumulatorArgs) -> bool {
+        matches!((self.name(), call.return_field.data_type()), ("min" | "max", DataType::Float32 | DataType::Float64))
+    }
+
+    fn create_groups_accumulator(&self, call: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        let better = if self.name() == "max" { Ordering::Greater } else { Ordering::Less };
+        Ok(match call.return_field.data_type() {
+            DataType::Float32 => extremes::<Float32Type>(better),
+            _ => extremes::<Float64Type>(better),
+        })
+    }
+}
+
+/// Compares numbers as `ORDER BY` does.
+fn extremes<T: ArrowPrimitiveType + Send>(better: Ordering) -> Box<dyn GroupsAccumulator> {
+    let worst = if better == Ordering::Greater { T::Native::MIN_TOTAL_ORDER } else { T::Native::MAX_TOTAL_ORDER };
+    let keep_better = move |best: &mut T::Native, value: T::Native| {
+        if value.compare(*best) == better {
+            *best = value;
+        }
+    };
+    Box::new(PrimitiveGroupsAccumulator::<T, _>::new(&T::DATA_TYPE, keep_better).with_starting_value(worst))
+}
