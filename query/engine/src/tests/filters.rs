@@ -11,6 +11,7 @@ use object_store::memory::InMemory;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 fn read(text: &str) -> Filter {
@@ -83,16 +84,22 @@ async fn the_largest_filters_run() {
 async fn every_column_of_every_table_can_be_compared() {
     let engine = engine(&Arc::new(InMemory::new()), None);
     for table in Table::ALL {
+        // One query has the same comparison for all columns that take it.
+        let mut conditions: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for name in crate::filter::names(table) {
             let name = name.replace("<key>", "it's");
             let value = ["x", "1", "2026-01-01", "true"].into_iter();
-            let filters = value.flat_map(|value| ["=", "!=", "~", "<="].map(|operator| term(&name, operator, value)));
-            let filters: Vec<Filter> = filters.filter_map(|text| Filter::parse(table, &text).ok()).collect();
+            let terms = value.flat_map(|value| ["=", "!=", "~", "<="].map(|operator| term(&name, operator, value)));
+            let filters = terms.enumerate().filter_map(|(at, text)| Some((at, Filter::parse(table, &text).ok()?)));
+            let filters: Vec<(usize, Filter)> = filters.collect();
             assert!(!filters.is_empty(), "{name}");
-            for filter in filters {
-                let sql = format!("select count(*) as n from {} where {}", table.name(), filter.to_sql());
-                check(ask(&engine, &sql).await, json!([{"n": 0}]));
+            for (comparison, filter) in filters {
+                conditions.entry(comparison).or_default().push(format!("({})", filter.to_sql()));
             }
+        }
+        for any in conditions.values() {
+            let sql = format!("select count(*) as n from {} where {}", table.name(), any.join(" or "));
+            check(ask(&engine, &sql).await, json!([{"n": 0}]));
         }
     }
 }
@@ -179,7 +186,8 @@ fn rows() -> impl Strategy<Value = RecordBatch> {
 #[test]
 fn memory_and_sql_agree() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let mut runner = TestRunner::new(Config { cases: 24, failure_persistence: None, ..Config::default() });
+    let cases = super::random_cases(6) as u32;
+    let mut runner = TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
     let cases = (rows(), prop::collection::vec(a_filter(), 12));
     let outcome = runner.run(&cases, |(rows, filters)| {
         let engine = engine(&Arc::new(InMemory::new()), Some(FakeHot::new(1, vec![rows.clone()])));

@@ -2,6 +2,7 @@
 use super::*;
 use crate::{ErrorKind, SQL_BYTES_MAX};
 use serde_json::json;
+use std::collections::HashSet;
 use std::time::Duration;
 
 async fn outcome(config: Config, sql: &str) -> Result<Value, Error> {
@@ -92,7 +93,9 @@ async fn a_query_ends_when_its_time_is_up() {
 fn depth_is_bounded() {
     let chain = |unit: &str, n: usize| vec![unit; n].join(" ");
     let count = |unit: fn(usize) -> String, n: usize| (0..n).map(unit).collect::<String>();
-    for n in [10, 40, 60, 90, 130, 190, 400, 3_000, 10_000] {
+    // Planning takes more than linear time, and once a form has been planned, less depth would show nothing new.
+    let mut planned = HashSet::new();
+    for n in [10_000, 3_000, 400, 190, 130, 90, 60, 40, 10] {
         let forms = [
             format!("select {}1{}", "(".repeat(n), ")".repeat(n)),
             format!("select {}1{}", "abs(".repeat(n), ")".repeat(n)),
@@ -105,7 +108,7 @@ fn depth_is_bounded() {
             format!("select case {} end", chain("when true then 1", n)),
             format!("select 1 {}", chain("union all select 1", n)),
             format!("select 1 {}", chain("union select 1", n)),
-            format!("select 1 from messages {}", count(|n| format!(", messages m{n}"), n)),
+            format!("with m as (select 1) select 1 from messages {}", count(|n| format!(", m m{n}"), n)),
             format!(
                 "select 1 from messages {}",
                 count(|n| format!(" join messages m{n} on m{n}.pid = messages.pid"), n)
@@ -120,12 +123,18 @@ fn depth_is_bounded() {
                 count(|n| format!(", a{} as (select 1 from a{n}, a{n} x)", n + 1), n)
             ),
         ];
-        for sql in forms {
+        for (form, sql) in forms.into_iter().enumerate() {
+            if planned.contains(&form) {
+                continue;
+            }
             let start: String = sql.chars().take(60).collect();
             let is_too_long = sql.len() > SQL_BYTES_MAX;
             let config = Config { time_max: Duration::from_secs(1), ..Config::default() };
-            let found = on_a_workers_stack(async move { outcome(config, &sql).await });
-            assert!(!is_too_long || kind(found) == Some(ErrorKind::Limit), "{n}: {start}");
+            let failure = kind(on_a_workers_stack(async move { outcome(config, &sql).await }));
+            assert!(!is_too_long || failure == Some(ErrorKind::Limit), "{n}: {start}");
+            if matches!(failure, None | Some(ErrorKind::Timeout)) {
+                planned.insert(form);
+            }
         }
     }
 }

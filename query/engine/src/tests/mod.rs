@@ -17,6 +17,7 @@ mod scan;
 mod services;
 mod sketches;
 mod streamed;
+mod windows;
 mod workers;
 
 use crate::{ColdSegment, Config, Decoder, Engine, Error, Hot, HotRows};
@@ -220,4 +221,9 @@ const STACK_BYTES: usize = 16 << 20;
 fn on_a_workers_stack<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     let run = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work);
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run).unwrap().join().unwrap()
+}
+
+/// How many random cases a test tries. Unoptimised planning makes each query slow, so only the full tier tries many.
+fn random_cases(few: usize) -> usize {
+    few * std::env::var("METLOG_CASES_FACTOR").map_or(1, |factor| factor.parse::<usize>().unwrap())
 }

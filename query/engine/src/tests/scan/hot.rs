@@ -136,7 +136,7 @@ async fn rows_in_memory_give_what_sql_gives_for_all_rows() {
     let compact = engine(&store, Some(compact));
     let searched = engine(&store, Some(FakeHot::new(0, batches)));
     let whole = engine(&store, Some(cold));
-    for _ in 0..150 {
+    for _ in 0..random_cases(40) {
         let columns = pick(&mut random, &["pid", "pid, fields", "pid, fields['pod'] as pod, payload"]);
         let sql = format!("select {columns} from messages where {} order by pid", condition(&mut random, 2));
         let found = ask(&searched, &sql).await.map_err(|error| error.kind);

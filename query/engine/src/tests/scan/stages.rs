@@ -207,16 +207,17 @@ async fn count(engine: &Engine, sql: &str) -> Result<u64, ErrorKind> {
 async fn random_conditions_have_one_outcome_in_every_stage_and_in_delete() {
     let number = |name: &str, default| std::env::var(name).ok().and_then(|it| it.parse().ok()).unwrap_or(default);
     let mut random = StdRng::seed_from_u64(number("PROPTEST_RNG_SEED", 1));
-    let cases = number("PROPTEST_CASES", 72);
+    let cases = number("PROPTEST_CASES", random_cases(18) as u64);
     let stages = stages().await;
     let rows = rows();
+    let all = batch(&rows);
     let mut wrong = Vec::new();
     let mut counted = 0;
     for case in 0..cases as usize {
         let depth = random.random_range(1..4);
         let tree = Tree::random(&mut random, depth);
         let expected = rows.iter().map(|row| tree.is(true, row).map(u64::from)).sum::<Result<u64, ()>>();
-        let erased = Condition::new(Table::Messages, &tree.sql()).unwrap().evaluate(&batch(&rows));
+        let erased = Condition::new(Table::Messages, &tree.sql()).unwrap().evaluate(&all);
         let erased = erased.map(|matches| matches.true_count() as u64).map_err(|error| error.kind);
         // The simplifier may drop a term that fails, as in `a or (a and b)`.
         let expected = expected.or(erased);

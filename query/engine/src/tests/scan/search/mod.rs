@@ -235,9 +235,8 @@ fn queries(seed: u8, fixed: &[&str], random: usize) -> Vec<String> {
     fixed.iter().copied().chain(random.iter().map(String::as_str)).map(|condition| queries.query(condition)).collect()
 }
 
-/// More with `METLOG_SEARCH_QUERIES`.
 fn random_count() -> usize {
-    std::env::var("METLOG_SEARCH_QUERIES").map_or(24, |count| count.parse().unwrap())
+    random_cases(6)
 }
 
 #[tokio::test]
