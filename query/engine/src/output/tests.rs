@@ -172,7 +172,7 @@ impl Write for Counted {
     }
 }
 
-/// Scenario: 900,000 rows in batches, in every format.
+/// Scenario: many batches of rows, in every format.
 /// Guarantees: most output is written before the last row is known, in small pieces, so no format buffers the result.
 #[test]
 fn long_results_are_written_as_they_come() {

@@ -2,7 +2,8 @@
 //!
 //! - `corr` loses all digits of large numbers such as times (datafusion#24953).
 //! - `bit_xor` ignores `DISTINCT`.
-//! - `min` and `max` of floating-point numbers forget all that came before a NaN, and begin with a finite number.
+//! - `min` and `max` of floating-point numbers forget all that came before a NaN, and begin with a finite number
+//!   (datafusion#24432).
 use arrow::array::{ArrowNativeTypeOp, ArrowPrimitiveType};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
 use datafusion::common::DFSchema;
