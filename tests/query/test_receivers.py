@@ -1,14 +1,17 @@
-"""Receivers, tests and silences through the forms of the web UI: across servers, and with a real Alertmanager."""
+"""Receivers, tests and silences through the forms of the web UI: across servers, and with real peers."""
 
 import hashlib
 import json
 import re
+import signal
+import ssl
 import subprocess
 import time
 
 import pytest
 import requests
 from http_stub import Stub
+from mail_server import MailServer
 from metlog_process import free_port, until
 from s3_server import responds
 
@@ -191,3 +194,107 @@ def test_pagerduty_gets_each_event_once_and_slack_its_pause(start_metlog):
     payload = events[0]["payload"]
     assert (payload["summary"], payload["severity"]) == ("Errors: 1, threshold > 0 (service=a)", "critical")
     assert test["payload"]["summary"].startswith("Test notification from root")
+
+
+def errors(metlog):
+    return {it["name"]: it["error"] for it in request(metlog, "/api/alerts").json()["receivers"] if it["error"]}
+
+
+def start_with_rule(start_metlog, folder, receivers, sql, **options):
+    """A server whose rule `rule.toml` notifies all of these receivers."""
+    names = re.findall(r'^name = "(.*)"', receivers, re.MULTILINE)
+    alert = f'[alert]\nthreshold = 0\nevery = "1s"\nseverity = "page"\nreceiver = {names}\n'
+    (folder / "rule.toml").write_text(f'title = "Orders"\nsql = """{sql}"""\n{alert}')
+    return start_metlog(extra=f'[web]\nreports = "{folder}"\n{receivers}{ACCESS}', token="root", **options)
+
+
+@pytest.fixture
+def reports(tmp_path_factory):
+    return tmp_path_factory.mktemp("reports")
+
+
+def tls_context(certificate):
+    """For a server on loopback, with a new certificate."""
+    key = certificate.with_suffix(".key")
+    command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    command += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
+    command += ["-subj", f"/CN={certificate.stem}", "-keyout", key, "-out", certificate]
+    subprocess.run(command, check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    return context
+
+
+def test_mail_needs_a_trusted_server_and_the_right_password(start_metlog, tmp_path, reports):
+    trusted = tls_context(tmp_path / "trusted.pem")
+    with (
+        MailServer("starttls", trusted, "open sesame") as starttls,
+        MailServer("implicit", trusted, "open sesame") as implicit,
+        MailServer("starttls", tls_context(tmp_path / "stranger.pem")) as stranger,
+        MailServer() as plain,
+    ):
+        receivers = stranger.receiver("stranger") + plain.receiver("plain", tls="starttls")
+        receivers += starttls.receiver("wrong", password="open barley")
+        receivers += starttls.receiver("starttls", ["jo@example.org"]) + implicit.receiver(
+            "implicit", ["li@example.org"]
+        )
+        sql = "select 'Zürich' || chr(10) || 'Bcc: x' as city, 3 as n"
+        environment = {"SSL_CERT_FILE": str(tmp_path / "trusted.pem")}
+        metlog = start_with_rule(start_metlog, reports, receivers, sql, environment=environment)
+        until("all were tried", lambda: starttls.messages and implicit.messages and len(errors(metlog)) == 3, 60)
+        why = errors(metlog)
+        assert "certificate" in why["stranger"] and "STARTTLS" in why["plain"] and "535" in why["wrong"], why
+        assert "barley" not in f"{why}{metlog.log()}{request(metlog, '/alerts').text}"
+
+        (reports / "rule.toml").unlink()
+        until("it resolves", lambda: len(starttls.messages) == len(implicit.messages) == 2, 60)
+        line = "Orders: 3, threshold > 0 (city=Zürich Bcc: x)"
+        for server in (starttls, implicit):
+            assert [mail["Subject"] for mail in server.messages] == [f"[FIRING, page] {line}", f"[RESOLVED] {line}"]
+        mail = starttls.messages[0]
+        assert (mail["From"], mail["To"], mail["Bcc"]) == ("metlog <metlog@example.org>", "jo@example.org", None)
+        assert line in mail.get_content() and f"http://127.0.0.1:{metlog.http}/reports/rule?" in mail.get_content()
+        submit(metlog, "/alerts/test", {"receiver": "implicit"})
+        assert "Test notification from root" in implicit.messages[2]["Subject"]
+        assert stranger.messages == plain.messages == []
+
+
+def test_each_recipient_gets_one_mail_whatever_happens_to_the_others(start_metlog, reports):
+    with MailServer() as server:
+        server.refusals = {"gone@example.org": ["550 no such user"] * 9, "busy@example.org": ["451 try later"]}
+        receiver = server.receiver("team", [*server.refusals, "ann@example.org"])
+        metlog = start_with_rule(start_metlog, reports, receiver, "select 1 as n")
+        until("the bad address is named", lambda: "gone@example.org" in errors(metlog).get("team", ""), 60)
+        assert server.recipients == ["ann@example.org", "busy@example.org"]
+        (reports / "rule.toml").unlink()
+        until("it resolves", lambda: len(server.messages) >= 4, 60)
+        assert [mail["Subject"].startswith("[RESOLVED]") for mail in server.messages] == [False, False, True, True]
+
+
+def test_event_that_pagerduty_rejects_waits_for_a_new_key(start_metlog, reports):
+    def check_key(sent):
+        return (400 if b"mistyped" in sent.body else 202), {}, b""
+
+    with Stub(check_key) as pager, Stub(lambda _: (500, {}, b"")) as failing:
+        receivers = f'[[alert.receivers]]\nname = "hook"\nurl = "http://{failing.address}/"\n'
+        receivers += f'[[alert.receivers]]\nname = "pager"\ntype = "pagerduty"\nurl = "http://{pager.address}/"\n'
+        sql = "select 's' || unnest(range(12)) as service, 1 as n"
+        metlog = start_with_rule(start_metlog, reports, f'{receivers}routing_key = "mistyped"\n', sql)
+        until("another error was retried twice", lambda: len(failing.requests) >= 3 and len(pager.requests) >= 12, 60)
+        assert len(pager.requests) == 12 and "400" in errors(metlog)["pager"]
+        metlog.config.write_text(metlog.config.read_text().replace("mistyped", "corrected"))
+        metlog.process.send_signal(signal.SIGHUP)
+        until("all arrive", lambda: len(pager.requests) == 24 and "pager" not in errors(metlog), 60)
+        assert len({json.loads(sent.body)["dedup_key"] for sent in pager.requests[12:]}) == 12
+
+
+def test_teams_gets_a_card_within_its_size_limit(start_metlog, reports):
+    with Stub() as teams:
+        receiver = f'[[alert.receivers]]\nname = "chat"\ntype = "teams"\nurl = "http://{teams.address}/"\n'
+        sql = "select 's' || unnest(range(30)) as a, repeat('🛒', 200) as b, repeat('🛒', 200) as c, 1 as n"
+        start_with_rule(start_metlog, reports, receiver, sql)
+        [sent] = until("it arrives", lambda: teams.requests, 60)
+    card = json.loads(sent.body)["attachments"][0]["content"]
+    first, *_, last = (block["inlines"][0]["text"] for block in card["body"])
+    assert first.startswith("[FIRING, page] Orders: 1") and "does not fit" in last and len(sent.body) < 20_000
+    assert "/reports/rule?" in card["actions"][0]["url"]

@@ -1,11 +1,13 @@
 //! The `[alert]` section: where notifications go. The alerts themselves are defined in reports.
 use super::document::{Section, ValueError};
 use super::values;
-use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
+use metlog_read::receiver::{DEFAULT_RECEIVER, MailConfig, MailTls, ReceiverConfig, ReceiverKind};
 use std::net::SocketAddr;
 use toml::de::DeValue;
 
 const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
+/// The port on which mail servers expect TLS from the first byte.
+const IMPLICIT_TLS_PORT: u16 = 465;
 
 /// Where alert notifications go.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -68,10 +70,22 @@ pub fn read(root: &mut Section<'_>, own_url: String) -> AlertConfig {
 }
 
 fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {
-    use ReceiverKind::{Alertmanager, PagerDuty, Slack, Webhook};
-    let kinds = [("webhook", Webhook), ("alertmanager", Alertmanager), ("slack", Slack), ("pagerduty", PagerDuty)];
+    use ReceiverKind::{Alertmanager, Email, PagerDuty, Slack, Teams, Webhook};
+    let kinds = [
+        ("webhook", Webhook),
+        ("alertmanager", Alertmanager),
+        ("slack", Slack),
+        ("pagerduty", PagerDuty),
+        ("teams", Teams),
+        ("email", Email),
+    ];
     let name = section.read("name", receiver_name);
     let kind = section.read("type", values::choice(&kinds));
+    if kind == Some(Email) || (kind.is_none() && section.has("to")) {
+        require(section, &["name", "server", "from", "to"]);
+        let mail = Some(mail(section)?);
+        return Some(ReceiverConfig { name: name?, kind: Some(Email), mail, ..ReceiverConfig::default() });
+    }
     let url = section.read("url", http_url);
     let headers = headers(section);
     let routing_key = section.read("routing_key", values::text).unwrap_or_default();
@@ -80,10 +94,64 @@ fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {
         section.problem("routing_key", "needs `type = \"pagerduty\"`");
     }
     let url = url.or_else(|| is_pagerduty.then(|| PAGERDUTY_URL.to_owned()));
-    for key in ["name", if is_pagerduty { "routing_key" } else { "url" }].into_iter().filter(|key| !section.has(key)) {
+    require(section, &["name", if is_pagerduty { "routing_key" } else { "url" }]);
+    Some(ReceiverConfig { name: name?, kind, url: url?, headers, routing_key, mail: None })
+}
+
+fn require(section: &Section<'_>, keys: &[&str]) {
+    for key in keys.iter().filter(|key| !section.has(key)) {
         section.problem(key, "is required");
     }
-    Some(ReceiverConfig { name: name?, kind, url: url?, headers, routing_key })
+}
+
+fn mail(section: &mut Section<'_>) -> Option<MailConfig> {
+    let modes = [("starttls", MailTls::StartTls), ("implicit", MailTls::Implicit), ("none", MailTls::None)];
+    let server = section.read("server", mail_server);
+    let tls = section.read("tls", values::choice(&modes));
+    let username = section.read("username", values::text);
+    let password = section.read("password", password);
+    let from = section.read("from", mailbox);
+    let to = section.read("to", mailboxes);
+    if section.has("username") || section.has("password") {
+        require(section, &["username", "password"]);
+        if tls == Some(MailTls::None) {
+            section.problem("tls", "must not be \"none\" with a login, since the password would be sent unencrypted");
+        }
+    }
+    let (host, port) = server?;
+    let tls = tls.unwrap_or(if port == IMPLICIT_TLS_PORT { MailTls::Implicit } else { MailTls::StartTls });
+    Some(MailConfig { host, port, tls, login: username.zip(password), from: from?, to: to? })
+}
+
+/// A wrong value is not repeated, because it may be a URL with a password.
+fn mail_server(value: &DeValue<'_>) -> Result<(String, u16), ValueError> {
+    let split = |text: String| {
+        let (host, port) = text.rsplit_once(':').filter(|_| !text.contains(['/', '@']))?;
+        Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+    };
+    let server = values::destination(value).ok().and_then(split);
+    server.ok_or(ValueError::Malformed { expected: "a host and a port such as \"smtp.example.org:587\"" })
+}
+
+fn password(value: &DeValue<'_>) -> Result<String, ValueError> {
+    values::text(value).map_err(|_| ValueError::Malformed { expected: "a string that is not empty" })
+}
+
+/// Catches the common mistakes. The server, which has the mail library, checks the rest when it starts or reloads.
+fn mailbox(value: &DeValue<'_>) -> Result<String, ValueError> {
+    let text = values::text(value)?;
+    if text.trim_matches('@').matches('@').count() != 1 || text.contains(char::is_control) {
+        return Err(ValueError::unexpected("one mail address such as \"ann@example.org\"", value));
+    }
+    Ok(text)
+}
+
+fn mailboxes(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
+    match value {
+        DeValue::Array(list) if list.is_empty() => Err(ValueError::Empty),
+        DeValue::Array(list) => list.iter().map(|item| mailbox(item.get_ref())).collect(),
+        one => Ok(vec![mailbox(one)?]),
+    }
 }
 
 /// Readers see it, so it must not be a URL that was put in the wrong place.
@@ -127,6 +195,12 @@ mod tests {
             ("receivers = [{ url = 'http://h/hunter2' }]", "receivers[0].name: is required"),
             ("receivers = [{ name = 'a', type = 'pagerduty' }]", "routing_key: is required"),
             ("receivers = [{ name = 'a', url = 'http://h', routing_key = 'hunter2' }]", "routing_key: needs `type"),
+            ("receivers = [{ name = 'a', type = 'email' }]", "server: is required"),
+            ("receivers = [{ to = 'a@b', server = 'smtp://ann:hunter2@h:25' }]", "server: must be a host and a port"),
+            ("receivers = [{ to = 'a@b, c@d' }]", "to: must be one mail address"),
+            ("receivers = [{ to = [] }]", "to: must not be empty"),
+            ("receivers = [{ to = 'a@b', password = 'hunter2' }]", "username: is required"),
+            ("receivers = [{ to = 'a@b', password = 'hunter2', tls = 'none' }]", "would be sent unencrypted"),
             ("receivers = [{ name = 'a' }]", "receivers[0].url: is required"),
             ("receivers = [{ name = 'http://h/hunter2', url = 'http://h' }]", "name: must be letters"),
             ("receivers = [{ name = 'a', url = 'h/hunter2' }]", "url: must be http://"),

@@ -26,8 +26,8 @@ pub enum TestError {
 
 /// What restricted users are told instead of an error, which may name hosts.
 const HIDDEN: &str = "the receiver did not accept it";
-/// Slack takes one message a second.
-const SLACK_PAUSE: Duration = Duration::from_secs(1);
+/// Slack takes one message a second, and Teams few more.
+const CHAT_PAUSE: Duration = Duration::from_secs(1);
 /// So many of a rule's events go to PagerDuty before the other rules have their turn.
 const EVENTS_MAX: usize = 10;
 
@@ -126,19 +126,25 @@ impl Alerts {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();
         let to = Audience { receiver: &receiver.name, repeat, expires };
-        let mut rules = pacing.ready(self.due_and_unsilenced(to, now).await).into_iter().peekable();
+        let mut due = self.due_and_unsilenced(to, now).await;
+        pacing.skip_rejected(&mut due, &lock(&self.state), to, now);
+        let mut rules = pacing.ready(due).into_iter().peekable();
         while let Some(rule) = rules.next().filter(|_| !pacing.is_paused()) {
             match self.notify(receiver, pacing, to, &rule, now).await {
                 None => continue,
-                Some(Ok(())) => pacing.succeeded(&rule),
+                Some(Ok(())) => pacing.succeeded(&rule, None),
+                Some(Err(error)) if error.is_partial_success() => {
+                    tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification missed a recipient");
+                    pacing.succeeded(&rule, Some(error.to_string()));
+                }
                 Some(Err(error)) => {
                     tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification was not delivered");
                     pacing.failed(&rule, &error);
                 }
             }
-            if receiver.kind == ReceiverKind::Slack && rules.peek().is_some() {
-                tokio::time::sleep(SLACK_PAUSE).await;
-                now += SLACK_PAUSE.as_micros() as Micros;
+            if matches!(receiver.kind, ReceiverKind::Slack | ReceiverKind::Teams) && rules.peek().is_some() {
+                tokio::time::sleep(CHAT_PAUSE).await;
+                now += CHAT_PAUSE.as_micros() as Micros;
             }
         }
         while let Some(group) = pacing.next_resolutions(now) {
@@ -174,10 +180,19 @@ impl Alerts {
         }
         let mut accepted = Group { rule: rule.to_owned(), ..Group::default() };
         let mut posted = Ok(());
-        for part in requests(receiver, group, to, now) {
+        for part in requests(receiver, pacing, group, to, now) {
             match receiver.post(&part, now).await {
                 Ok(()) => accepted.alerts.extend(part.alerts),
-                Err(error) => posted = Err(error),
+                Err(error) if receiver.forbids_retry(&error) => {
+                    tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification was rejected");
+                    pacing.reject(&part, &error, now);
+                }
+                Err(error) => {
+                    if error.is_partial_success() {
+                        accepted.alerts.extend(part.alerts);
+                    }
+                    posted = Err(error);
+                }
             }
             if posted.as_ref().is_err_and(ReceiverError::concerns_all) {
                 break;
@@ -197,11 +212,13 @@ impl Alerts {
 }
 
 /// What each request of a notification holds. PagerDuty takes one alert at a time, so it gets only those that are due.
-fn requests(receiver: &Receiver, group: Group, to: Audience<'_>, now: Micros) -> Vec<Group> {
+fn requests(receiver: &Receiver, pacing: &Pacing, group: Group, to: Audience<'_>, now: Micros) -> Vec<Group> {
     if receiver.kind != ReceiverKind::PagerDuty {
         return vec![group];
     }
     let Group { rule, title, alerts } = group;
-    let due = alerts.into_iter().filter(|(_, tracked)| tracked.is_due(to, now)).take(EVENTS_MAX);
-    due.map(|alert| Group { rule: rule.clone(), title: title.clone(), alerts: [alert].into() }).collect()
+    let due = alerts.into_iter().filter(|(key, tracked)| tracked.is_due(to, now) && !pacing.is_rejected(&rule, key));
+    due.take(EVENTS_MAX)
+        .map(|alert| Group { rule: rule.clone(), title: title.clone(), alerts: [alert].into() })
+        .collect()
 }

@@ -1,6 +1,6 @@
 //! When one receiver is next sent something: after its failures, and to repeat resolutions.
 use super::receiver::ReceiverError;
-use super::state::{Group, Phase};
+use super::state::{Audience, Group, Phase, State};
 use crate::range::Micros;
 use metlog_model::time::MINUTE;
 use metlog_runtime::backoff::Backoff;
@@ -22,6 +22,17 @@ pub(super) struct Pacing {
     of_rules: BTreeMap<String, Failure>,
     /// Resolved alerts that are repeated, and when each group is next.
     resolutions: Vec<(Micros, Group)>,
+    /// The alerts that it called invalid, by their rule and key. They stay due, so that they are sent once the
+    /// configuration has been corrected.
+    rejected: BTreeMap<(String, String), Rejection>,
+    /// Why the last notification reached only some of its recipients.
+    shortfall: Option<String>,
+}
+
+struct Rejection {
+    why: String,
+    phase: Phase,
+    at: Micros,
 }
 
 struct Failure {
@@ -56,7 +67,8 @@ impl Pacing {
         due
     }
 
-    pub(super) fn succeeded(&mut self, rule: &str) {
+    pub(super) fn succeeded(&mut self, rule: &str, shortfall: Option<String>) {
+        self.shortfall = shortfall;
         self.of_receiver = None;
         self.of_rules.remove(rule);
     }
@@ -69,9 +81,37 @@ impl Pacing {
         }
     }
 
-    /// Why a notification is still waiting.
+    /// Holds back these alerts until they change, or a reminder would be due.
+    pub(super) fn reject(&mut self, group: &Group, error: &ReceiverError, now: Micros) {
+        for (key, tracked) in &group.alerts {
+            let why = format!("{error}; check its routing key");
+            let rejection = Rejection { why, phase: tracked.alert.phase, at: now };
+            self.rejected.insert((group.rule.clone(), key.clone()), rejection);
+        }
+    }
+
+    pub(super) fn is_rejected(&self, rule: &str, key: &str) -> bool {
+        self.rejected.contains_key(&(rule.to_owned(), key.to_owned()))
+    }
+
+    /// Forgets the rejections that are over, and removes the rules that have only rejected alerts from `due`.
+    pub(super) fn skip_rejected(&mut self, due: &mut Vec<String>, state: &State, to: Audience<'_>, now: Micros) {
+        self.rejected.retain(|(rule, key), rejection| {
+            let tracked = state.rules.get(rule).and_then(|known| known.alerts.get(key));
+            let is_unchanged = tracked.is_some_and(|it| it.alert.phase == rejection.phase && it.is_due(to, now));
+            is_unchanged && now - rejection.at < to.repeat
+        });
+        due.retain(|rule| {
+            let mut alerts = state.rules.get(rule).into_iter().flat_map(|known| &known.alerts);
+            self.rejected.is_empty() || alerts.any(|(key, it)| it.is_due(to, now) && !self.is_rejected(rule, key))
+        });
+    }
+
+    /// Why a notification is still waiting, or did not reach everybody.
     pub(super) fn error(&self) -> Option<String> {
-        self.of_rules.values().max_by_key(|failure| failure.retry_at).map(|failure| failure.why.clone())
+        let failure = self.of_rules.values().max_by_key(|failure| failure.retry_at).map(|failure| &failure.why);
+        let rejection = self.rejected.values().next().map(|rejection| &rejection.why);
+        failure.or(rejection).or(self.shortfall.as_ref()).cloned()
     }
 
     /// Plans to repeat the resolutions in a notification, instead of earlier ones of any of its alerts.

@@ -1,5 +1,5 @@
-//! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; as a message for Slack;
-//! and as an event for PagerDuty.
+//! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; as a message for Slack,
+//! Teams or mail; and as an event for PagerDuty.
 use super::silence::Silence;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
 use crate::exceptions::PAGE;
@@ -14,8 +14,12 @@ const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remo
 /// The placeholder end time for an ongoing alert.
 const NO_END: &str = "0001-01-01T00:00:00Z";
 /// How many alerts a message lists, and how many characters of each. Slack cuts a text at 40,000.
-const SLACK_LINES_MAX: usize = 20;
-const SLACK_CHARACTERS_MAX: usize = 350;
+const LINES_MAX: usize = 20;
+const CHARACTERS_MAX: usize = 350;
+/// How much JSON the lines of a card may take. Teams refuses a message of more than 28 KB.
+const TEAMS_BYTES_MAX: usize = 16_000;
+/// Mail programs show no more of a subject.
+const SUBJECT_CHARACTERS_MAX: usize = 160;
 /// PagerDuty's limit for a summary.
 const SUMMARY_BYTES_MAX: usize = 1_024;
 
@@ -189,23 +193,22 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     })
 }
 
-/// The body for Slack's incoming webhook: a line for each alert, what has changed first, their descriptions,
-/// and a link.
-pub fn for_slack(url: &str, group: &Group) -> Value {
+/// What people read: a line for each alert, what has changed first, and their descriptions. A link comes with them.
+fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
     let line = |tracked: &&Tracked| {
         let state = match tracked.alert.phase {
             Phase::Resolved => "RESOLVED".to_owned(),
             _ => format!("FIRING, {}", tracked.severity().replace(is_unprintable, " ")),
         };
-        format!("[{state}] {}", headline(tracked)).chars().take(SLACK_CHARACTERS_MAX).collect::<String>()
+        format!("[{state}] {}", headline(tracked)).chars().take(CHARACTERS_MAX).collect::<String>()
     };
     let mut alerts: Vec<&Tracked> = group.alerts.values().collect();
     alerts.sort_by_key(|tracked| tracked.alert.told.is_some());
-    let mut lines: Vec<String> = alerts.iter().take(SLACK_LINES_MAX).map(line).collect();
-    if alerts.len() > SLACK_LINES_MAX {
-        lines.push(format!("and {} more", alerts.len() - SLACK_LINES_MAX));
+    let mut lines: Vec<String> = alerts.iter().take(LINES_MAX).map(line).collect();
+    if alerts.len() > LINES_MAX {
+        lines.push(format!("and {} more", alerts.len() - LINES_MAX));
     }
-    for context in alerts.iter().take(SLACK_LINES_MAX).filter_map(|tracked| tracked.context.as_ref()) {
+    for context in alerts.iter().take(LINES_MAX).filter_map(|tracked| tracked.context.as_ref()) {
         let runbook = context.runbook.as_ref().map(|url| format!("Runbook: {url}"));
         for text in [&context.description].into_iter().chain(&runbook) {
             let line = text.replace(is_unprintable, " ");
@@ -215,8 +218,53 @@ pub fn for_slack(url: &str, group: &Group) -> Value {
         }
     }
     let changed = alerts.iter().take_while(|tracked| tracked.alert.told.is_none()).count();
-    lines.push(link(url, group, if changed == 0 { &alerts } else { &alerts[..changed] }));
+    (lines, link(url, group, if changed == 0 { &alerts } else { &alerts[..changed] }))
+}
+
+/// The body for Slack's incoming webhook.
+pub fn for_slack(url: &str, group: &Group) -> Value {
+    let (mut lines, link) = lines_and_link(url, group);
+    lines.push(link);
     // Slack reads `<…>` as a mention or a link.
     let text = lines.join("\n").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     json!({ "text": text, "mrkdwn": false, "unfurl_links": false })
+}
+
+/// The body for the webhook of a workflow in Teams.
+pub fn for_teams(url: &str, group: &Group) -> Value {
+    // Unlike a `TextBlock`, this is not read as Markdown.
+    let paragraph = |text: &str| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text }] });
+    let (lines, link) = lines_and_link(url, group);
+    let mut body = Vec::new();
+    let mut bytes = link.len();
+    for block in lines.iter().map(|line| paragraph(line)) {
+        bytes += block.to_string().len();
+        if bytes > TEAMS_BYTES_MAX {
+            body.push(paragraph("The rest does not fit in this message."));
+            break;
+        }
+        body.push(block);
+    }
+    let open = json!({ "type": "Action.OpenUrl", "title": "Open in metlog", "url": link });
+    let card = json!({ "type": "AdaptiveCard", "version": "1.2", "body": body, "actions": [open] });
+    let attachment = json!({ "contentType": "application/vnd.microsoft.card.adaptive", "content": card });
+    json!({ "type": "message", "attachments": [attachment] })
+}
+
+/// A mail in plain text.
+pub struct Mail {
+    pub subject: String,
+    pub text: String,
+}
+
+/// The mail for a notification. Its subject is the first alert that has changed.
+pub fn for_mail(url: &str, group: &Group) -> Mail {
+    let (lines, link) = lines_and_link(url, group);
+    let mut subject: String = lines.first().unwrap_or(&group.title).chars().take(SUBJECT_CHARACTERS_MAX).collect();
+    let others = group.alerts.len().saturating_sub(1);
+    let firing = group.alerts.values().filter(|tracked| tracked.alert.phase == Phase::Firing).count();
+    if others > 0 {
+        subject.push_str(&format!(" and {others} more, {firing} firing"));
+    }
+    Mail { subject, text: format!("{}\n\n{link}\n", lines.join("\n")) }
 }

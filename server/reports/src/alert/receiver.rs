@@ -1,11 +1,14 @@
-//! The receivers of notifications: webhooks, Alertmanagers, Slack and PagerDuty. Their addresses are secrets, and
-//! never leave here.
-use super::payload::{for_alertmanager, for_pagerduty, for_slack, for_webhook, silence_for_alertmanager};
+//! The receivers of notifications: webhooks, Alertmanagers, Slack, Teams, PagerDuty and mail. Their addresses are
+//! secrets, and never leave here.
+mod mail;
+
+use super::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_webhook, silence_for_alertmanager};
 use super::runner::{Config, lock};
 use super::silence::Silence;
 use super::state::Group;
 use crate::range::Micros;
 use chrono::{DateTime, Utc};
+use mail::{MailError, Mailer};
 use metlog_model::time::{HOUR, SECOND};
 pub use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
 use metlog_runtime::error::with_causes;
@@ -60,6 +63,9 @@ pub enum ReceiverError {
     /// There was no response, for this reason.
     #[error("{0}")]
     Transport(String),
+    /// A mail did not reach all of its recipients.
+    #[error(transparent)]
+    Mail(#[from] MailError),
     /// The response was not a success.
     #[error("it returned {status}{reason}")]
     Status {
@@ -76,10 +82,16 @@ impl ReceiverError {
         if let ReceiverError::Status { retry_after, .. } = self { *retry_after } else { None }
     }
 
+    /// True if the notification has reached all whom it ever will.
+    pub(super) fn is_partial_success(&self) -> bool {
+        matches!(self, ReceiverError::Mail(MailError::Partly(_)))
+    }
+
     /// False if the receiver may still accept other notifications.
     pub(super) fn concerns_all(&self) -> bool {
         match self {
             ReceiverError::Status { status, retry_after: None, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
+            ReceiverError::Mail(error) => matches!(error, MailError::Session(_)),
             _ => true,
         }
     }
@@ -131,18 +143,29 @@ impl std::fmt::Debug for Receivers {
 pub(super) struct Receiver {
     pub(super) name: String,
     pub(super) kind: ReceiverKind,
-    /// Its URL and key as configured, by which servers know that they notify the same receiver.
+    /// Its addresses and key as configured, by which servers know that they notify the same receiver.
     pub(super) identity: String,
     pub(super) status: Mutex<ReceiverStatus>,
-    url: Url,
-    routing_key: String,
     /// This server's URL, for links.
     external_url: String,
+    channel: Channel,
+}
+
+enum Channel {
+    Http(Endpoint),
+    Mail(Box<Mailer>),
+}
+
+/// Where a receiver takes HTTP requests.
+struct Endpoint {
+    kind: ReceiverKind,
+    url: Url,
+    routing_key: String,
     client: reqwest::Client,
 }
 
-impl Receiver {
-    pub(super) fn new(config: &ReceiverConfig, external_url: &str) -> Result<Receiver, ReceiverError> {
+impl Endpoint {
+    fn new(config: &ReceiverConfig) -> Result<Endpoint, ReceiverError> {
         register_url(&config.url);
         let mut url = Url::parse(&config.url).map_err(|_| ReceiverError::Config)?;
         let kind = config.kind.unwrap_or_else(|| kind_of(&url));
@@ -160,16 +183,62 @@ impl Receiver {
             headers.insert(name, value);
         }
         let client = reqwest::Client::builder().default_headers(headers).timeout(TIMEOUT);
+        let client = client.redirect(reqwest::redirect::Policy::none()).build()?;
+        Ok(Endpoint { kind, url, routing_key: config.routing_key.clone(), client })
+    }
+
+    async fn post(&self, external_url: &str, group: &Group, now: Micros) -> Result<(), ReceiverError> {
+        let body = match self.kind {
+            ReceiverKind::Webhook => for_webhook(external_url, group),
+            ReceiverKind::Alertmanager => for_alertmanager(external_url, group, now + LIFETIME_ALERTMANAGER),
+            ReceiverKind::Slack => for_slack(external_url, group),
+            ReceiverKind::Teams => for_teams(external_url, group),
+            ReceiverKind::PagerDuty => for_pagerduty(external_url, group, &self.routing_key),
+            ReceiverKind::Email => return Err(ReceiverError::Config),
+        };
+        send(self.client.post(self.url.clone()).json(&body)).await.map(drop)
+    }
+
+    /// The URL of another part of Alertmanager's API.
+    fn beside_alerts(&self, segments: &[&str]) -> Url {
+        let mut url = self.url.clone();
+        if let Ok(mut path) = url.path_segments_mut() {
+            path.pop_if_empty().pop().extend(segments);
+        }
+        url
+    }
+}
+
+impl Receiver {
+    pub(super) fn new(config: &ReceiverConfig, external_url: &str) -> Result<Receiver, ReceiverError> {
+        let (kind, identity, channel) = if let Some(mail) = &config.mail {
+            let mailer = Box::new(Mailer::new(mail, external_url)?);
+            (ReceiverKind::Email, format!("{}:{}/{}", mail.host, mail.port, mail.to.join(",")), Channel::Mail(mailer))
+        } else {
+            let endpoint = Endpoint::new(config)?;
+            (endpoint.kind, format!("{}{}", config.url, config.routing_key), Channel::Http(endpoint))
+        };
         Ok(Receiver {
             name: config.name.clone(),
             kind,
-            identity: format!("{}{}", config.url, config.routing_key),
-            routing_key: config.routing_key.clone(),
+            identity,
             status: Mutex::new(ReceiverStatus { name: config.name.clone(), kind, error: None, test: None }),
-            url,
             external_url: external_url.to_owned(),
-            client: client.redirect(reqwest::redirect::Policy::none()).build()?,
+            channel,
         })
+    }
+
+    fn endpoint(&self) -> Result<&Endpoint, ReceiverError> {
+        match &self.channel {
+            Channel::Http(endpoint) => Ok(endpoint),
+            Channel::Mail(_) => Err(ReceiverError::Config),
+        }
+    }
+
+    /// True if it wants no second attempt after this error, as PagerDuty says of an invalid event or key.
+    pub(super) fn forbids_retry(&self, error: &ReceiverError) -> bool {
+        self.kind == ReceiverKind::PagerDuty
+            && matches!(error, ReceiverError::Status { status: StatusCode::BAD_REQUEST, .. })
     }
 
     pub(super) fn status(&self) -> ReceiverStatus {
@@ -188,34 +257,24 @@ impl Receiver {
 
     /// Posts one notification. After an error, it may have arrived all the same.
     pub(super) async fn post(&self, group: &Group, now: Micros) -> Result<(), ReceiverError> {
-        let body = match self.kind {
-            ReceiverKind::Webhook => for_webhook(&self.external_url, group),
-            ReceiverKind::Alertmanager => for_alertmanager(&self.external_url, group, now + LIFETIME_ALERTMANAGER),
-            ReceiverKind::Slack => for_slack(&self.external_url, group),
-            ReceiverKind::PagerDuty => for_pagerduty(&self.external_url, group, &self.routing_key),
-        };
-        send(self.client.post(self.url.clone()).json(&body)).await.map(drop)
+        match &self.channel {
+            Channel::Http(endpoint) => endpoint.post(&self.external_url, group, now).await,
+            Channel::Mail(mailer) => Ok(mailer.send(&self.external_url, group).await?),
+        }
     }
 
     /// Creates a silence in an Alertmanager, and returns its ID there.
     pub(super) async fn create_silence(&self, silence: &Silence, now: Micros) -> Result<String, ReceiverError> {
-        let request = self.client.post(self.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));
+        let api = self.endpoint()?;
+        let request = api.client.post(api.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));
         let created: serde_json::Value = send(request).await?.json().await?;
         Ok(created["silenceID"].as_str().unwrap_or_default().to_owned())
     }
 
     /// Ends a silence in an Alertmanager.
     pub(super) async fn end_silence(&self, id: &str) -> Result<(), ReceiverError> {
-        send(self.client.delete(self.beside_alerts(&["silence", id]))).await.map(drop)
-    }
-
-    /// The URL of another part of Alertmanager's API.
-    fn beside_alerts(&self, segments: &[&str]) -> Url {
-        let mut url = self.url.clone();
-        if let Ok(mut path) = url.path_segments_mut() {
-            path.pop_if_empty().pop().extend(segments);
-        }
-        url
+        let api = self.endpoint()?;
+        send(api.client.delete(api.beside_alerts(&["silence", id]))).await.map(drop)
     }
 }
 
@@ -255,7 +314,7 @@ mod tests {
         ] {
             let config =
                 ReceiverConfig { name: "r".into(), kind: configured, url: url.into(), ..ReceiverConfig::default() };
-            let receiver = Receiver::new(&config, "").unwrap();
+            let receiver = Endpoint::new(&config).unwrap();
             assert_eq!((receiver.kind, receiver.url.path()), (kind, posts_to), "{url}");
         }
     }

@@ -29,6 +29,8 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
                         ReceiverKind::Alertmanager => "Alertmanager",
                         ReceiverKind::Slack => "Slack",
                         ReceiverKind::PagerDuty => "PagerDuty",
+                        ReceiverKind::Teams => "Teams",
+                        ReceiverKind::Email => "mail",
                     } }
                     td.wide { (outcome(receiver.error.as_deref(), "none waiting")) }
                     td.wide { @match &receiver.test {
