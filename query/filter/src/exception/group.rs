@@ -98,6 +98,8 @@ fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
         |raised: &Raised<'_>| ["ExceptionGroup", "AggregateException"].iter().any(|it| raised.kind.ends_with(it));
     if thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own && is_minified(frame)) {
         Some(parts(thrown, minified_calls, false))
+    } else if thrown.chain.iter().flat_map(|raised| &raised.frames).any(is_of_coroutines) {
+        Some(parts(thrown, coroutine_calls, false))
     } else if thrown.is_of_script {
         Some(parts(thrown, script_calls, false))
     } else {
@@ -152,6 +154,38 @@ fn script_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
         false => call(frame),
     });
     distinct(text.into_iter().chain(calls))
+}
+
+fn is_of_coroutines(frame: &Frame<'_>) -> bool {
+    ["kotlin.coroutines.", "kotlinx.coroutines."].iter().any(|package| frame.function.starts_with(package))
+}
+
+/// Like [`calls`], for Kotlin's coroutines. One that was suspended has lost its callers, so only the innermost call is
+/// in every occurrence. The start of the text, which is rarely data, stands in for the callers.
+fn coroutine_calls(raised: &Raised<'_>, _has_own: bool) -> Vec<String> {
+    // Beyond these is whoever happened to run the coroutine.
+    let is_dispatch = |frame: &Frame<'_>| {
+        is_of_coroutines(frame) && [".resumeWith", ".run"].iter().any(|name| frame.function.ends_with(name))
+    };
+    let mut inside = raised.frames.iter().take_while(|frame| !is_dispatch(frame));
+    // In debug mode, made-up frames mark where a coroutine was suspended.
+    let innermost = inside.find(|frame| frame.is_own && !frame.function.starts_with("_COROUTINE."));
+    let text = masked(raised);
+    match innermost {
+        Some(frame) if frame.function.ends_with(".invokeSuspend") || is_anonymous(frame.function) => {
+            vec![text, call(frame)]
+        }
+        Some(frame) => vec![text.split(' ').next().unwrap_or_default().to_owned(), call(frame)],
+        None if has_fixed_timeout(raised) => vec![raised.message.to_owned()],
+        None => vec![text],
+    }
+}
+
+/// `withTimeout` fails on a timer's thread, so only its limit tells one call from another. A limit that is not round was
+/// probably computed, and differs each time.
+fn has_fixed_timeout(raised: &Raised<'_>) -> bool {
+    let limit = raised.message.strip_prefix("Timed out waiting for ").and_then(|rest| rest.strip_suffix(" ms"));
+    limit.is_some_and(|digits| digits.trim_end_matches('0').len() <= 2)
 }
 
 /// True if a frame's line is longer than people write them, or its names look like those of a minifier.

@@ -3,7 +3,7 @@ use super::*;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-const FIXTURES: [&str; 9] = [
+const FIXTURES: [&str; 10] = [
     include_str!("fixtures/dotnet.txt"),
     include_str!("fixtures/go.txt"),
     include_str!("fixtures/java.txt"),
@@ -13,6 +13,7 @@ const FIXTURES: [&str; 9] = [
     include_str!("fixtures/ruby.txt"),
     include_str!("fixtures/php.txt"),
     include_str!("fixtures/minified.txt"),
+    include_str!("fixtures/kotlin.txt"),
 ];
 const JAVA: &str = "java.lang.IllegalStateException: boom\n\tat shop.Cart.pay(Cart.java:17)";
 
@@ -155,6 +156,17 @@ fn the_order_in_which_tasks_fail_does_not_count() {
     };
     assert_eq!(id(["KeyError", "OSError"]), id(["OSError", "KeyError"]));
     assert_ne!(id(["KeyError", "OSError"]), id(["KeyError", "TypeError"]));
+}
+
+#[test]
+fn a_computed_timeout_is_one_bug_and_keeps_its_former_id() {
+    let timeout = |ms: u32| {
+        let frame = "\tat kotlinx.coroutines.TimeoutCoroutine.run(Timeout.kt:156)";
+        group(&format!("kotlinx.coroutines.TimeoutCancellationException: Timed out waiting for {ms} ms\n{frame}"))
+    };
+    assert_eq!(timeout(2_871).id, timeout(1_344).id);
+    assert_ne!(timeout(2_500).id, timeout(3_000).id);
+    assert_eq!(timeout(2_500).former_id.unwrap(), timeout(3_000).former_id.unwrap());
 }
 
 proptest! {
