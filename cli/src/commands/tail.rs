@@ -116,13 +116,26 @@ fn print(lines: &[u8], options: &TailOptions) -> std::io::Result<()> {
         } else if message[COUNTS].is_object() {
             // Counts are for readers that asked for a rate.
         } else if options.json {
-            out.write_all(line)?;
-            out.write_all(b"\n")?;
+            writeln!(out, "{}", harmless_json(&String::from_utf8_lossy(line)))?;
         } else {
             writeln!(out, "{}", in_words(&message, options.all_fields, console::colors_enabled()))?;
         }
     }
     out.flush()
+}
+
+/// The same JSON, with escapes for the characters that it allows in a string but that would steer a terminal.
+fn harmless_json(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
+        match c {
+            '\u{7f}'..='\u{9f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                escaped.push_str(&format!("\\u{:04x}", u32::from(c)));
+            }
+            _ => escaped.push(c),
+        }
+    }
+    escaped
 }
 
 /// The start of a text's first line.
@@ -191,6 +204,11 @@ fn in_words(message: &Value, has_all: bool, has_colour: bool) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn json_does_not_steer_the_terminal() {
+        assert_eq!(harmless_json("\"é\u{202e}\u{9b}\""), "\"é\\u202e\\u009b\"");
+    }
 
     #[test]
     fn a_message_is_one_harmless_line() {
