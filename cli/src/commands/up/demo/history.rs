@@ -75,7 +75,7 @@ fn generate(now: i64) -> (Vec<Vec<u8>>, Value) {
         let end = window_end(start, now);
         let mut series: BTreeMap<&str, Vec<Sample>> = BTreeMap::new();
         while at < end {
-            let request = shop.request(at);
+            let request = shop.request(at, None);
             datagrams.add(now, &request);
             request.samples.iter().for_each(|sample| series.entry(sample.name).or_default().push(*sample));
             at = shop.next(at);

@@ -129,7 +129,8 @@ fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &
     let mut shop = Shop { random: StdRng::from_rng(&mut rand::rng()), start: now() };
     let mut datagrams = Datagrams::new(&this_host(), key);
     let mut at = shop.start;
-    let mut request = shop.first_request();
+    // A checkout shows the services behind the shop at once. By chance alone, a minute can pass without one.
+    let mut request = shop.request(at, Some(shop::Kind::Checkout));
     while !end.load(Ordering::Relaxed) {
         if now() < request.end {
             std::thread::sleep(LOOK);
@@ -145,7 +146,7 @@ fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &
         }
         // After the host was suspended, it does not catch up.
         at = shop.next(at.max(now() - metlog_model::time::SECOND));
-        request = shop.request(at);
+        request = shop.request(at, None);
     }
 }
 

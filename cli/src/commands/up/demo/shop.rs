@@ -19,8 +19,12 @@ const SLOW_CACHE: Range<i64> = -7 * 60 * SECOND..15 * 60 * SECOND;
 pub(super) const VERSION: &str = "2.13.6";
 const BAD_VERSION: &str = "2.14.0";
 
-/// Route and median time in ms.
-const PAGES: [(&str, f64); 4] = [("/", 18.0), ("/search", 55.0), ("/product/<id>", 24.0), ("/cart", 42.0)];
+/// Route, the token of the product event, and median time in ms.
+const PAGES: [(&str, &str, f64); 4] =
+    [("/", "visit", 18.0), ("/search", "search", 55.0), ("/product/<id>", "product", 24.0), ("/cart", "cart", 42.0)];
+/// A user's plan and country follow from their number. Repeated entries are more common.
+const PLANS: [&str; 7] = ["free", "plus", "free", "business", "free", "plus", "free"];
+const COUNTRIES: [&str; 11] = ["US", "DE", "US", "FR", "JP", "US", "DE", "BR", "US", "FR", "DE"];
 const BROWSERS: [&str; 4] = ["firefox", "chrome", "safari", "edge"];
 
 /// A process of the shop.
@@ -186,6 +190,14 @@ impl Request {
     }
 }
 
+/// What a customer asks for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Kind {
+    Page,
+    Login,
+    Checkout,
+}
+
 pub(super) struct Shop {
     pub(super) random: StdRng,
     /// When the demo started, µs since 1970.
@@ -217,31 +229,34 @@ impl Shop {
         })
     }
 
-    /// A checkout, so that every service shows at once. By chance alone, a minute can pass without one.
-    pub(super) fn first_request(&mut self) -> Request {
-        loop {
-            let request = self.request(self.start);
-            if request.spans.iter().any(|span| span.service.name == PAYMENTS.name) {
-                return request;
-            }
-        }
-    }
-
-    pub(super) fn request(&mut self, at: i64) -> Request {
+    /// A request of this kind, or else of a random one.
+    pub(super) fn request(&mut self, at: i64, kind: Option<Kind>) -> Request {
         // A few users visit often: squaring favours low numbers.
         let user = (self.random.random::<f64>().powi(2) * 5_000.0) as u64;
         let root = self.random.random_range(1..u64::MAX / 2);
         let mut request = Request { trace_id: self.random.random(), user, root, ..Request::default() };
-        match self.random.random_range(0..if self.is_broken(at) { 140 } else { 100 }) {
-            0..76 => self.page(&mut request, at),
-            76..90 => self.login(&mut request, at),
-            _ => self.checkout(&mut request, at),
+        match kind.unwrap_or_else(|| self.kind(at)) {
+            Kind::Page => self.page(&mut request, at),
+            Kind::Login => self.login(&mut request, at),
+            Kind::Checkout => self.checkout(&mut request, at),
         }
         for log in &mut request.logs {
             let own = request.spans.iter().find(|span| span.service.name == log.service.name);
             log.fields.push(("service.version", own.map_or(VERSION, |span| span.version).to_owned()));
+            if !log.tokens.is_empty() {
+                log.fields.push(("plan", PLANS[user as usize % PLANS.len()].to_owned()));
+                log.fields.push(("country", COUNTRIES[user as usize % COUNTRIES.len()].to_owned()));
+            }
         }
         request
+    }
+
+    fn kind(&mut self, at: i64) -> Kind {
+        match self.random.random_range(0..if self.is_broken(at) { 140 } else { 100 }) {
+            0..76 => Kind::Page,
+            76..90 => Kind::Login,
+            _ => Kind::Checkout,
+        }
     }
 
     /// A server's latency in µs around a median in ms: log-normal, with a long tail.
@@ -253,14 +268,14 @@ impl Shop {
     }
 
     fn page(&mut self, request: &mut Request, at: i64) {
-        let (route, median) = PAGES[self.random.random_range(0..PAGES.len())];
+        let (route, event, median) = PAGES[self.random.random_range(0..PAGES.len())];
         let path = route.replace("<id>", &self.random.random_range(100..900).to_string());
         let status = if path != route && self.random.random_bool(0.05) { 404 } else { 200 };
         let took = self.micros(median);
         request.span(WEB, ("GET", route), at..at + took, status);
         let log = request.log("page", Severity::INFORMATIONAL, format!("GET {path} {status}"));
-        log.tokens =
-            vec![BROWSERS[self.random.random_range(0..BROWSERS.len())], if status == 200 { "ok" } else { "missing" }];
+        let browser = BROWSERS[self.random.random_range(0..BROWSERS.len())];
+        log.tokens = vec![browser, if status == 200 { "ok" } else { "missing" }, event];
         log.fields.extend([
             ("path", route.to_owned()),
             ("status", status.to_string()),
@@ -360,7 +375,7 @@ mod tests {
     #[test]
     fn a_request_is_one_trace_and_each_message_lies_in_its_span() {
         let mut shop = Shop { random: StdRng::seed_from_u64(7), start: 0 };
-        for request in (0..400).map(|nth| shop.request(INCIDENT.start + (nth - 200) * SECOND)) {
+        for request in (0..400).map(|nth| shop.request(INCIDENT.start + (nth - 200) * SECOND, None)) {
             let root = request.spans.last().unwrap();
             let is_inside = |span: &Span| span.parent == root.id && root.time.contains(&span.time.end);
             assert!(root.parent == 0 && request.spans.iter().rev().skip(1).all(is_inside), "{request:?}");
