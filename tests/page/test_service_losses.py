@@ -49,7 +49,7 @@ def test_losses_have_a_history(binary, start_metlog):
     expected = [(6, 6), (2, 2), (1, 1), (5, 5)]
     assert numbers(metlog, page) == expected
     assert ">66.7 % of 12<" in card(metlog, page, "lost-on-the-way")
-    assert "No counters" in card(metlog, page, "counters")
+    assert b'id="counters"' not in metlog.get(page)
     listed = card(metlog, f"/services?{times}", "all-services")
     assert re.findall(r'<th scope="row"><a [^>]*>(.*?)</a>', listed) == ["shop", "other"]
     all_stored(metlog)
@@ -62,5 +62,5 @@ def test_losses_have_a_history(binary, start_metlog):
     access = f'{entry}loggers = ["shop"]\n'
     server = start_metlog(command="serve", warehouse=metlog.folder / "warehouse", extra=access, token=token)
     assert numbers(server, page) == expected
-    assert "No losses were recorded" in card(server, f"/services?service=other&{times}", "lost-on-the-way")
+    assert b'id="lost-on-the-way"' not in server.get(f"/services?service=other&{times}")
     server.stop()

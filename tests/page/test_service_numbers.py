@@ -203,3 +203,16 @@ def test_rule_gives_stored_rows_to_a_service_and_its_readers(binary, start_metlo
         assert links(card(server, "/services?service=notes", "summary"))[0][0] == "2"
         assert links(row(card(server, "/services?service=notes", "counters"), "db.rows"))[1][0] == "7"
         server.stop()
+
+
+def test_page_has_only_the_cards_with_data_and_leads_with_users(metlog):
+    events = [{"type": "login", "logger": "app", "fields": {"user_id": user}} for user in "aab"]
+    metlog.send(metlog.metlog, [json.dumps(event) for event in [*events, {"type": "log", "logger": "cron"}]])
+    until("the events", lambda: metlog.one("select count(*) from messages") == 4)
+
+    def cards(service):
+        return re.findall(r'class="card" id="(.*?)"', metlog.get(f"/services?service={service}").decode())
+
+    assert cards("app") == ["summary", "unique-users-per-day", "traffic", "error-messages"]
+    assert cards("cron") == ["summary", "traffic", "error-messages"]
+    assert cards("nobody") == ["summary"]

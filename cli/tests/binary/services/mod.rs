@@ -192,7 +192,7 @@ fn service_page_counts_its_own_rows_and_links_to_them() {
     for id in ["summary", "counters", "timers", "slowest-operations", "most-frequent-errors"] {
         assert_eq!(rows(card(&own, id)), rows(card(&page, id)), "{id}");
     }
-    assert!(rows(card(&own, "dependencies")).is_empty());
+    assert!(!own.contains("id=\"dependencies\""));
     assert!(shop.open_as(&link(&own, "Overview"), &shop.server.ann).contains("<h1>Overview</h1>"));
     let list = rows(card(&shop.open_as(&format!("/services?{range}"), &shop.server.ann), "all-services"));
     assert!(matches!(list.as_slice(), [only] if only.starts_with("sync|5 +400 %")), "{list:?}");

@@ -101,6 +101,18 @@ impl Page {
         self.parts.push(Part::Later(body.boxed()));
     }
 
+    /// Like [`Page::later`], but the card is left out if its part is blank, and no rows were missing.
+    pub(crate) fn if_any(
+        &mut self,
+        title: &'static str,
+        part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
+    ) {
+        let part = part.map(|made| made.unwrap_or_else(|error| block::error(&error)));
+        self.when_ready(block::with_partial_banner(part).map(move |body| {
+            html! { @if !body.0.is_empty() { section.card id=(slug(title)) { div.card-head { h2 { (title) } } (body) } } }
+        }));
+    }
+
     /// Adds to the last card if that turns out to be empty. The card is shown without waiting for it.
     pub(crate) fn if_empty(&mut self, more: impl Future<Output = Markup> + Send + 'static) {
         let Some(Part::Later(card)) = self.parts.last_mut() else { return };

@@ -2,9 +2,7 @@
 use super::service::{Service, is_under};
 use crate::part::alert::report_link;
 use crate::part::alert::{self, labels};
-use crate::part::block;
 use crate::text::visible;
-use crate::view::reports::edit::NEW_ALERT;
 use maud::{Markup, html};
 use metlog_model::sql::string;
 use metlog_read::service::{OWNER_TAGS, rules};
@@ -30,10 +28,7 @@ pub(super) async fn card(service: &Service) -> Markup {
         } }
     } };
     match rows.0.is_empty() {
-        true => html! {
-            (block::empty("No alerts for this service.", "Only rules that you may see are shown."))
-            @if request.rights.can_edit() { p.acts { a href=(request.link(NEW_ALERT, &[])) { "New alert" } } }
-        },
+        true => rows,
         false => super::table("Alerts of this service", &["state", "alert"], &[], &[], rows),
     }
 }

@@ -2,7 +2,6 @@
 use super::one::Data;
 use super::service::Service;
 use super::totals::Totals;
-use crate::part::block;
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
 use crate::text::visible;
@@ -22,7 +21,7 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
     let request = &data.service.request;
     if !data.has_spans().await? {
-        return Ok(block::empty("No spans in this time range.", "Dependencies are found in traces."));
+        return Ok(html! {});
     }
     let traces = traces(request)?;
     let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
@@ -49,9 +48,11 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
         (Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links: links("") }.cell())
         (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links(" and callee.status = 'error'") }.cell())
     } } (outside) };
+    if rows.0.is_empty() {
+        return Ok(rows);
+    }
     Ok(html! {
-        @if rows.0.is_empty() { (block::empty("No calls to or from other services.", "")) }
-        @else { (super::table("Dependencies", &["direction", "service"], &["stored calls", "error rate"], &[], rows)) }
+        (super::table("Dependencies", &["direction", "service"], &["stored calls", "error rate"], &[], rows))
         @if request.rights.is_restricted() { p.note { "Only services that you may read are shown." } }
     })
 }

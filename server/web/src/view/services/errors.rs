@@ -2,7 +2,6 @@
 use super::one::Data;
 use super::service::{ERRORS, Service, filter};
 use crate::cell::time;
-use crate::part::block;
 use crate::part::measure::{Measure, Periods, Unit, over};
 use crate::query::{Row, ViewError};
 use crate::text::visible;
@@ -20,13 +19,8 @@ const EXAMPLE_CHARS_MAX: usize = 300;
 
 pub(super) async fn of_messages(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
-    let nothing = block::empty("No error messages in this time range.", "");
     if !data.messages.get().await?.by_time().values().any(|[totals, _]| totals.errors > 0.0) {
-        let has_failures = data.operations.get().await?.by_name().values().any(|[totals, _]| totals.errors > 0.0);
-        return Ok(html! {
-            (nothing)
-            @if has_failures { p.note { "Some spans failed without logging an error: see " a href="#failed-spans" { "Failed spans" } "." } }
-        });
+        return Ok(html! {});
     }
     let wanted = filter(Table::Messages, &service.rows(ERRORS))?.to_sql();
     let rows = |time: &str| {
@@ -49,14 +43,15 @@ pub(super) async fn of_messages(data: Data) -> Result<Markup, ViewError> {
         let links = service.message_links(&narrowed);
         (html! { a href=(links[0]) { (visible(&exception)) } (example(row)) }, links)
     };
-    Ok(table(service, "messages", rows, describe).await?.unwrap_or(nothing))
+    let groups = table(service, "messages", rows, describe).await?;
+    let all = service.request.link("/messages/patterns", &[("filter", &service.rows(ERRORS))]);
+    Ok(html! { @if let Some(groups) = groups { (groups) p.note { a href=(all) { "All errors" } } } })
 }
 
 pub(super) async fn of_spans(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
-    let nothing = block::empty("No failed spans in this time range.", "");
     if !data.operations.get().await?.by_name().values().any(|[totals, _]| totals.errors > 0.0) {
-        return Ok(nothing);
+        return Ok(html! {});
     }
     let failed = filter(Table::Spans, &service.rows("status=error"))?.to_sql();
     let rows = |time: &str| {
@@ -85,7 +80,7 @@ pub(super) async fn of_spans(data: Data) -> Result<Markup, ViewError> {
         };
         (title, service.links("/explore", &[("sql", &sql)]))
     };
-    Ok(table(service, "stored spans", rows, describe).await?.unwrap_or(nothing))
+    Ok(table(service, "stored spans", rows, describe).await?.unwrap_or_default())
 }
 
 /// The first line of a group's newest text.

@@ -1,7 +1,6 @@
 //! What a service's clients lost before the listener received it.
 use super::one::Data;
 use super::service::Service;
-use crate::part::block;
 use crate::part::measure::{Measure, Unit};
 use crate::query::ViewError;
 use futures::try_join;
@@ -18,8 +17,7 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
     let (totals, senders) = try_join!(data.metrics("counter"), known_senders(service))?;
     if !LOSS_COUNTERS.iter().any(|name| totals.contains_key(*name)) && senders.is_none() {
-        let scope = "Losses are counted for metlog's client libraries, but not for plain statsd or JSON.";
-        return Ok(block::empty("No losses were recorded in this time range.", scope));
+        return Ok(html! {});
     }
     let measures = LOSS_COUNTERS.map(|name| {
         // A period may have only the late arrival of a datagram that the one before counted as lost.

@@ -1,17 +1,21 @@
 //! The page of one service: its cards, and the queries that several of them need.
 use super::health::Health;
-use super::service::{ERRORS, REQUESTS, Service, Source};
+use super::service::{REQUESTS, Service, Source};
 use super::summary::{Requests, Summary, TITLES};
 use super::totals::{ByName, Groups, Rows, Totals};
 use super::{alerts, dependencies, errors, losses, runtime, tables, trends, users, versions};
 use crate::part::block;
 use crate::part::measure::Periods;
 use crate::query::ViewError;
+use crate::text::visible;
 use crate::view::page::Page;
+use crate::view::reports::edit::NEW_ALERT;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use futures::try_join;
 use maud::{Markup, html};
 use metlog_read::service::OF_MESSAGE;
+
+const USERS: &str = "Unique users per day";
 
 /// A query that runs once, when a card first needs it.
 #[derive(Clone)]
@@ -93,33 +97,53 @@ pub(super) fn page(service: Service) -> Page {
         html! { span.note { "Compared with the previous period of the same length. Percentiles are estimates." } },
         summary(data.clone()),
     );
+    // A service that sends only events leads with its users, and a traced one with its requests.
+    page.if_any(USERS, users_if(data.clone(), false));
     page.when_ready(versions::card(service.clone()));
-    let all_errors = service.request.link("/messages/patterns", &[("filter", &service.rows(ERRORS))]);
-    page.card(
-        "Most frequent errors",
-        html! { a href=(all_errors) { "All errors" } },
-        errors::of_messages(data.clone()),
-    );
+    page.if_any("Most frequent errors", errors::of_messages(data.clone()));
     trends::cards(&mut page, &data);
     page.when_ready(runtime::card(service.clone()));
-    page.later("Routes", tables::routes(data.clone()));
-    page.later("Failed spans", errors::of_spans(data.clone()));
+    page.if_any("Routes", tables::routes(data.clone()));
+    page.if_any("Failed spans", errors::of_spans(data.clone()));
+    page.if_any(USERS, users_if(data.clone(), true));
     page.begin("grid pairs");
-    page.later("Slowest operations", tables::operations(data.clone()));
-    page.later("Dependencies", dependencies::card(data.clone()));
-    page.later("Counters", tables::counters(data.clone()));
-    page.later("Timers", tables::timers(data.clone()));
+    page.if_any("Slowest operations", tables::operations(data.clone()));
+    page.if_any("Dependencies", dependencies::card(data.clone()));
+    page.if_any("Counters", tables::counters(data.clone()));
+    page.if_any("Timers", tables::timers(data.clone()));
     let alerted = service.clone();
-    page.later("Alerts", async move { Ok(alerts::card(&alerted).await) });
-    page.later("Lost on the way", losses::card(data));
+    page.if_any("Alerts", async move { Ok(alerts::card(&alerted).await) });
+    page.if_any("Lost on the way", losses::card(data));
     page.end();
     // Judging all services must not hold up the cards, so this is sent late, and the style sheet moves it up.
     page.begin("moved-up");
     page.when_ready(Health::new(&service.request).incidents_of(service.name.clone()));
     page.end();
-    // Last, since it may read a week of messages whatever the range, and cards are sent in order.
-    page.later("Unique users per day", users::card(service));
+    page.now(left_out(&service));
     page
+}
+
+/// The card of its users, provided that the service has spans, or that it has none.
+async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
+    // Other cards say so if the spans cannot be read. The same warning must not add this card a second time.
+    let (found, _) = crate::partial::collect(data.has_spans()).await;
+    if found.unwrap_or(false) != has_spans {
+        return Ok(html! {});
+    }
+    let messages = data.messages.get().await?.by_time().values().map(|[totals, _]| totals.count).sum();
+    users::card(data.service, messages).await
+}
+
+/// What a service must send to get more cards.
+fn left_out(service: &Service) -> Markup {
+    let name = visible(&service.name);
+    html! { p.note {
+        "Cards without data are left out. Routes and dependencies come from spans, and losses from metlog's clients. "
+        "A metric belongs here if its name starts with " code { (name) "." } " or it has the tag "
+        code { "service:" (name) } ". Users are counted by "
+        a href={ (service.request.here_with(&[("user", "user")])) "#unique-users-per-day" } { "a field that you choose" }
+        "."
+    } }
 }
 
 /// The other views, narrowed to the service.
@@ -134,6 +158,7 @@ fn links(service: &Service) -> Markup {
             a.button href=(request.link("/traces", &[("filter", &service.rows(""))])) { "Traces" }
             a.button href=(request.link("/exceptions", &[("service", &service.name)])) { "Exceptions" }
             a.button href=(request.link("/reports", &[("service", &service.name)])) { "Reports" }
+            @if request.rights.can_edit() { a.button href=(request.link(NEW_ALERT, &[])) { "New alert" } }
         }
         @if !request.rights.sees_logger(&service.name) {
             p.banner.warn { "You may not read all of this service, so only the rows of your loggers are counted here." }

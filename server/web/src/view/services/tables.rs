@@ -3,7 +3,6 @@ use super::one::Data;
 use super::service::{REQUESTS, Service, Source};
 use super::summary::{REQUEST_TITLES, Requests};
 use super::totals::{Rows, Totals};
-use crate::part::block;
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
 use crate::text::visible;
@@ -22,10 +21,8 @@ const NAMES_MAX: usize = 50;
 /// Request spans by name and route, busiest first.
 pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
-    let nothing =
-        block::empty("No request spans in this time range.", "Routes come from the spans of a web middleware.");
     if !data.has_spans().await? {
-        return Ok(nothing);
+        return Ok(html! {});
     }
     let routes = Rows::Routes(service.rows(REQUESTS)).totals(&service.request, &service.periods, "name").await?;
     let routes = routes.by(|row| Some((row["subject"].text(), row["route"].text())));
@@ -42,18 +39,12 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
             @for measure in Requests::of_spans(totals).measures(service, &narrowed).iter().flatten() { (measure.cell()) }
         }
     };
-    Ok(table(routes, "route", &REQUEST_TITLES, &[], |of| Some(of.count), NAMES_MAX, row).unwrap_or(nothing))
+    Ok(table(routes, "route", &REQUEST_TITLES, &[], |of| Some(of.count), NAMES_MAX, row).unwrap_or_default())
 }
 
-/// The slowest operations by their spans; without spans, the slowest timers.
+/// The slowest operations by their spans.
 pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
-    if !data.has_spans().await? {
-        let row = |name: &str, totals| html! { (metric(service, name)) (durations(totals, &service.metric_links("timer", name))) };
-        let table =
-            table(data.metrics("timer").await?, "timer", &["p50", "p95"], &[], Totals::p95, OPERATIONS_MAX, row);
-        return Ok(table.unwrap_or_else(|| block::empty("No spans or timers in this time range.", "")));
-    }
     let row = |name: &str, totals: Periods<Totals>| {
         let named = term("name", "=", name);
         let failed = service.span_links(&format!("{named} status=error"), "");
@@ -79,7 +70,7 @@ pub(super) async fn counters(data: Data) -> Result<Markup, ViewError> {
     let row =
         |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
     let table = table(counters, "counter", &["total"], &[], |of| Some(of.count), NAMES_MAX, row);
-    Ok(table.unwrap_or_else(|| no_metrics(&service, "No counters in this time range.")))
+    Ok(table.unwrap_or_default())
 }
 
 pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
@@ -97,17 +88,7 @@ pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
     let timers = data.metrics("timer").await?;
     let table =
         table(timers, "timer", &["count", "p50", "p95"], &["for requests"], |of| Some(of.count), NAMES_MAX, row);
-    Ok(table.unwrap_or_else(|| no_metrics(service, "No timers in this time range.")))
-}
-
-fn no_metrics(service: &Service, what: &str) -> Markup {
-    let name = crate::text::visible_plain(&service.name);
-    block::empty(
-        what,
-        &format!(
-            "A metric belongs here if its name starts with “{name}.”, if it has the tag service:{name}, or by a rule in [[services]]."
-        ),
-    )
+    Ok(table.unwrap_or_default())
 }
 
 /// The `limit` names with the highest `rank` in the time range; `None` if there are none.

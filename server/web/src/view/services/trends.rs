@@ -88,11 +88,14 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
     for (title, unit, subject, lines) in CHARTS {
         let service = data.service.clone();
         let buckets = buckets.clone();
-        page.later(title, async move {
+        page.if_any(title, async move {
             let (buckets, partial) = buckets.await;
             crate::partial::note(partial.as_deref());
             let buckets = buckets?;
             let (chart, current) = chart(&service, &buckets, lines);
+            if chart.series.iter().flat_map(|series| &series.values).all(Option::is_none) {
+                return Ok(html! {});
+            }
             let chart = Chart { caption: title.to_owned(), unit: unit.to_owned(), ..chart };
             let bucket = bucket_seconds(&service.request) * 1_000_000;
             let series: Vec<String> =
@@ -100,10 +103,7 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
             let all = series.first().cloned().unwrap_or_default();
             // Percentiles are of the same rows.
             let series = if series.iter().all(|link| *link == all) { Vec::new() } else { series };
-            let offers = match chart.series.is_empty() {
-                true => html! {},
-                false => offer::of_chart(&service, buckets.source.as_ref(), subject, [title, unit])?,
-            };
+            let offers = offer::of_chart(&service, buckets.source.as_ref(), subject, [title, unit])?;
             let note = note(&service, buckets.source.as_ref(), subject, &chart).await?;
             Ok(html! { (chart.show_all(current, &Links { bucket, all, series })) (note) (offers) })
         });
@@ -126,7 +126,7 @@ async fn note(
                 p.note { "Mean of the time range: " strong title=(ms) { (rounded(ms)) " ms" } ". Percentiles are estimates." }
             } }
         }
-        (Subject::ErrorMessages, _) if !chart.series.is_empty() => {
+        (Subject::ErrorMessages, _) => {
             block::incomplete(request, request.range.start, &chart.times, bucket_seconds(request))
         }
         _ => html! {},

@@ -21,12 +21,15 @@ const DAYS_MAX: i64 = 400;
 const FIELDS: [&str; 8] = ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
 /// How many of the newest messages are searched for one of them.
 const SAMPLE: usize = 1_000;
+/// If the days are likely to have more messages, users are counted only on request, so that the page stays quick.
+const UNASKED_MESSAGES_MAX: f64 = 1e6;
 
-pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
+/// Blank if no message names a user. `in_range` is the number of the service's messages in the time range.
+pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, ViewError> {
     let request = &service.request;
-    if request.parameters.iter().all(|(key, _)| key != "user") {
-        let advice = "Counting reads at least a week of messages. Without a field, the usual ones are tried.";
-        return Ok(html! { p.note { (advice) } (form(&service, "")) });
+    let is_asked_for = request.parameters.iter().any(|(key, _)| key == "user");
+    if !is_asked_for && in_range == 0.0 {
+        return Ok(html! {});
     }
     let calendar = request.calendar();
     let midnight = |micros: i64| calendar.start(DAY_SECONDS, micros);
@@ -38,7 +41,16 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
     let messages = format!("messages where {} and {own}", days.condition("timestamp"));
     let field = match request.get("user") {
         Some(field) => field,
-        None => find_field(&service, &messages).await?,
+        None if is_asked_for => find_field(&service, &messages).await?.unwrap_or(FIELDS[0]),
+        None => {
+            let shown = format!("messages where {} and {own}", request.range.condition("timestamp"));
+            let Some(field) = find_field(&service, &shown).await? else { return Ok(html! {}) };
+            let expected = in_range * (end - days.start) as f64 / (end - request.range.start).max(1) as f64;
+            if expected > UNASKED_MESSAGES_MAX {
+                return Ok(html! { p.note { "Counting reads at least a week of messages." } (form(&service, field)) });
+            }
+            field
+        }
     };
     let sql = format!(
         "select day, count(id) as users, sum(n) as messages from (select {} as day, \
@@ -88,12 +100,12 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
 }
 
 /// The first of [`FIELDS`] in the newest messages. Looking up all of them in every message would take several times as long.
-async fn find_field(service: &Service, messages: &str) -> Result<&'static str, ViewError> {
+async fn find_field(service: &Service, messages: &str) -> Result<Option<&'static str>, ViewError> {
     let sql = format!(
         "select distinct unnest(map_keys(fields)) as name from (select fields from {messages} order by timestamp desc limit {SAMPLE})"
     );
     let keys: Vec<String> = service.request.query(&sql).await?.rows().map(|row| row["name"].text()).collect();
-    Ok(FIELDS.into_iter().find(|field| keys.iter().any(|key| key == field)).unwrap_or(FIELDS[0]))
+    Ok(FIELDS.into_iter().find(|field| keys.iter().any(|key| key == field)))
 }
 
 fn form(service: &Service, field: &str) -> Markup {
