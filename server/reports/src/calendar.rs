@@ -57,6 +57,12 @@ impl Calendar {
         self.0.map_or(time.date_naive(), |zone| time.with_timezone(&zone).date_naive()).to_string()
     }
 
+    /// What the zone's clocks show at a time, as `2026-01-02 03:04:05`.
+    pub fn readable(self, at: i64) -> String {
+        let local = self.0.zip(DateTime::from_timestamp_micros(at)).map(|(zone, time)| time.with_timezone(&zone));
+        crate::number::readable(local.map_or(at, |time| time.naive_local().and_utc().timestamp_micros()))
+    }
+
     /// When the zone's clocks first show a time. One that they skip is taken as an hour later.
     pub(crate) fn instant(self, local: NaiveDateTime) -> Option<i64> {
         let Some(zone) = self.0 else { return Some(local.and_utc().timestamp_micros()) };

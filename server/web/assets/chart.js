@@ -103,8 +103,21 @@ function drawDeploys({ ctx, bbox, valToPos }) {
   return shown.map(({ name }) => name);
 }
 
-/** The indices of the values between two gaps, which no line shows. */
+/** The indices of the values between two gaps, which get a dot. */
 const isolated = (values) => [...values.keys()].filter((at) => values[at] != null && values[at - 1] == null && values[at + 1] == null);
+
+/** The values of a line, without the gaps of up to `reach` seconds. uPlot breaks a line at null, but not at undefined.
+ * @param {(number | null)[]} values
+ * @param {number[]} times
+ * @param {number} reach */
+function joined(values, times, reach) {
+  const drawn = [...values];
+  const present = [...values.keys()].filter((at) => values[at] != null);
+  for (const [nth, end] of present.slice(1).entries()) {
+    if (times[end] - times[present[nth]] <= reach) drawn.fill(undefined, present[nth] + 1, end);
+  }
+  return drawn;
+}
 
 /** Each series on top of those before it. */
 function stacked(values) {
@@ -269,7 +282,7 @@ function legend(figure, data, plot) {
 export function chart(figure, choose) {
   const data = JSON.parse(figure.dataset.chart);
   const place = figure.querySelector(".plot");
-  const values = data.stack ? stacked(data.values) : data.values;
+  const values = data.stack ? stacked(data.values) : data.values.map((line, at) => joined(line, data.times, data.reach[at]));
   // What lies above is drawn first, so that what lies below covers it.
   const order = data.names.map((_, at) => at);
   if (data.stack) order.reverse();
@@ -291,7 +304,12 @@ export function chart(figure, choose) {
     width: data.stack ? 0 : 1.5,
     alpha: at >= data.current ? 0.6 : 1,
     paths: bars,
-    points: { show: !data.stack && isLonely(at), filter: (_, __, show) => (show || data.stack ? null : isolated(data.values[at])) },
+    points: {
+      show: !data.stack && isLonely(at),
+      filter: (_, __, show) => (show || data.stack ? null : isolated(data.values[at])),
+      size: 4,
+      fill: () => colour(`--${data.colours[at]}`),
+    },
   }));
   const axis = () => ({
     stroke: () => colour("--soft"),

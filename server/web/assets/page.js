@@ -1,4 +1,5 @@
 // What every view needs: times in the reader's zone, charts, the time range, light and dark, and loading again.
+import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
 import { refreshEvery } from "./refresh.js";
 import "./search.js";
@@ -52,13 +53,15 @@ export function enliven(root) {
 
 function picker() {
   const details = document.querySelector(".picker");
+  details.addEventListener("toggle", () => calendar(details.querySelector(".calendar")), { once: true });
   details.addEventListener("keydown", (event) => {
     if (event.key !== "Escape") return;
     details.open = false;
     details.querySelector("summary").focus();
   });
   document.addEventListener("click", (event) => {
-    if (!details.contains(event.target)) details.open = false;
+    // A day that was clicked has been drawn anew, so it is no longer in the page.
+    if (!event.composedPath().includes(details)) details.open = false;
   });
 }
 
@@ -97,9 +100,6 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
   box.focus();
 });
-// Where not all views fit, the one that is looked at is in sight.
-const here = document.querySelector(".bar nav [aria-current]");
-if (here) here.parentElement.scrollLeft = here.offsetLeft - here.parentElement.offsetLeft - (here.parentElement.clientWidth - here.offsetWidth) / 2;
 enliven(document);
 const seconds = Number(document.querySelector('meta[name="refresh-seconds"]')?.content);
 if (seconds > 0) refreshEvery(seconds, enliven);

@@ -66,9 +66,13 @@ export function localise(root) {
     const isAge = element.hasAttribute("data-ago") || (isChosen && !element.closest(".bar, #result .rows"));
     // One without a title is still as the server wrote it.
     if (!isAge && zone() === "utc" && !element.title) continue;
-    const text = isAge ? age(element.dateTime) : readable(element.dateTime);
+    // In a sentence, the server writes only the time of day.
+    if (/^\d\d:\d\d$/.test(element.textContent)) element.setAttribute("data-clock", "");
+    const whole = readable(element.dateTime);
+    const exact = element.hasAttribute("data-clock") ? whole.slice(11, 16) : whole;
+    const text = isAge ? age(element.dateTime) : exact;
     if (element.textContent !== text) element.textContent = text;
-    element.title = isAge ? readable(element.dateTime) : `${element.dateTime} (UTC)`;
+    element.title = isAge ? whole : `${element.dateTime} (UTC)`;
   }
 }
 

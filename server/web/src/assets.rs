@@ -46,6 +46,7 @@ assets! {
     "exceptions.css",
     "page.js",
     "time.js",
+    "calendar.js",
     "search.js",
     "chart.js",
     "live.js",

@@ -1,6 +1,23 @@
 // What all views have: headers, assets, time range, zone, keyboard, light and dark, without a script.
 import { check } from "../browser.mjs";
 
+/** Days from the calendar are whole days of the page's zone, even when its clocks change. */
+async function chooseDays(browser) {
+  const page = await browser.open(`/explore?zone=America/Los_Angeles&from=2025-11-10T08:00:00Z&to=2025-11-12&sql=${encodeURIComponent("select :from as a, :to as b")}`);
+  await page.locator(".picker summary").click();
+  check(await page.locator(".picker input[name=from]").inputValue() === "2025-11-10 00:00:00", "a time is edited in the page's zone");
+  await page.locator(".calendar .days").waitFor();
+  check((await page.locator(".calendar [aria-pressed=true]").allTextContents()).join() === "10,11", "the calendar shows the range");
+  await browser.judge(page, "calendar");
+  await page.getByRole("button", { name: "3 November 2025", exact: true }).click();
+  await page.keyboard.press("ArrowUp");
+  await page.keyboard.press("Enter");
+  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: "Apply" }).click()]);
+  const ends = await page.locator("#result td time").evaluateAll((times) => times.map(({ dateTime }) => dateTime).join());
+  check(ends === "2025-10-27T07:00:00Z,2025-11-04T08:00:00Z", `the chosen days: ${ends}`);
+  await page.close();
+}
+
 export default async function frame(browser, server) {
   const response = await fetch(`${server.base}/`);
   const policy = response.headers.get("content-security-policy");
@@ -13,13 +30,14 @@ export default async function frame(browser, server) {
   const api = await fetch(`${server.base}/api/ledger`);
   check(api.headers.get("content-security-policy").includes("sandbox"), "data are no documents");
 
+  await chooseDays(browser);
   const page = await browser.open("/explore");
   check(await page.evaluate(() => document.title) === "Explore · metlog", "titles say where one is");
   await page.keyboard.press("Tab");
   check(await page.evaluate(() => document.activeElement.className) === "skip", "the first stop of the keyboard skips the navigation");
   await page.locator(".picker summary").click();
   await page.locator(".picker input[name=from]").fill("-10m");
-  await page.locator(".picker button").click();
+  await page.getByRole("button", { name: "Apply" }).click();
   await page.waitForURL(/from=-10m/);
   check((await page.locator(".picker summary").textContent()).includes("-10m"), "a range can be typed");
   await page.locator("a.zone").click();

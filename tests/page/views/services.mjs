@@ -20,10 +20,11 @@ export default async function services(browser, server) {
   await page.waitForURL(/find=/);
   check(await page.locator("#all-services tbody tr").count() === 1, "a service is found by a part of its name");
   await page.getByRole("link", { name: "shop.web" }).press("Enter");
-  await page.getByRole("button", { name: "Count" }).click();
   await page.locator("#unique-users-per-day .u-over").waitFor();
   check(await page.locator(".fault").count() === 0 && await page.locator(".u-over").count() === 5, "all cards and charts are there");
   check((await page.locator("#dependencies").textContent()).includes("shop.payments"), "it calls another service");
+  const colours = (card) => page.locator(`${card} figure`).evaluate(({ dataset }) => JSON.parse(dataset.chart).colours);
+  check((await colours("#error-messages"))[0] === "v3" && !(await colours("#traffic")).includes("v3"), "errors are red");
   await browser.judge(page, "service");
 
   // From an error to its messages, and from those to their patterns.

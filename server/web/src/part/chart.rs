@@ -15,13 +15,18 @@ pub const SERIES_MAX: usize = 20;
 /// Maximum rows in a chart's table, which shows the last ones.
 const TABLE_ROWS_MAX: usize = 200;
 
+/// A series is sparse if a gap follows more than one in so many of its values.
+const SPARSE_GAP_EVERY: usize = 6;
+/// A gap of more than so many usual distances breaks even a sparse line.
+const USUAL_DISTANCES_MAX: i64 = 4;
+
 /// Size of the server's drawing in its own units.
 const SIZE: (f64, f64) = (800.0, 200.0);
 
 /// How values are drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Shape {
-    /// A line that leaves gaps where there is no value.
+    /// A line that leaves gaps where values are missing, unless such gaps are usual for it.
     #[default]
     Line,
     /// Stacked bars.
@@ -35,6 +40,35 @@ pub struct Series {
     pub name: String,
     /// One per time.
     pub values: Vec<Option<f64>>,
+}
+
+impl Series {
+    /// Its points that have a value.
+    fn points(&self, times: &[i64]) -> Vec<Point> {
+        let all = times.iter().zip(&self.values).enumerate();
+        all.filter_map(|(index, (&at, value))| Some(Point { index, at, value: value.filter(|it| it.is_finite())? }))
+            .collect()
+    }
+}
+
+struct Point {
+    /// Its position among the chart's times.
+    index: usize,
+    at: i64,
+    value: f64,
+}
+
+/// The longest gap in µs that a line is drawn across. In a series that has a value in most buckets, every gap means
+/// something. In a sparse one, only a gap of several times the usual distance does.
+fn reach(points: &[Point]) -> i64 {
+    let mut distances = Vec::from_iter(points.windows(2).map(|pair| pair[1].at.saturating_sub(pair[0].at)));
+    let gaps = points.windows(2).filter(|pair| pair[1].index > pair[0].index + 1).count();
+    if gaps * SPARSE_GAP_EVERY <= distances.len() {
+        return 0;
+    }
+    distances.sort_unstable();
+    let upper_quartile = distances[(distances.len() - 1) * 3 / 4];
+    upper_quartile.saturating_mul(USUAL_DISTANCES_MAX)
 }
 
 /// A chart.
@@ -93,7 +127,7 @@ impl Chart {
     /// The class of each series' colour. Those of an earlier period share the colours of the `current` ones.
     pub(crate) fn colours(&self, current: usize, links: &Links) -> Vec<&'static str> {
         let names: Vec<&str> = self.series.iter().take(current.min(SERIES_MAX)).map(|series| &*series.name).collect();
-        let colours = colour::of_series(&names, links.series.is_empty());
+        let colours = colour::of_chart(&self.caption, &names, links.series.is_empty());
         colours.into_iter().cycle().take(self.series.len().min(SERIES_MAX)).collect()
     }
 
@@ -119,6 +153,7 @@ impl Chart {
             "times": self.times.iter().map(|at| seconds(*at)).collect::<Vec<_>>(),
             "names": names,
             "values": values,
+            "reach": shown.iter().map(|series| seconds(reach(&series.points(&self.times)))).collect::<Vec<_>>(),
             "current": current,
             "colours": colours,
             "bucket": seconds(bucket),
@@ -193,10 +228,11 @@ impl Chart {
         let x = |at: i64| (at - start) as f64 / width * SIZE.0;
         let y = |value: f64| if top > 0.0 { SIZE.1 - value / top * (SIZE.1 - 8.0) } else { SIZE.1 };
         let path = |series: &Series| {
-            let values = series.values.iter().map(|value| value.filter(|value| value.is_finite()));
-            let points: Vec<_> = self.times.iter().zip(values).map(|(at, value)| Some((*at, value?))).collect();
-            let runs = points.split(Option::is_none).filter(|run| !run.is_empty()).map(|run| {
-                let points = run.iter().flatten().map(|(at, value)| format!("{:.1},{:.1}", x(*at), y(*value)));
+            let points = series.points(&self.times);
+            let reach = reach(&points);
+            let is_joined = |one: &Point, next: &Point| next.index == one.index + 1 || next.at - one.at <= reach;
+            let runs = points.chunk_by(is_joined).map(|run| {
+                let points = run.iter().map(|point| format!("{:.1},{:.1}", x(point.at), y(point.value)));
                 // The last step makes a single point visible.
                 format!("M{}h1", points.collect::<Vec<_>>().join(" "))
             });
@@ -213,6 +249,23 @@ impl Chart {
                     path class=(format!("line {style}")) d=(path(series)) {}
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_breaks_only_at_unusual_gaps() {
+        for (buckets, lines) in
+            [("x..x..x..x", 1), ("xx.x...x.xx..x", 1), ("xxxxx.xxxxx", 2), ("x.x.x.x...........x.x", 2), ("..x", 1)]
+        {
+            let values = buckets.chars().map(|bucket| (bucket == 'x').then_some(1.0)).collect();
+            let chart = Chart { times: (0..buckets.len() as i64).collect(), ..Chart::default() };
+            let drawn = chart.drawn(&[Series { name: String::new(), values }], &[String::new()], None, &[]);
+            assert_eq!(drawn.0.matches('M').count(), lines, "{buckets}");
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The colours of series, as classes of the style sheet. They follow from names, so that they do not change with the
 //! order of the series, from one chart to the next.
 use metlog_model::wire::Severity;
+use regex::Regex;
+use std::sync::LazyLock;
 
 /// All but `s4`, which is red, and would look like errors.
 const PALETTE: [&str; 9] = ["s0", "s1", "s2", "s3", "s5", "s6", "s7", "s8", "s9"];
@@ -8,6 +10,35 @@ const SEVERITIES: [&str; 8] = ["v0", "v1", "v2", "v3", "v4", "v5", "v6", "v7"];
 /// For HTTP's status codes from 1xx to 5xx: grey, green, blue, amber and red, with shades for several codes of a class.
 const STATUS_CLASSES: [&[&str]; 5] =
     [&["v7"], &["s0", "s5", "s6"], &["s1", "s8", "s9"], &["v4", "s2", "s7", "s3"], &["v3", "v2", "v1", "v0"]];
+
+/// For up to two series of failures. More shades of red could not be told apart.
+const REDS: [&str; 2] = ["v3", "v2"];
+
+/// Words and search terms for failures, and those that turn them into their opposite.
+static FAILURES: LazyLock<[Regex; 2]> = LazyLock::new(|| {
+    let words = "err|errors?|fail|failed|failures?|exceptions?|fatal|panics?|5xx";
+    let named =
+        format!("(^|[^a-z])({words})([^a-z]|$)|severity ?(<=?|=|:) ?[0-3]|(status|code) ?(>=|=|:) ?5[0-9][0-9]");
+    let denied =
+        format!(r#"(^| )(not?|without) |(!=|!~|non-|severity>)"?({words})|({words})(="?false|-free)|(^| )-[a-z]"#);
+    [named, denied].map(|pattern| Regex::new(&pattern).expect("a constant pattern is valid"))
+});
+
+fn is_about_failures(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let [is_named, is_denied] = FAILURES.each_ref().map(|pattern| pattern.is_match(&text));
+    is_named && !is_denied
+}
+
+/// Like [`of_series`]. A single series is also red if the chart's caption says that it shows failures.
+pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'static str> {
+    match names {
+        [name] if of_severity(name).is_none() && status_class(name).is_none() && is_about_failures(caption) => {
+            vec![REDS[0]]
+        }
+        _ => of_series(names, is_fixed),
+    }
+}
 
 /// A name's own colour.
 pub(crate) fn colour(name: &str) -> &'static str {
@@ -69,6 +100,12 @@ pub(crate) fn of_series(names: &[&str], is_fixed: bool) -> Vec<&'static str> {
     if !is_fixed {
         order.sort_by_key(|at| names[*at]);
     }
+    let failures = Vec::from_iter(order.iter().filter(|at| colours[**at].is_none() && is_about_failures(names[**at])));
+    if failures.len() <= REDS.len() {
+        for at in failures {
+            colours[*at] = REDS.into_iter().find(|red| !colours.contains(&Some(*red)));
+        }
+    }
     let own = |at: usize| if is_fixed { at } else { place(names[at]) };
     // Every name gets the chance of its own colour before any takes another.
     for tries in [1, PALETTE.len()] {
@@ -89,6 +126,17 @@ mod tests {
         assert_eq!(of_series(&["3 error", "4 warning", "6 info"], false), ["v3", "v4", "v6"]);
         assert_eq!(of_series(&["6 info"], true), ["v6"]);
         assert_eq!(of_series(&["requests", "errors", "ERROR", "3", "3 apples"], true), ["s0", "v3", "v3", "s3", "s5"]);
+    }
+
+    #[test]
+    fn failures_are_red() {
+        assert_eq!(of_series(&["paid", "shop.payments_failed", "terror"], true), ["s0", "v3", "s2"]);
+        for caption in ["Error rate", "Messages: severity<=3", "status>=500", "http_errors_total"] {
+            assert_eq!(of_chart(caption, &["count"], true), ["v3"], "{caption}");
+        }
+        for caption in ["Traffic", "status!=error", "not failed", "severity<=6"] {
+            assert_eq!(of_chart(caption, &["count"], true), ["s0"], "{caption}");
+        }
     }
 
     #[test]

@@ -32,10 +32,11 @@ pub(crate) async fn table(
 ) -> Result<Option<Markup>, ViewError> {
     let periods = measure::periods(&request.range);
     let bucket = request.range.bucket_seconds(BUCKETS);
+    let start = request.calendar().bucket_sql(bucket, "timestamp");
     // Only as a column of a subquery is the pattern taken from the search index.
     let buckets = measure::over(&periods, |time| {
         format!(
-            "select pattern, time_bucket(interval '{bucket} seconds', timestamp) as at, count(*) as n, \
+            "select pattern, {start} as at, count(*) as n, \
                min(timestamp) as earliest, max(timestamp) as latest \
              from (select log_pattern(payload) as pattern, timestamp from messages where {time} and ({})) group by 1, 2",
             filter.to_sql()
@@ -64,7 +65,7 @@ pub(crate) async fn table(
     }
     let mut patterns = Vec::from_iter(patterns);
     patterns.sort_by(|(_, one), (_, two)| two.counts[0].total_cmp(&one.counts[0]));
-    let starts = request.range.bucket_starts(bucket);
+    let starts = request.bucket_starts(bucket);
     let trend_title = format!("Messages per {}", span(bucket as f64));
     Ok((!patterns.is_empty()).then(|| html! {
         div.scroll tabindex="0" role="region" aria-label="Patterns" { table.data.patterns {

@@ -125,8 +125,15 @@ fn title(range: &Range, calendar: Calendar) -> Markup {
     }
 }
 
-/// An end of the range as it was typed, unless that was a number since 1970.
-fn editable(typed: &str, at: Micros) -> String {
+/// An end of the range as it was typed, unless that was a number since 1970, or a time in another zone.
+fn editable(request: &RequestContext, typed: &str, at: Micros) -> String {
+    let calendar = request.calendar();
+    let local = calendar.readable(at);
+    let is_universal = moment_in(Calendar::default(), typed, 0) == Some(at);
+    // When the clocks go back, a local time can stand for two instants.
+    if request.zone == Zone::Local && is_universal && moment_in(calendar, &local, 0) == Some(at) {
+        return local;
+    }
     if typed.trim().parse::<u64>().is_ok() { iso(at) } else { visible_plain(typed) }
 }
 
@@ -148,6 +155,7 @@ fn picker(request: &RequestContext) -> Markup {
         changes.extend(paging(request).map(|key| (key, "")));
         request.here_with(&changes)
     };
+    let day = |at: Micros| request.calendar().date(at);
     let kept = request.parameters.iter().filter(|(key, value)| !is_replaced(key) && !value.is_empty());
     let (zone, other) = match request.zone {
         Zone::Utc => ("UTC", Zone::Local),
@@ -163,9 +171,10 @@ fn picker(request: &RequestContext) -> Markup {
                             li { a href=(quick(from)) aria-current=[(request.range.from == from && request.range.to == "now").then_some("true")] { "Last " (words) } }
                         }
                     }
+                    div.calendar hidden data-first=(day(request.range.start)) data-last=(day(request.range.end - 1)) {}
                     div.typed {
-                        label { "From" input name="from" value=(editable(&request.range.from, request.range.start)) autocomplete="off" spellcheck="false"; }
-                        label { "To" input name="to" value=(editable(&request.range.to, request.range.end)) autocomplete="off" spellcheck="false"; }
+                        label { "From" input name="from" value=(editable(request, &request.range.from, request.range.start)) autocomplete="off" spellcheck="false"; }
+                        label { "To" input name="to" value=(editable(request, &request.range.to, request.range.end)) autocomplete="off" spellcheck="false"; }
                         p.note { "For example -15m, -7d, today, now, or 2026-01-02 03:04. Or drag on a chart." }
                         @for (key, value) in kept { input type="hidden" name=(key) value=(value); }
                         button type="submit" { "Apply" }

@@ -14,7 +14,7 @@ use maud::{Markup, html};
 use metlog_reports::statement::{Language, Statement};
 
 /// The default query if the URL has none.
-const EXAMPLE: &str = "select time_bucket(:bucket, timestamp) as time, type, count(*) as messages
+const EXAMPLE: &str = "select calendar_bucket(:bucket, timestamp, :time_zone) as time, type, count(*) as messages
 from messages
 where timestamp >= :from and timestamp < :to
 group by 1, 2

@@ -38,8 +38,9 @@ pub(super) fn tables(page: &mut Page, request: &RequestContext) {
 /// Counts of one column's values, each with its trend.
 async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(SPARK_BUCKETS);
+    let start = request.calendar().bucket_sql(bucket, "timestamp");
     let sql = format!(
-        "select {column} as what, time_bucket(interval '{bucket} seconds', timestamp) as at, count(*) as messages from messages where {} group by 1, 2",
+        "select {column} as what, {start} as at, count(*) as messages from messages where {} group by 1, 2",
         request.range.condition("timestamp")
     );
     let rows = request.query(&sql).await?;
@@ -73,14 +74,7 @@ async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, Vi
 }
 
 fn every_bucket(course: &BTreeMap<i64, f64>, request: &RequestContext, bucket_seconds: i64) -> Vec<f64> {
-    let bucket = bucket_seconds * 1_000_000;
-    let Some(first) = course.keys().next() else { return Vec::new() };
-    let start = first - (first - request.range.start).div_euclid(bucket) * bucket;
-    (0..)
-        .map(|at| start + at * bucket)
-        .take_while(|at| *at < request.range.end)
-        .map(|at| course.get(&at).copied().unwrap_or(0.0))
-        .collect()
+    request.bucket_starts(bucket_seconds).iter().map(|at| course.get(at).copied().unwrap_or(0.0)).collect()
 }
 
 async fn by_table(request: &RequestContext) -> Result<Markup, ViewError> {

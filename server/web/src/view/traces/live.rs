@@ -26,6 +26,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.now(html! {
         section.card { form.inline method="get" action="/traces/live" {
             label { "Filter" input name="filter" value=(request.get("filter").unwrap_or_default()) spellcheck="false" placeholder="status=error"; }
+            @if let Some(zone) = request.get("zone") { input type="hidden" name="zone" value=(zone); }
             (typed::marker(Table::Spans))
             button type="submit" { "Show" }
         } (typed::hint(&request, Table::Spans, "filter")) }

@@ -3,7 +3,6 @@ use super::format;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
 use maud::{Markup, html};
-use metlog_reports::number::readable;
 
 const WIDTH: f64 = 1_000.0;
 const HEIGHT: f64 = 160.0;
@@ -39,6 +38,7 @@ pub(super) fn of(request: &RequestContext, dots: Vec<Dot>) -> Markup {
     let lines =
         (low as i32..=high as i32).map(|power| (10_u64.saturating_pow(power.unsigned_abs()), y(f64::from(power))));
     let _ = request;
+    let clock = |nanos: u64| request.calendar().readable((nanos / 1_000).cast_signed());
     html! {
         figure.scatter {
             svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) role="group" aria-label="Duration of each result over time" {
@@ -49,12 +49,12 @@ pub(super) fn of(request: &RequestContext, dots: Vec<Dot>) -> Markup {
                 @for dot in &dots {
                     a href=(dot.link) {
                         circle class=(if dot.is_error { "dot error" } else { "dot" }) cx=(number(x(dot.at))) cy=(number(y(log(dot.nanos)))) r="4.5" {
-                            title { (visible_plain(&dot.title)) ", " (format::nanos(dot.nanos)) ", " (readable((dot.at / 1_000).cast_signed())) }
+                            title { (visible_plain(&dot.title)) ", " (format::nanos(dot.nanos)) ", " (clock(dot.at)) }
                         }
                     }
                 }
             }
-            figcaption.note { span { (readable((first / 1_000).cast_signed())) } span { "Duration over time; errors are filled" } span { (readable((last / 1_000).cast_signed())) } }
+            figcaption.note { span { (clock(first)) } span { "Duration over time; errors are filled" } span { (clock(last)) } }
         }
     }
 }
