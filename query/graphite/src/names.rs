@@ -53,6 +53,8 @@ struct Known {
     /// By key, a series' place in `series`, and the latest hour in which it was found.
     places: HashMap<String, (u32, i64)>,
     hours: BTreeMap<i64, Read>,
+    /// Hours in which no name had an empty node, and when that was checked.
+    regular_hours: BTreeMap<i64, i64>,
     /// Changes whenever anything here does.
     version: u64,
     tree: Option<(i64, i64, u64, Arc<Tree>)>,
@@ -141,7 +143,7 @@ impl Names {
     }
 
     /// As much of [`Names::tree`] as these paths need. Older hours add nothing to a path without wildcards that names a
-    /// series of the range's last hour, so they are not read for it. With tags, it may also name older series.
+    /// series of the range's last hour, so they are not read for it, unless another series may share that path.
     ///
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
@@ -154,15 +156,44 @@ impl Names {
         now: i64,
     ) -> Result<Arc<Tree>, Error> {
         let recent = until.min(now) - 3_600;
-        let older = self.missing(rows.reader(), from.div_euclid(3_600), recent.div_euclid(3_600) - 1, now, 1);
-        if older.is_some() && !paths.iter().any(|path| path.contains(['*', '?', '[', '{', '(', ';'])) {
+        let first = from.div_euclid(3_600);
+        let last = recent.div_euclid(3_600) - 1;
+        let is_plain = |path: &String| !path.contains(['*', '?', '[', '{', '(', ';']);
+        if self.missing(rows.reader(), first, last, now, 1).is_some() && paths.iter().all(is_plain) {
             let tree = self.tree(rows, recent, until, now).await?;
             let is_series = |path: &String| tree.find(path, 2).is_ok_and(|it| it.iter().any(|it| it.leaf.is_some()));
-            if paths.iter().all(is_series) {
+            if paths.iter().all(is_series) && !self.may_share_paths(rows, first, last, now).await? {
                 return Ok(tree);
             }
         }
         self.tree(rows, from, until, now).await
+    }
+
+    /// False if no series without tags in this inclusive range of hours can have the path of another, known one.
+    async fn may_share_paths(&self, rows: &dyn MetricSource, first: i64, last: i64, now: i64) -> Result<bool, Error> {
+        // The counter `gauges.a` is then named like the gauge `a`, or the host `a.b` like `a_b`.
+        if self.naming.legacy_namespace || self.naming.names_hosts() {
+            return Ok(true);
+        }
+        // That leaves names with an empty node: `a..b` has the path of `a.b`.
+        let unchecked: Vec<i64> = match self.known().get(rows.reader()) {
+            Some(known) if !known.series.iter().any(|series| series.name.split('.').any(str::is_empty)) => {
+                let is_checked = |hour: i64| known.regular_hours.get(&hour).is_some_and(|at| is_fresh(hour, *at, now));
+                (first..=last).filter(|hour| !is_checked(*hour)).collect()
+            }
+            _ => return Ok(true),
+        };
+        let (Some(&begin), Some(&end)) = (unchecked.first(), unchecked.last()) else { return Ok(false) };
+        let hours = within(begin, end);
+        let irregular = "name like '%..%' or name like '.%' or name like '%.'";
+        let found = rows.rows(format!("select name from {SERIES} where {hours} and ({irregular}) limit 1")).await?;
+        if found.reason().is_some() || found.complete_unless_allowed()?.iter().any(|batch| batch.num_rows() > 0) {
+            return Ok(true);
+        }
+        if let Some(known) = self.known().get_mut(rows.reader()) {
+            known.regular_hours.extend((begin..=end).map(|hour| (hour, now)));
+        }
+        Ok(false)
     }
 
     fn turn(&self, reader: &str) -> Arc<tokio::sync::Mutex<()>> {
@@ -302,15 +333,18 @@ fn sorted_tags<'t>(tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
 
 /// The query for the series in an inclusive range of hours.
 fn query(begin: i64, end: i64) -> String {
-    let time = |hour: i64| format!("to_timestamp_micros({})", hour * 3_600 * SECOND);
-    let first = Hour(begin).date();
-    let last = Hour(end).date();
     format!(
         "select date_trunc('hour', timestamp) as h, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname, \
          map_keys(percentiles) as p, max(window_seconds) as seconds from {SERIES} \
-         where dt >= '{first}' and dt <= '{last}' and timestamp >= {} and timestamp < {} \
-         group by 1, 2, 3, 4, 5, 6, 7",
-        time(begin),
-        time(end + 1)
+         where {} group by 1, 2, 3, 4, 5, 6, 7",
+        within(begin, end)
     )
+}
+
+/// The condition for an inclusive range of hours.
+fn within(begin: i64, end: i64) -> String {
+    let time = |hour: i64| format!("to_timestamp_micros({})", hour * 3_600 * SECOND);
+    let first = Hour(begin).date();
+    let last = Hour(end).date();
+    format!("dt >= '{first}' and dt <= '{last}' and timestamp >= {} and timestamp < {}", time(begin), time(end + 1))
 }

@@ -303,13 +303,34 @@ async fn long_ranges_come_from_rollups_with_the_same_points() {
 async fn older_names_are_read_only_if_a_path_needs_them() {
     let row = |end, name| window(end, "h", vec![metric(name, &[], counter(1.0))]);
     let windows = [row(HOUR - 20 * 3_600, "old"), row(HOUR - 20 * 3_600, "new"), row(HOUR, "new")];
-    for (name, series, queries) in [("new", 1, 2), ("old", 1, 3), ("*", 2, 2)] {
+    for (name, series, queries) in [("new", 1, 3), ("old", 1, 3), ("*", 2, 2)] {
         let fixture = Fixture::new(&windows, Naming::default(), 0);
         let target = format!("stats.counters.{name}.count");
         let request = [("target", target.as_str()), ("format", "json"), ("noNullPoints", "1")];
         let found = fixture.render(&request, HOUR + 60).await.unwrap();
         assert_eq!(found[0]["datapoints"][0], serde_json::json!([1.0, HOUR - 20 * 3_600]), "{name}");
         assert_eq!((found.as_array().unwrap().len(), fixture.queries.load(Ordering::Relaxed)), (series, queries));
+        fixture.render(&[("target", "stats.counters.*.count"), ("format", "json")], HOUR + 60).await.unwrap();
+        let has_read_names = fixture.queries.load(Ordering::Relaxed) > queries + 1;
+        assert_eq!(has_read_names, name == "new", "only then were the older names still unread");
+    }
+}
+
+#[tokio::test]
+async fn a_cold_index_finds_an_older_series_of_the_same_path() {
+    let then = HOUR - 20 * 3_600;
+    let gauge = |name| metric(name, &[], MetricData::Gauge { value: 1.0 });
+    for (old, new, legacy_namespace) in [
+        (gauge("a..b"), gauge("a.b"), false),
+        (gauge(".a.b"), gauge("a.b"), false),
+        (gauge("a.b"), gauge("a.b."), false),
+        (gauge("a.b"), metric("gauges.a.b", &[], counter(1.0)), true),
+    ] {
+        let windows = [window(then, "h", vec![old]), window(HOUR, "h", vec![new])];
+        let fixture = Fixture::new(&windows, Naming { legacy_namespace, ..Naming::default() }, 0);
+        let request = [("target", "stats.gauges.a.b"), ("format", "json"), ("noNullPoints", "1")];
+        let found = fixture.render(&request, HOUR + 60).await.unwrap();
+        assert_eq!(found[0]["datapoints"][0], serde_json::json!([1.0, then]));
     }
 }
 
