@@ -6,19 +6,22 @@
  */
 'use strict'
 
+/** @type {typeof process.getBuiltinModule | undefined} */
+const load = process.getBuiltinModule?.bind(process) ?? Reflect.get(globalThis, Symbol.for('metlog.loadBuiltin'))
+
 module.exports = {
-  asyncHooks: process.getBuiltinModule?.('node:async_hooks') ?? require('node:async_hooks'),
-  crypto: process.getBuiltinModule?.('node:crypto') ?? require('node:crypto'),
-  dgram: process.getBuiltinModule?.('node:dgram') ?? require('node:dgram'),
-  dns: process.getBuiltinModule?.('node:dns') ?? require('node:dns'),
-  events: process.getBuiltinModule?.('node:events') ?? require('node:events'),
-  fs: process.getBuiltinModule?.('node:fs') ?? require('node:fs'),
-  net: process.getBuiltinModule?.('node:net') ?? require('node:net'),
-  os: process.getBuiltinModule?.('node:os') ?? require('node:os'),
-  stream: process.getBuiltinModule?.('node:stream') ?? require('node:stream'),
-  stringDecoder: process.getBuiltinModule?.('node:string_decoder') ?? require('node:string_decoder'),
-  timers: process.getBuiltinModule?.('node:timers') ?? require('node:timers'),
-  timersPromises: process.getBuiltinModule?.('node:timers/promises') ?? require('node:timers/promises'),
-  util: process.getBuiltinModule?.('node:util') ?? require('node:util'),
-  workerThreads: process.getBuiltinModule?.('node:worker_threads') ?? require('node:worker_threads'),
+  asyncHooks: load?.('node:async_hooks') ?? require('node:async_hooks'),
+  crypto: load?.('node:crypto') ?? require('node:crypto'),
+  dgram: load?.('node:dgram') ?? require('node:dgram'),
+  dns: load?.('node:dns') ?? require('node:dns'),
+  events: load?.('node:events') ?? require('node:events'),
+  fs: load?.('node:fs') ?? require('node:fs'),
+  net: load?.('node:net') ?? require('node:net'),
+  os: load?.('node:os') ?? require('node:os'),
+  stream: load?.('node:stream') ?? require('node:stream'),
+  stringDecoder: load?.('node:string_decoder') ?? require('node:string_decoder'),
+  timers: load?.('node:timers') ?? require('node:timers'),
+  timersPromises: load?.('node:timers/promises') ?? require('node:timers/promises'),
+  util: load?.('node:util') ?? require('node:util'),
+  workerThreads: load?.('node:worker_threads') ?? require('node:worker_threads'),
 }

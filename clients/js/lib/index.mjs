@@ -1,4 +1,5 @@
 /** The same module for `import`: one instance, whichever way it is loaded. */
+import './builtins_loader.mjs'
 import metlog from './index.js'
 
 export const {

@@ -7,7 +7,7 @@
 
 const { dgram, dns } = require('./builtins.js')
 const { isExiting } = require('./shutdown.js')
-const { ThreadLookup } = require('./thread_lookup.js')
+const { ThreadLookup, knownToWorker, shareWithWorkers } = require('./thread_lookup.js')
 
 const LOOK_UP_AGAIN_AFTER_MS = 60_000
 const REOPEN_AFTER_MS = 5_000
@@ -136,6 +136,8 @@ class Outlet {
     if (this.isClosed || this.socket) return
     if (this.address === undefined) {
       this.lookUp()
+      const known = knownToWorker(this.destination.host)
+      if (known) this.moveTo(known)
       return
     }
     const { address, family } = this
@@ -232,6 +234,7 @@ class Outlet {
     const { address, family } = found.find((one) => one.family === 4) || found[0]
     const former = this.address
     if (address !== former) {
+      shareWithWorkers(this.destination.host, found)
       this.disconnect()
       this.address = address
       this.family = family

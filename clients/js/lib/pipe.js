@@ -83,7 +83,7 @@ class Pipe {
     this.isTakingBacklogs = false
     this.mayBeTerminated = !isMainThread && this.all().some((outlet) => !outlet.destination.captured)
     this.directCallsLeft = this.mayBeTerminated ? DIRECT_CALLS : 0
-    if (this.mayBeTerminated) waitForLookups(this.all(), settings.flushTimeoutMs)
+    this.hasWaitedForLookups = false
     watch(this)
   }
 
@@ -148,6 +148,7 @@ class Pipe {
     }
     if (this.directCallsLeft > 0) {
       this.directCallsLeft -= 1
+      for (const outlet of this.all()) outlet.lookUpInThread(0)
       this.sendAll()
       return
     }
@@ -249,6 +250,16 @@ class Pipe {
       this.datagram.openedAt = now()
       this.sendDatagram()
     }
+  }
+
+  /** A worker may be terminated once it has answered. If its calls still lack an address, one answer waits for that. */
+  beforeAnswer() {
+    this.flushNow()
+    const unopened = this.all().filter((outlet) => outlet.waiting.length > 0)
+    if (unopened.length === 0) return
+    const timeoutMs = this.hasWaitedForLookups ? 0 : this.settings.flushTimeoutMs
+    this.hasWaitedForLookups = true
+    waitForLookups(unopened, timeoutMs)
   }
 
   async close() {

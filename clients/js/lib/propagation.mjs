@@ -1,4 +1,5 @@
 /** The same module for `import`. */
+import './builtins_loader.mjs'
 import propagation from './propagation.js'
 
 export const { FORMATS, extract, inject, isValid } = propagation

@@ -6,6 +6,7 @@
 
 const { MessagePort } = require('./builtins.js').workerThreads
 const { shared } = require('./shared.js')
+const { isStartingThread } = require('./thread_lookup.js')
 
 const SIGNALS = ['SIGTERM', 'SIGINT']
 /** Marks the listeners of every copy of this package, so that none waits for another to end the process. */
@@ -67,7 +68,8 @@ function flushBeforeAnswers() {
   flushesBeforeAnswers = true
   const flushing = new Proxy(MessagePort.prototype.postMessage, {
     apply(postMessage, port, parameters) {
-      for (const pipe of pipes) if (pipe.mayBeTerminated) pipe.flushNow()
+      // Starting the thread for a lookup posts a message too.
+      if (!isStartingThread()) for (const pipe of pipes) if (pipe.mayBeTerminated) pipe.beforeAnswer()
       return Reflect.apply(postMessage, port, parameters)
     },
   })

@@ -84,13 +84,15 @@ for (const [format, bundle] of [['esm', 'bundle.mjs'], ['cjs', 'bundle.cjs']]) {
         ${subpaths.map((name) => `export * as ${name} from 'metlog/${name}'`).join('\n')}
         ${CALL}
         metlog.init()
-        call(0)`,
+        call(process.argv[2])`,
+      'old_node.cjs': 'delete process.getBuiltinModule',
     })
     const flags = ['--bundle', '--minify', '--platform=node', `--format=${format}`, `--outfile=${bundle}`]
     await app.run(path.join(BUNDLERS, '.bin/esbuild'), 'app.mjs', ...flags)
     fs.rmSync(path.join(app.options.cwd, 'node_modules'), { recursive: true })
-    await app.run('node', bundle)
-    await app.expect(1)
+    await app.run('node', bundle, '0')
+    await app.run('node', '--require=./old_node.cjs', bundle, '1')
+    await app.expect(2)
   })
 }
 
@@ -120,13 +122,19 @@ test('Next.js, set up as in the README', WITH_BUNDLERS, async (t) => {
   await app.expect(20)
 })
 
-for (const host of ['127.0.0.1', 'localhost']) {
+// The last is a short form of the first, which only a lookup understands.
+for (const host of ['127.0.0.1', 'localhost', '127.1']) {
   for (const [how, count, answer] of [
     ['by a message', 333, 'parentPort.postMessage(1)'],
     ['in shared memory', 20, 'Atomics.store(workerData, 0, 1); Atomics.notify(workerData, 0)'],
   ]) {
     test(`a worker that answers ${how} and is terminated, to ${host}`, async (t) => {
+      const inheritsAddress = host === '127.1' && how === 'in shared memory'
       const files = {
+        'parent.js': `${HEAD}
+          const { pipe } = metlog.init()
+          const start = () => (pipe.all().every((it) => it.isConnected) ? require('./app.js') : setTimeout(start, 1))
+          start()`,
         'app.js': `const workerData = new Int32Array(new SharedArrayBuffer(8))
           const { value: notified } = Atomics.waitAsync(workerData, 0, 0)
           const worker = new (require('node:worker_threads').Worker)('./worker.js', { workerData })
@@ -134,14 +142,17 @@ for (const host of ['127.0.0.1', 'localhost']) {
           notified.then(() => worker.terminate())`,
         'worker.js': `${HEAD}
           const { parentPort, workerData } = require('node:worker_threads')
+          const { wait } = Atomics
+          Atomics.wait = () => process.abort() // Neither init nor a call may block.
           metlog.init()
           for (let n = 0; n < ${count}; n += 1) call(n)
+          Atomics.wait = wait
           require('node:assert').ok(metlog.stats().datagrams < 100, 'a busy worker batches')
           ${answer}
           Atomics.wait(workerData, 1, 0)`,
       }
       const app = await application(t, files, { host })
-      await app.run('node', 'app.js')
+      await app.run('node', inheritsAddress ? 'parent.js' : 'app.js')
       await app.expect(count)
     })
   }
