@@ -147,9 +147,9 @@ impl Inner {
         self.follow_files(options, pods)?;
         if let Some(config) = options.journald.clone() {
             let pipeline = self.pipeline.clone();
-            let end = self.end_intake.clone();
+            let end = self.intake.end_flag();
             let problems = self.problems.clone();
-            lock(&self.intake).push(journald::start(config, pipeline, self.inputs.worker_of_logs, end, problems)?);
+            self.intake.add(journald::start(config, pipeline, self.inputs.worker_of_logs, end, problems)?);
         }
         Ok(())
     }
@@ -163,9 +163,9 @@ impl Inner {
             let next = Arc::new(Mutex::new(Some(options.clone())));
             let pipeline = self.pipeline.clone();
             let worker = self.inputs.worker_of_logs;
-            let end = self.end_intake.clone();
+            let end = self.intake.end_flag();
             let thread = files::Files::start(next.clone(), pods, pipeline, worker, end, self.files.clone())?;
-            lock(&self.intake).push(thread);
+            self.intake.add(thread);
             *started = Some(next);
         }
         Ok(())

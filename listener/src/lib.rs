@@ -31,6 +31,7 @@ mod scheduling;
 pub mod senders;
 mod status;
 mod stop;
+mod threads;
 mod undated;
 
 /// Remote sampling: the strategies that Jaeger and OpenTelemetry clients request, and how they adapt to traffic.
@@ -96,10 +97,10 @@ use recovery::Damage;
 use sampling::Sampling;
 use scheduling::Urgency;
 use std::fs::File;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread::JoinHandle;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use threads::Threads;
 use tokio::runtime::Handle;
 
 /// How often windows, segments and batches are checked.
@@ -153,18 +154,12 @@ struct Inner {
     damage: Damage,
     /// The ledger as earlier processes left it.
     ledger_at_start: ledger::Ledger,
-    /// Set when a stop begins: how many messages had been received.
-    received_at_stop: OnceLock<u64>,
     barrier: Barrier,
-    /// Ends requests and the threads in `intake`: every input but datagrams.
-    end_intake: Arc<AtomicBool>,
-    /// Ends the threads in `datagrams`.
-    end_datagrams: Arc<AtomicBool>,
     submit: Submit,
-    end_clock: Arc<AtomicBool>,
-    intake: Mutex<Vec<JoinHandle<()>>>,
-    datagrams: Mutex<Vec<JoinHandle<()>>>,
-    clock: Mutex<Vec<JoinHandle<()>>>,
+    /// Every input but datagrams. Requests end with them.
+    intake: Threads,
+    datagrams: Threads,
+    clock: Threads,
     deliveries: Mutex<Vec<tokio::task::JoinHandle<()>>>,
     inputs: Inputs,
     tls: PortTls,
@@ -232,9 +227,9 @@ impl Listener {
         let pipeline = Arc::new(pipeline);
         pipeline.ingest.admission.replace(&pipeline.config, &options.rules);
         let states = SinkStates::default();
-        let end_intake = Arc::new(AtomicBool::new(false));
+        let intake = Threads::default();
         let origins = options.cors_origins.clone().into();
-        let submit = Submit::new(&pipeline, first_of_requests, end_intake.clone(), sampling.clone(), origins);
+        let submit = Submit::new(&pipeline, first_of_requests, intake.end_flag(), sampling.clone(), origins);
         let active = pipeline.active.clone();
         let following = runtime.spawn(sampling.follow(move || active.subscribe()));
         let problems = Arc::<Problems>::default();
@@ -248,15 +243,11 @@ impl Listener {
             problems,
             damage,
             ledger_at_start: pipeline.ledger(),
-            received_at_stop: OnceLock::new(),
             barrier: Barrier::default(),
-            end_intake,
-            end_datagrams: Arc::default(),
             submit,
-            end_clock: Arc::default(),
-            intake: Mutex::default(),
-            datagrams: Mutex::default(),
-            clock: Mutex::default(),
+            intake,
+            datagrams: Threads::default(),
+            clock: Threads::default(),
             deliveries: Mutex::new(vec![following]),
             inputs,
             tls,
@@ -269,9 +260,7 @@ impl Listener {
         let started = inner.start_clock().and_then(|()| inner.start_intake(sources));
         if let Err(error) = started.and_then(|()| inner.start_logs(&options, runtime)) {
             lock(&inner.deliveries).iter().for_each(tokio::task::JoinHandle::abort);
-            inner.end_intake.store(true, Ordering::Relaxed);
-            inner.end_datagrams.store(true, Ordering::Relaxed);
-            inner.end_clock.store(true, Ordering::Relaxed);
+            inner.threads().into_iter().for_each(Threads::end);
             return Err(StartError::Thread(error));
         }
         for mut sink in sinks {
@@ -380,38 +369,29 @@ impl Inner {
 
     fn repeat(&self, name: &str, urgency: Urgency, work: impl Fn(&Pipeline) + Send + 'static) -> std::io::Result<()> {
         let pipeline = self.pipeline.clone();
-        let end = self.end_clock.clone();
+        let end = self.clock.end_flag();
         let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
             urgency.apply();
             while !end.load(Ordering::Relaxed) {
                 work(&pipeline);
             }
         })?;
-        lock(&self.clock).push(thread);
+        self.clock.add(thread);
         Ok(())
     }
 
-    /// True if a thread ended unexpectedly.
-    fn has_lost_a_thread(&self) -> bool {
-        let lost = |end: &AtomicBool, threads: &Mutex<Vec<JoinHandle<()>>>| {
-            !end.load(Ordering::Relaxed) && lock(threads).iter().any(JoinHandle::is_finished)
-        };
-        lost(&self.end_intake, &self.intake)
-            || lost(&self.end_datagrams, &self.datagrams)
-            || lost(&self.end_clock, &self.clock)
+    fn threads(&self) -> [&Threads; 3] {
+        [&self.intake, &self.datagrams, &self.clock]
     }
 
     fn start_intake(&mut self, sources: Vec<intake::Source>) -> std::io::Result<()> {
         for (worker, source) in sources.into_iter().enumerate() {
             let state = source.state();
             self.sockets.extend(state.clone());
-            let (end, threads) = match state {
-                Some(_) => (&self.end_datagrams, &self.datagrams),
-                None => (&self.end_intake, &self.intake),
-            };
-            let end = self.barrier.add_reader(end.clone());
+            let threads = if state.is_some() { &self.datagrams } else { &self.intake };
+            let end = self.barrier.add_reader(threads.end_flag());
             let thread = source.start(self.pipeline.ingest.clone(), worker, state, end, &self.tls)?;
-            lock(threads).push(thread);
+            threads.add(thread);
         }
         Ok(())
     }

@@ -1,14 +1,13 @@
 //! The order of a stop.
 //!
 //! The sender of a datagram never learns that nobody took it, so those sockets must not be closed while anything is
-//! waited for. A process therefore stops in three steps:
+//! waited for. A process therefore stops in four steps:
 //!
 //! 1. [`Listener::deliver_received`] waits for the window and the sinks, with all inputs open.
 //! 2. [`Listener::deliver_rest`] ends the inputs that can wait or retry, and briefly delivers what came meanwhile.
-//! 3. [`Listener::stop`], in a hurry, closes the datagram sockets. Their last input stays in the journal.
-use crate::{Listener, TICK, lock};
-use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
+//! 3. [`Listener::end_deliveries`] ends what runs on the runtime. The process then winds up everything else.
+//! 4. [`Listener::close`] closes the datagram sockets, just before the exit. Their last input stays in the journal.
+use crate::{Inner, Listener, TICK, lock};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -18,8 +17,6 @@ const SEAL_AGAIN: Duration = Duration::from_secs(1);
 const INPUT_WAIT: Duration = Duration::from_secs(2);
 /// The longest that [`Listener::deliver_rest`] takes.
 const REST_WAIT: Duration = Duration::from_secs(5);
-/// How long telling the fleet may take while senders wait for the next process.
-const FAREWELL_WAIT: Duration = Duration::from_secs(1);
 
 /// What remains after a stop.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -41,9 +38,7 @@ impl Listener {
     /// false if that cannot happen, because the data directory is gone. It may be cancelled.
     pub async fn deliver_received(&self) -> bool {
         let pipeline = &self.inner.pipeline;
-        self.inner.received_at_stop.get_or_init(|| pipeline.counters.totals().received);
         self.inner.barrier.raise();
-        pipeline.outbox.hurry();
         let open_window =
             || pipeline.active.with_ordered(|it| it.aggregator.has_open_data().then(|| it.aggregator.window_serial()));
         let delivered = async {
@@ -56,6 +51,8 @@ impl Listener {
             self.seal().await;
             let last = pipeline.outbox.active_segment() - 1;
             until(|| pipeline.outbox.lacking(last).is_empty()).await;
+            pipeline.outbox.end_queues_with(last);
+            until(|| !pipeline.outbox.is_queued(last)).await;
         };
         tokio::select! {
             () = delivered => true,
@@ -70,7 +67,7 @@ impl Listener {
         let outbox = &self.inner.pipeline.outbox;
         let is_failing = |sink: &String| lock(&self.inner.sinks).get(&**sink).is_some_and(|it| it.failing.is_some());
         let ended = async {
-            until(|| lock(&self.inner.intake).iter().all(JoinHandle::is_finished)).await;
+            until(|| self.inner.intake.have_ended()).await;
             self.inner.submit.finished().await;
         };
         let delivered = async {
@@ -84,38 +81,21 @@ impl Listener {
 
     /// True once [`Listener::deliver_received`] has begun.
     pub fn is_stopping(&self) -> bool {
-        self.inner.received_at_stop.get().is_some()
-    }
-
-    /// Waits for `farewell`, which tells the fleet of the stop. The sockets are closed by then, so it gets only a
-    /// moment if senders were active during the stop.
-    pub async fn take_leave(&self, farewell: impl Future<Output = ()> + Send) {
-        let received = self.inner.pipeline.counters.totals().received;
-        if self.inner.received_at_stop.get().is_none_or(|before| *before == received) {
-            farewell.await;
-        } else if timeout(FAREWELL_WAIT, farewell).await.is_err() {
-            tracing::warn!("the stop was not announced in time, so the fleet may report this listener as down");
-        }
+        self.inner.barrier.is_raised()
     }
 
     /// Closes the intake, waits for the end of the open window if it holds values or losses, seals the last segment
     /// and waits until every sink has everything. Once `hurry` is ready it stops waiting: what the sinks have
     /// not received stays in the journal. Either way, the receiving threads and the deliveries have ended on return.
     pub async fn stop(&self, hurry: impl Future<Output = ()> + Send) -> Stopped {
-        let inner = self.inner.clone();
         self.end_intake();
-        self.inner.end_datagrams.store(true, Ordering::Relaxed);
-        let closed = tokio::task::spawn_blocking(move || {
-            let threads = [&inner.intake, &inner.datagrams].map(|threads| std::mem::take(&mut *lock(threads)));
-            threads.into_iter().flatten().for_each(|thread| drop(thread.join()));
-        });
+        self.inner.datagrams.end();
         // Even in a hurry: what these threads still accept must be synced and counted below.
-        let _ = closed.await;
-        let pipeline = self.inner.pipeline.clone();
-        let submit = self.inner.submit.clone();
+        until(|| self.inner.intake.have_ended() && self.inner.datagrams.have_ended()).await;
+        let pipeline = &self.inner.pipeline;
         let drained = async {
-            pipeline.outbox.hurry();
-            submit.finished().await;
+            pipeline.outbox.end_queues_with(u64::MAX);
+            self.inner.submit.finished().await;
             until(|| !pipeline.active.has_open_data()).await;
             self.seal().await;
             until(|| pipeline.outbox.is_drained()).await;
@@ -125,36 +105,51 @@ impl Listener {
             () = hurry => (),
             () = drained => (),
         }
+        self.end_deliveries().await;
+        let listener = self.clone();
+        tokio::task::spawn_blocking(move || listener.close()).await.unwrap_or_default()
+    }
+
+    /// Ends the deliveries, and every input but datagrams. After that, the listener no longer needs its runtime.
+    pub async fn end_deliveries(&self) {
+        self.end_intake();
+        until(|| self.inner.intake.have_ended()).await;
         let deliveries = std::mem::take(&mut *lock(&self.inner.deliveries));
         deliveries.iter().for_each(tokio::task::JoinHandle::abort);
         for delivery in deliveries {
             let _ = delivery.await;
         }
-        drop(pipeline.outbox.delivering.write().await);
-        let inner = self.inner.clone();
-        let ended = tokio::task::spawn_blocking(move || {
-            inner.end_clock.store(true, Ordering::Relaxed);
-            inner.pipeline.counters.activity.note();
-            inner.pipeline.background.wake();
-            inner.pipeline.syncer.wake();
-            let clock: Vec<_> = lock(&inner.clock).drain(..).collect();
-            clock.into_iter().for_each(|thread| drop(thread.join()));
-            inner.pipeline.ingest.journal_counts();
-            inner.pipeline.syncer.sync();
-            Stopped { held: inner.pipeline.ledger().held, waiting: inner.pipeline.outbox.waiting() }
-        });
-        let stopped = ended.await.unwrap_or_default();
+        let outbox = &self.inner.pipeline.outbox;
+        drop(outbox.delivering.write().await);
+        outbox.queue_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         let reports = lock(&self.inner.reports).take();
         if let Some(reports) = reports {
-            self.take_leave(reports.stop()).await;
+            reports.stop().await;
         }
-        stopped
+    }
+
+    /// Follows [`Listener::end_deliveries`]: syncs the journal, and then closes the datagram sockets. It blocks.
+    pub fn close(&self) -> Stopped {
+        let Inner { pipeline, clock, intake, datagrams, .. } = &*self.inner;
+        intake.join();
+        clock.end();
+        pipeline.counters.activity.note();
+        pipeline.background.wake();
+        pipeline.syncer.wake();
+        clock.join();
+        pipeline.ingest.journal_counts();
+        pipeline.syncer.sync();
+        // What came during that sync is left to the kernel to write. Waiting for another would lose what comes then.
+        datagrams.end();
+        datagrams.join();
+        pipeline.ingest.journal_counts();
+        Stopped { held: pipeline.ledger().held, waiting: pipeline.outbox.waiting() }
     }
 
     fn end_intake(&self) {
         self.inner.inputs.stop_accepting();
         self.inner.scrapers.stop();
-        self.inner.end_intake.store(true, Ordering::Relaxed);
+        self.inner.intake.end();
     }
 
     async fn seal(&self) {

@@ -50,7 +50,7 @@ def check_outages(metlog, carbon):
     def outage(how, total):
         carbon.process.send_signal(how)
         expected = count(total)
-        until("the window is in doubt", lambda: max(expected) in in_doubt(str(metlog.health()["problems"])), 90)
+        until("the window is in doubt", lambda: max(expected) in in_doubt(str(metlog.health())), 90)
         metlog.kill()
         carbon.kill()
         metlog.start()

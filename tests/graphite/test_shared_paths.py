@@ -5,6 +5,7 @@ import random
 import statistics
 import time
 import urllib.parse
+from collections import Counter
 
 import pytest
 from metlog_process import Carbon, until
@@ -57,4 +58,29 @@ def test_timestamped_gauges_of_one_path_add_their_latest_values(start_metlog):
     values = [(1, "c"), (10, "c++"), (100, "c")]
     metlog.send(metlog.statsd, ["\n".join(f"g:{value}|g|#lang:{lang}|T{then}" for value, lang in values)])
     assert until("carbon has it", lambda: carbon.last().get(("stats.gauges.g;lang=c", then))) == 110
+    carbon.close()
+
+
+def test_timestamped_values_add_up_across_segments_and_kills(start_metlog):
+    chance = random.Random(0)
+    carbon = Carbon()
+    metlog = start_metlog(command="listen", carbon=carbon, roll="100ms")
+    then = int(time.time()) - 120
+    counts = Counter()
+    gauges = {}
+    for step in range(1, 13):
+        at = then + chance.randrange(2)
+        lang = chance.choice(["c", "c++"])
+        value = chance.randint(1, 1000)
+        counts["stats.counters.n.count;lang=c", at] += value
+        gauges[lang, at] = value
+        metlog.send(metlog.statsd, [f"n:{value}|{kind}|#lang:{lang}|T{at}" for kind in "cg"])
+        until("its segment is stored", lambda step=step: metlog.ledger()["stored"] == 2 * step)
+        if step % 4 == 0:
+            metlog.kill()
+            metlog.start()
+    expected = counts.copy()
+    for (_, at), value in gauges.items():
+        expected["stats.gauges.n;lang=c", at] += value
+    until("carbon has the totals", lambda: carbon.last().items() >= expected.items())
     carbon.close()

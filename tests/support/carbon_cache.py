@@ -69,8 +69,8 @@ def windows(metlog: Metlog, counter: str, total: int) -> dict[int, float]:
 
 def in_doubt(status: str) -> set[int]:
     """The seconds of the windows that a status names as being in doubt."""
-    found = re.search(r"the windows from (\S+) to (\S+) are in doubt", status)
-    if not found:
-        return set()
-    first, last = (int(datetime.datetime.fromisoformat(time).timestamp()) for time in found.groups())
-    return set(range(first, last + 1))
+    seconds: set[int] = set()
+    for times in re.findall(r"the windows from (\S+) to (\S+) are in doubt", status):
+        first, last = (int(datetime.datetime.fromisoformat(time).timestamp()) for time in times)
+        seconds.update(range(first, last + 1))
+    return seconds

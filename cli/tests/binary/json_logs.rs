@@ -30,7 +30,7 @@ fn a_server_that_warns_and_stops_writes_only_json() {
     let said = parsed(&metlog.stderr());
     has(&said, "WARN", "graphite is not available");
     has(&said, "INFO", "stopping: ");
-    has(&said, "ERROR", "in the journal");
+    has(&said, "ERROR", "the next start");
 }
 
 #[test]

@@ -18,7 +18,11 @@ impl Barrier {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// True once each of them has, or has ended.
+    pub fn is_raised(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// True once each reader has caught up, or has ended.
     pub fn is_passed(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }

@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// How long a socket is drained at shutdown.
 const LAST_TAKES: Duration = Duration::from_millis(500);
 /// The read timeout during a stop. It is short, or an idle socket would keep the process after the others are closed.
-const STOPPING_TIMEOUT: Duration = Duration::from_millis(10);
+const STOPPING_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// After a pause, the datagrams that arrived within this many µs share a record, and so a window.
 const ARRIVAL_STEP: i64 = 10_000;

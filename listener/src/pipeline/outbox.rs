@@ -307,18 +307,36 @@ impl Outbox {
         self.queues.get()?.get(sink)
     }
 
-    /// Tells the queues that a stop is waiting for them.
-    pub fn hurry(&self) {
-        self.queues.get().into_iter().flatten().for_each(|(_, queue)| queue.hurry());
+    fn all_queues(&self) -> impl Iterator<Item = (&&'static str, &Arc<Queue>)> {
+        self.queues.get().into_iter().flatten()
     }
 
-    /// The windows that are in doubt or were given up.
+    /// Has the queues send no windows of later segments.
+    pub fn end_queues_with(&self, number: u64) {
+        self.all_queues().for_each(|(_, queue)| queue.end_with(number));
+    }
+
+    /// True if a queue has yet to deliver a window of this segment, or of an earlier one.
+    pub fn is_queued(&self, number: u64) -> bool {
+        self.all_queues().filter_map(|(_, queue)| queue.oldest()).any(|(oldest, _)| oldest <= number)
+    }
+
+    /// The windows that an outage holds up, or that were given up.
     pub fn queue_problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        for (sink, queue) in self.queues.get().into_iter().flatten() {
-            problems.extend(queue.problems().into_iter().map(|problem| format!("{sink}: {problem}")));
+        self.describe_queues(Queue::problems)
+    }
+
+    /// The windows that count as delivered, but are in doubt.
+    pub fn queue_warnings(&self) -> Vec<String> {
+        self.describe_queues(Queue::warnings)
+    }
+
+    fn describe_queues(&self, describe: fn(&Queue) -> Vec<String>) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (sink, queue) in self.all_queues() {
+            lines.extend(describe(queue).into_iter().map(|line| format!("{sink}: {line}")));
         }
-        problems
+        lines
     }
 
     /// The sinks that lack a sealed segment.
@@ -326,18 +344,10 @@ impl Outbox {
         self.backlog().into_iter().filter(|backlog| backlog.segments > 0).map(|backlog| backlog.sink).collect()
     }
 
-    /// The sinks that lack something up to the end of this sealed segment.
+    /// The sinks that have yet to take this sealed segment from the journal.
     pub fn lacking(&self, number: u64) -> Vec<String> {
         let segments = self.segments.lock();
-        let oldest_queued = |sink: &str| self.queue(sink)?.oldest().map(|(segment, _)| segment);
-        let lacks = |sink: &str, last: u64| last < number || oldest_queued(sink).is_some_and(|it| it <= number);
-        segments
-            .receipts
-            .sinks
-            .iter()
-            .filter(|(sink, last)| lacks(sink, **last))
-            .map(|(sink, _)| sink.clone())
-            .collect()
+        segments.receipts.sinks.iter().filter(|(_, last)| **last < number).map(|(sink, _)| sink.clone()).collect()
     }
 
     /// True if every sink has every segment before the active one.

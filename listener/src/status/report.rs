@@ -13,7 +13,7 @@ impl Listener {
     /// Whether messages are being accepted and delivered.
     pub fn health(&self) -> Health {
         let mut problems = self.inner.pipeline.problems();
-        let ended = self.inner.has_lost_a_thread();
+        let ended = self.inner.threads().iter().any(|threads| threads.has_lost_one());
         if ended {
             problems.push("a thread that receives or stores messages has exited: see the log, and restart".to_owned());
         }
@@ -26,12 +26,13 @@ impl Listener {
         problems.extend(self.input_failures());
         let mut warnings = self.inner.left_out.clone();
         warnings.extend(self.input_warnings());
+        warnings.extend(self.inner.pipeline.outbox.queue_warnings());
         warnings.extend(self.inner.pipeline.restore_warning());
         warnings.extend(self.kernel_drops().into_iter().map(|(address, count)| {
             format!("datagrams dropped by the kernel at {address} since the server started: {count}")
         }));
         // A stop leaves `ok` alone for as long as all inputs work: a load balancer may have no other listener.
-        let is_closing = self.is_stopping() && self.inner.end_intake.load(Ordering::Relaxed);
+        let is_closing = self.is_stopping() && self.inner.intake.is_ending();
         if self.is_stopping() {
             problems.insert(0, "stopping: it exits once the sinks have what came before the signal".to_owned());
         }

@@ -27,7 +27,7 @@ pub enum Rule {
     Deviation { samples: f64, mean: f64 },
 }
 
-/// One point for each series that carbon tells apart. The given points must be of one interval.
+/// One point for each series that carbon tells apart. The given points must be of one time.
 pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
     // For each point, its place in the result.
     let mut places = Vec::with_capacity(points.len());
@@ -45,7 +45,6 @@ pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
         };
         (first.value, *first_rule) = combine((first.value, *first_rule), (point.value, rule));
         first.path = stored_path(&point.path).into_owned();
-        first.at = first.at.max(point.at);
     }
     merged.into_iter().map(|(point, _)| point).collect()
 }
@@ -70,7 +69,7 @@ fn combine((a, rule_a): (f64, Rule), (b, rule_b): (f64, Rule)) -> (f64, Rule) {
 
 /// The path as carbon understands it. It sorts the tags, keeps the last value of each, and uses `name` for itself.
 /// A path without tags becomes a file name, in which empty directories vanish.
-fn stored_path(path: &str) -> Cow<'_, str> {
+pub fn stored_path(path: &str) -> Cow<'_, str> {
     if !path.contains(';') && !path.contains("..") {
         return Cow::Borrowed(path);
     }

@@ -15,6 +15,7 @@ mod points;
 mod queue;
 #[cfg(test)]
 mod tests;
+mod totals;
 
 pub use config::{Config, Protocol};
 pub use queue::Queue;
@@ -26,11 +27,12 @@ use merge::Point;
 use metlog_formats::statsd::timestamped;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
-use points::{Flush, pickles, plaintext, points, timestamped_points};
+use points::{Flush, pickles, plaintext, points, shares};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use totals::Totals;
 
 /// The default of [`Graphite::with_confirm_after`]. HAProxy gives up on a dead server after three seconds by default.
 pub const CONFIRM_AFTER: Duration = Duration::from_secs(4);
@@ -42,7 +44,6 @@ pub struct Graphite {
     connection: Connection,
     last: Flush,
     flush_interval: Duration,
-    confirms: bool,
     confirm_after: Duration,
     queue: Option<Arc<Queue>>,
 }
@@ -56,7 +57,6 @@ impl Graphite {
             config,
             last: Flush::default(),
             flush_interval,
-            confirms: true,
             confirm_after: CONFIRM_AFTER,
             queue: None,
         }
@@ -72,12 +72,6 @@ impl Graphite {
     #[must_use]
     pub fn with_confirm_after(self, confirm_after: Duration) -> Graphite {
         Graphite { confirm_after, ..self }
-    }
-
-    /// Without confirmation there is no queue: a window counts as delivered once it is written to the one connection.
-    #[must_use]
-    pub fn with_confirmation(self, confirms: bool) -> Graphite {
-        Graphite { confirms, ..self }
     }
 
     /// Queues or writes points that stand for this many values, and returns their size in bytes.
@@ -109,7 +103,11 @@ impl Graphite {
         let count = values.len() as u64;
         if count > 0 {
             let interval = (self.flush_interval.as_micros() as i64).max(SECOND);
-            let points = timestamped_points(values, interval, &self.config);
+            let shares = shares(&values, interval, &self.config);
+            let points = match &self.queue {
+                Some(queue) => queue.add_up(batch.segment, shares, interval).await?,
+                None => Totals::default().add(batch.segment, shares, interval).points,
+            };
             self.send(batch.segment, points, count).await?;
         }
         if let Some(queue) = &self.queue {
@@ -141,17 +139,13 @@ impl Sink for Graphite {
     }
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
-        if self.queue.is_none() {
-            return Box::pin(self.connection.open());
+        match &self.queue {
+            Some(queue) => Box::pin(queue.probe()),
+            None => Box::pin(self.connection.open()),
         }
-        // The queue opens its own connections.
-        Box::pin(async { connect::connect(&self.config.address, self.config.connect_timeout).await.map(drop) })
     }
 
     fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Option<Arc<Queue>>> {
-        if !self.confirms {
-            return Ok(None);
-        }
         let queue = Queue::open(self.config.clone(), self.confirm_after, data.join(self.name()), bytes_max)?;
         self.queue = Some(Arc::new(queue));
         Ok(self.queue.clone())

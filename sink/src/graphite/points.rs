@@ -5,12 +5,12 @@
 //! clock-aligned windows do not have.
 use super::config::{Config, Protocol};
 use super::merge::{Point, Rule, merge};
+use super::totals::Share;
 use metlog_formats::statsd::timestamped::Timestamped;
 use metlog_model::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
 use metlog_model::time::SECOND;
 use metlog_model::window::MetricKind;
 use metlog_model::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
-use std::collections::HashSet;
 use std::fmt::Write;
 
 /// Carbon closes the connection at a line of more than 16 KiB, which would keep all later lines from it.
@@ -57,25 +57,17 @@ pub fn points(window: &Window, last: &Flush, config: &Config) -> Vec<Point> {
     merge(points.made)
 }
 
-/// The points of values that have their own timestamp. Carbon keeps one point for each interval (µs), so the counts of
-/// an interval are added up, and its latest gauge wins.
-pub fn timestamped_points(mut values: Vec<Timestamped>, interval: i64, config: &Config) -> Vec<Point> {
-    values.sort_by_key(|value| value.time);
-    let mut made = Vec::new();
-    for of_interval in values.chunk_by(|a, b| a.time.div_euclid(interval) == b.time.div_euclid(interval)) {
-        let mut gauges = HashSet::new();
-        let mut all = Vec::new();
-        for Timestamped { time, hostname, metric } in of_interval.iter().rev() {
-            if matches!(metric.data, MetricData::Gauge { .. }) && !gauges.insert((&metric.name, &metric.tags)) {
-                continue;
-            }
-            let mut points = Points::new(hostname, *time, interval, config);
-            points.metric(metric);
-            all.extend(points.made);
-        }
-        made.extend(merge(all));
+/// What values that have their own timestamp add to carbon's points. A count covers `interval`, in µs.
+pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Share> {
+    let mut shares = Vec::new();
+    for Timestamped { time, hostname, metric } in values {
+        let is_gauge = matches!(metric.data, MetricData::Gauge { .. });
+        let gauge = is_gauge.then(|| serde_json::json!([metric.name, metric.tags]).to_string());
+        let mut points = Points::new(hostname, *time, interval, config);
+        points.metric(metric);
+        shares.extend(points.made.into_iter().map(|(point, _)| Share { point, time: *time, gauge: gauge.clone() }));
     }
-    made
+    shares
 }
 
 struct Points {

@@ -86,7 +86,7 @@ pub fn run<Bound>(
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;
     reload::follow_listener(reloader, &listener, token);
-    runtime.block_on(async {
+    let is_delivered = runtime.block_on(async {
         let signals = Signals::new().map_err(Failure::failed)?;
         let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse, reloader).await.unzip();
         // A start that fails must withdraw the announcement too.
@@ -98,14 +98,18 @@ pub fn run<Bound>(
             let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
             // Stdout may be closed; that is no reason to exit.
             let _ = print(&start_text(&config, &listener.addresses(), &serving));
-            stop_when_told(&listener, signals, serving.senders.take(), mesh, config.intake.stop_timeout).await
+            let limit = config.intake.stop_timeout;
+            Ok::<_, Failure>(stop_when_told(&listener, signals, serving.senders.take(), mesh, limit).await)
         };
         let stopped = serving.await;
         if let Some(announcer) = announcer {
-            listener.take_leave(announcer.stop()).await;
+            announcer.stop().await;
         }
         stopped
-    })
+    })?;
+    // This waits for blocking tasks, so it comes while datagrams are still received.
+    drop(runtime);
+    close(&listener, is_delivered)
 }
 
 /// Each thread that may block keeps pages of its own for as long as it lives, and tasks go to all of them in turn.
@@ -166,14 +170,15 @@ fn not_started(config: &Config, error: &StartError) -> Failure {
     http.map_or_else(in_full, |address| not_bound("listener.http", "", Protocol::Tcp, *address, bind))
 }
 
-/// Waits for a signal, then until what came before it is delivered, a second signal, or the `limit`.
+/// Waits for a signal, then until what came before it is delivered, a second signal, or the `limit`. Returns true
+/// in the first case.
 async fn stop_when_told(
     listener: &Listener,
     mut signals: Signals,
     senders: Option<Box<dyn Any>>,
     mesh: Option<Mesh>,
     limit: Option<Duration>,
-) -> Result<(), Failure> {
+) -> bool {
     signals.next().await;
     drop(senders);
     // The agent's last results are still accepted.
@@ -202,7 +207,13 @@ async fn stop_when_told(
         () = deliver => (),
         () = signals.next() => (),
     }
-    let stopped = listener.stop(std::future::ready(())).await;
+    listener.end_deliveries().await;
+    is_delivered
+}
+
+/// Closes the last sockets, and says what is left.
+fn close(listener: &Listener, is_delivered: bool) -> Result<(), Failure> {
+    let stopped = listener.close();
     logs::say(&stopped_text(&listener.ledger()));
     if listener.has_lost_its_directory() && stopped.held > 0 {
         let messages = counted(stopped.held, "message");
@@ -216,13 +227,14 @@ async fn stop_when_told(
     Ok(())
 }
 
-/// What stays in the journal, if anything.
+/// What is left for the next start, if anything.
 fn remainder(stopped: &Stopped) -> Option<String> {
     let sinks = stopped.waiting.join(" and ");
     match stopped.held {
         0 if sinks.is_empty() => None,
         0 => Some(format!(
-            "all messages are stored, but delivery to {sinks} is incomplete; the rest is in the journal and will be delivered after the next start"
+            "all messages are stored, but delivery to {sinks} is incomplete; the rest is kept in the data \
+             directory, and will be delivered after the next start"
         )),
         held => {
             let messages = counted(held, "message");

@@ -2,47 +2,42 @@
 //! whole segments for them.
 //!
 //! A window's lines are queued as one or more *parts* (`label`, `parts`), each in a file (`spool`). They are sent at
-//! once, in rounds of a few seconds (`round`). If a round fails, a later one sends its parts again.
+//! once, in rounds of a few seconds (`deliver`, `round`). If a round fails, a later one sends its parts again. A round
+//! ends only when the receiver is ready to confirm it (`witness`), so one that never is keeps its first connection.
 //!
 //! # Invariants
 //!
-//! - A part leaves the queue only if carbon has read it, or with a note that it was given up.
+//! - A part leaves the queue only if carbon has read it, or if it is reported as given up or in doubt (`doubts`).
 //! - New windows never wait for a round to succeed, so a receiver that confirms nothing still gets them.
+mod deliver;
+mod doubts;
 mod label;
 mod parts;
 mod round;
 mod spool;
 #[cfg(test)]
 mod tests;
+mod witness;
 
-use super::config::{Config, Protocol};
+use super::config::Config;
 use super::merge::Point;
-use super::points::{from_plaintext, pickles, plaintext};
+use super::points::plaintext;
+use super::totals::Share;
 use crate::{Receipt, SinkError, in_background};
 use label::{Label, Times};
-use metlog_runtime::backoff::Backoff;
-use round::{Round, closed};
 use spool::Spool;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
-use tokio::net::TcpStream;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
 
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The wait after the disk has refused a part.
 const SAVE_AGAIN: Duration = Duration::from_secs(1);
 /// A large window is split, so that it also gets through connections that keep breaking.
 const PART_POINTS_MAX: usize = 8_000;
-/// The most that a round sends of new lines, and also of those that it sends again.
-const ROUND_BYTES_MAX: u64 = 256 << 20;
-/// Each failure halves what a round sends again, down to this. A struggling carbon is thus not buried in repeats.
-const RESEND_BYTES_MIN: u64 = 32 << 10;
-/// Each success multiplies it by this.
-const RESEND_GROWTH: u64 = 16;
 
 /// The queue of a listener's Graphite sink; see [`Sink::open_queue`](crate::Sink::open_queue).
 #[derive(Debug)]
@@ -51,18 +46,10 @@ pub struct Queue {
     confirm_after: Duration,
     spool: Arc<Spool>,
     changed: Notify,
-    is_hurried: AtomicBool,
+    /// The outcome of the last attempt to connect.
+    connected: watch::Sender<Option<Result<(), SinkError>>>,
     /// When a round last failed, in seconds since 1970 UTC.
     failed_at: AtomicI64,
-}
-
-/// What one round sends.
-#[derive(Debug)]
-struct Load {
-    round: u64,
-    resend_bytes_max: u64,
-    ids: Vec<u64>,
-    bytes: u64,
 }
 
 impl Queue {
@@ -77,7 +64,7 @@ impl Queue {
             confirm_after,
             spool: Arc::new(Spool::open(directory, bytes_max)?),
             changed: Notify::new(),
-            is_hurried: AtomicBool::new(false),
+            connected: watch::Sender::new(None),
             failed_at: AtomicI64::new(0),
         })
     }
@@ -87,8 +74,7 @@ impl Queue {
         let added = self.blocking(move |spool| {
             let mut bytes = 0;
             for points in points.chunks(PART_POINTS_MAX) {
-                let times = points.iter().map(|point| Times { first: point.at, last: point.at });
-                let Some(times) = times.reduce(Times::join) else { continue };
+                let Some(times) = Times::from_seconds(points.iter().map(|point| point.at)) else { continue };
                 let lines = plaintext(points);
                 let values = std::mem::take(&mut values);
                 spool.add(Label { segment, times, bytes: lines.len() as u64, values }, &lines)?;
@@ -99,6 +85,23 @@ impl Queue {
         let bytes = added.await;
         self.changed.notify_one();
         bytes
+    }
+
+    /// The points of values that have their own timestamp, including what earlier segments had for them.
+    pub(super) async fn add_up(
+        &self,
+        segment: u64,
+        shares: Vec<Share>,
+        interval: i64,
+    ) -> Result<Vec<Point>, SinkError> {
+        self.blocking(move |spool| Ok(spool.add_up(segment, shares, interval))).await
+    }
+
+    /// Whether the last round could connect. A connection of its own might use up the only one that a receiver takes.
+    pub(super) async fn probe(&self) -> Result<(), SinkError> {
+        let mut connected = self.connected.subscribe();
+        let outcome = connected.wait_for(Option::is_some).await.map_err(SinkError::retry)?;
+        outcome.clone().unwrap_or(Ok(()))
     }
 
     /// Waits until the journal may forget what was added: it is on disk, carbon has read it, or it was given up.
@@ -114,7 +117,7 @@ impl Queue {
         self.failed_at.load(Ordering::Relaxed)
     }
 
-    /// The segment of the oldest window that carbon is not known to have read, and when that was queued.
+    /// The segment of the oldest window that is not delivered, and when that was queued.
     pub fn oldest(&self) -> Option<(u64, SystemTime)> {
         self.spool.parts().waiting().map(|part| (part.label.segment, part.since)).next()
     }
@@ -134,106 +137,20 @@ impl Queue {
         in_doubt.into_iter().chain(given_up).collect()
     }
 
-    /// From now on, a healthy carbon is asked to confirm each window at once, because a stop is waiting for that.
-    pub fn hurry(&self) {
-        self.is_hurried.store(true, Ordering::Relaxed);
+    /// Describes the windows that count as delivered, although it cannot be known whether carbon has them.
+    pub fn warnings(&self) -> Vec<String> {
+        self.spool.parts().warnings(SystemTime::now())
+    }
+
+    /// Sends no windows of later segments. If a stop did not wait for their receipt, they would be sent twice.
+    pub fn end_with(&self, segment: u64) {
+        self.spool.parts().last_segment = Some(segment);
         self.changed.notify_one();
     }
 
     /// Delivers what is queued until this future is dropped. `report` is told each success, failure and stall.
     pub async fn deliver(&self, report: impl Fn(Result<Receipt, SinkError>) + Send + Sync) {
-        let fail = |error: SinkError| {
-            tracing::warn!("graphite is not available and will be retried: {error}");
-            self.spool.parts().note_failure();
-            self.failed_at.store(chrono::Utc::now().timestamp(), Ordering::Relaxed);
-            report(Err(error));
-        };
-        let mut backoff = BACKOFF;
-        let mut resend_bytes_max = RESEND_BYTES_MIN * RESEND_GROWTH;
-        let mut witness = None;
-        for round in 1.. {
-            self.wait_for_work(witness.take()).await;
-            let mut load = Load { round, resend_bytes_max, ids: Vec::new(), bytes: 0 };
-            match self.run_round(&mut load, &fail).await {
-                Ok(still_open) => {
-                    witness = Some(still_open);
-                    backoff.reset();
-                    resend_bytes_max = (resend_bytes_max * RESEND_GROWTH).min(ROUND_BYTES_MAX);
-                    let written = self.blocking(move |spool| Ok(spool.confirm(&load.ids))).await;
-                    report(written.map(|written| Receipt { written, set_aside: 0 }));
-                }
-                Err(error) => {
-                    fail(error);
-                    self.spool.parts().repeat();
-                    if load.bytes > 0 {
-                        resend_bytes_max = (resend_bytes_max.min(load.bytes) / 2).max(RESEND_BYTES_MIN);
-                    }
-                    // Jittered, so that many listeners do not retry at once.
-                    sleep(backoff.next_wait().mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
-                }
-            }
-        }
-    }
-
-    /// Returns when a round is due. Until then, the last round's witness shows whether carbon restarts.
-    async fn wait_for_work(&self, witness: Option<TcpStream>) {
-        let is_due = || {
-            let parts = self.spool.parts();
-            parts.has_work() || parts.is_failing
-        };
-        let work = || async {
-            while !is_due() {
-                self.changed.notified().await;
-            }
-        };
-        if let Some(mut witness) = witness {
-            tokio::select! {
-                biased;
-                _ = closed(&mut witness) => self.spool.parts().repeat(),
-                () = work() => (),
-            }
-        }
-        work().await;
-    }
-
-    /// Sends parts until `confirm_after` has passed, and has carbon confirm them. That time exposes a proxy that cannot
-    /// reach carbon, even if it would answer the end of the connection by itself.
-    async fn run_round(&self, load: &mut Load, on_stall: &(dyn Fn(SinkError) + Sync)) -> Result<TcpStream, SinkError> {
-        let mut round = Round::open(&self.config, on_stall).await?;
-        let end = Instant::now() + self.confirm_after;
-        let again = self.spool.parts().to_resend(load.resend_bytes_max);
-        self.send(&mut round, again, load).await?;
-        loop {
-            let new = self.spool.parts().unsent(ROUND_BYTES_MAX);
-            self.send(&mut round, new, load).await?;
-            if self.is_hurried.load(Ordering::Relaxed) && !self.spool.parts().is_failing {
-                break;
-            }
-            tokio::select! {
-                biased;
-                error = round.broken() => return Err(error),
-                () = sleep_until(end) => break,
-                () = self.changed.notified() => (),
-            }
-        }
-        round.confirm().await
-    }
-
-    async fn send(&self, round: &mut Round<'_>, ids: Vec<u64>, load: &mut Load) -> Result<(), SinkError> {
-        let protocol = self.config.protocol;
-        // The queue holds lines in either case, so a wrong `protocol` can be corrected while windows are waiting.
-        let encode = move |lines: Vec<u8>| match protocol {
-            Protocol::Plaintext => lines,
-            Protocol::Pickle => pickles(&from_plaintext(&lines)),
-        };
-        for id in ids {
-            let Some(bytes) = self.blocking(move |spool| Ok(spool.lines(id)?.map(encode))).await? else { continue };
-            self.spool.parts().note_sent(id, load.round);
-            load.ids.push(id);
-            load.bytes += bytes.len() as u64;
-            round.write(&bytes).await?;
-        }
-        Ok(())
+        deliver::deliver(self, &report).await;
     }
 
     async fn blocking<T: Send + 'static>(

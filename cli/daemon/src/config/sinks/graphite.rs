@@ -14,7 +14,6 @@ const PROTOCOLS: &[(&str, Protocol)] = &[("plaintext", Protocol::Plaintext), ("p
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub config: Config,
-    confirms: bool,
     confirm_after: Duration,
 }
 
@@ -34,11 +33,10 @@ impl OptionalSink for Settings {
         config.protocol = section.read("protocol", values::choice(PROTOCOLS)).unwrap_or_default();
         config.prefix = section.read("prefix", prefix).unwrap_or_default();
         config.legacy_namespace = section.read("legacy_namespace", values::boolean).unwrap_or(false);
-        let confirms = section.read("confirm", values::boolean).unwrap_or(true);
         let bounds = Duration::from_millis(100)..=Duration::from_secs(600);
         let confirm_after = section.read("confirm_after", values::duration(bounds)).unwrap_or(CONFIRM_AFTER);
         section.finish();
-        Settings { config, confirms, confirm_after }
+        Settings { config, confirm_after }
     }
 
     fn is_enabled(&self) -> bool {
@@ -54,8 +52,7 @@ impl OptionalSink for Settings {
     }
 
     fn open(&self, listener: &metlog_listener::config::Config) -> Opened {
-        let sink =
-            Graphite::new(self.config.clone()).with_confirmation(self.confirms).with_confirm_after(self.confirm_after);
+        let sink = Graphite::new(self.config.clone()).with_confirm_after(self.confirm_after);
         Ok(Box::new(sink.with_flush_interval(listener.statsd_windows.flush_interval)))
     }
 }

@@ -1,0 +1,46 @@
+//! A group of threads that are told to end together.
+use crate::lock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+
+#[derive(Debug, Default)]
+pub struct Threads {
+    end: Arc<AtomicBool>,
+    running: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl Threads {
+    /// The flag that each of them must watch.
+    pub fn end_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.end)
+    }
+
+    pub fn add(&self, thread: JoinHandle<()>) {
+        lock(&self.running).push(thread);
+    }
+
+    /// Tells them to end, without waiting for that.
+    pub fn end(&self) {
+        self.end.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_ending(&self) -> bool {
+        self.end.load(Ordering::Relaxed)
+    }
+
+    pub fn have_ended(&self) -> bool {
+        lock(&self.running).iter().all(JoinHandle::is_finished)
+    }
+
+    /// True if one has ended without being told to.
+    pub fn has_lost_one(&self) -> bool {
+        !self.is_ending() && lock(&self.running).iter().any(JoinHandle::is_finished)
+    }
+
+    /// Blocks until all have ended.
+    pub fn join(&self) {
+        let threads = std::mem::take(&mut *lock(&self.running));
+        threads.into_iter().for_each(|thread| drop(thread.join()));
+    }
+}
