@@ -31,7 +31,7 @@ jobs:
       matrix:
         stages:
           - tidy lint dependencies rust advisories promql
-          - toy crates targets
+          - cases toy crates targets
     uses: ./.github/workflows/ci.yml
     with:
       stages: ${{ matrix.stages }}

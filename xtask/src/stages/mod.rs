@@ -135,6 +135,7 @@ pub const STAGES: &[Stage] = &[
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
     Stage { obstacle: lint::missing_advisories, ..full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()) },
     Stage { obstacle: promql::missing_scripts, ..full("promql", Source, &[], |_| promql::test()) },
+    full("cases", Source, &[], |_| run(cargo_test(&["--lib"]).env("METLOG_CASES_FACTOR", "4"))),
     full("toy", Source, &[], |_| toy()),
     full("crates", Source, &[], |_| packages::check()),
     full("targets", Source, &[], |_| packages::check_targets()),

@@ -36,7 +36,7 @@ const PRIVATE: &[(&str, &[&str])] = &[
     ("clients/python/tests", &["clients"]),
 ];
 /// The stages that run Rust tests.
-pub const RUST_STAGES: &[&str] = &["rust", "promql", "toy", "crates", "carbon", "s3", "kafka", "mesh"];
+pub const RUST_STAGES: &[&str] = &["rust", "cases", "promql", "toy", "crates", "carbon", "s3", "kafka", "mesh"];
 
 /// The files of the workspace, as they are at one time.
 pub struct Tree {
