@@ -283,4 +283,7 @@ def test_times_and_severities_that_are_easily_misread(binary, here, tmp_path):
     assert [row["severity"] for row in rows] == list(severities.values())
     assert {row["timestamp"][:19] for row in rows} == {"2023-03-04T05:06:07"} and rows[0]["fields"]["user"] == "u1"
     said = query(binary, here, "-", COUNT, stdin='13/03/25 05:06:07 INFO Cart: saved\n{"message":"a","level":40}\n')[1]
-    assert "read as year/month/day" in said and "read as pino's" in said
+    assert "guessed: dates are day/month/year (--time-format)" in said and "guessed: see --severity-scale" in said
+    sql = "select severity from messages"
+    rows, said = query(binary, here, "-", "--severity-scale", "python", sql, stdin='{"message":"a","level":40}\n')
+    assert rows == [{"severity": 3}] and 'plan: time not found; level in "level"; text in "message"' in said

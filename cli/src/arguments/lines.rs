@@ -2,7 +2,7 @@
 use clap::Args;
 use metlog_logs::files::Input;
 use metlog_logs::lines::Encoding;
-use metlog_logs::parse::{self, Format, Keys, Multiline, Zone};
+use metlog_logs::parse::{self, Format, Keys, Multiline, Scale, Zone};
 use regex::Regex;
 
 pub const FORMATS: &str = "What the lines are: auto, lines, json, logfmt, docker, cri, syslog or combined";
@@ -18,6 +18,10 @@ pub struct TemplateOptions {
     /// The key or column that has the severity.
     #[arg(long, value_name = "KEY")]
     pub severity_key: Option<String>,
+    /// What a severity means that is a number: syslog, pino, python, slog, zap, zerolog, dotnet, opentelemetry or
+    /// monolog [default: judged by the file's lines].
+    #[arg(long, value_name = "NAME")]
+    pub severity_scale: Option<Scale>,
     /// The key or column that has the text.
     #[arg(long, value_name = "KEY")]
     pub message_key: Option<String>,
@@ -66,6 +70,7 @@ impl TemplateOptions {
         keys.time.clone_from(&self.time_key);
         keys.severity.clone_from(&self.severity_key);
         keys.message.clone_from(&self.message_key);
+        keys.severity_scale = self.severity_scale;
         keys
     }
 }

@@ -74,6 +74,7 @@ fn key_and_value(text: &str) -> Result<(String, String), InvalidValue> {
     mut_arg("input_format", |format| format.help(format!("{FORMATS} [default: lines]"))),
     mut_arg("time_format", |format| format.requires("parsing")),
     mut_arg("time_key", |key| key.requires("input_format")),
+    mut_arg("severity_scale", |scale| scale.requires("input_format")),
     mut_arg("severity_key", |key| key.requires("input_format")),
     mut_arg("message_key", |key| key.requires("input_format")),
 )]

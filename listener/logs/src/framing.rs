@@ -8,7 +8,7 @@ use std::collections::HashMap;
 pub const START_BYTES_MAX: usize = 64 << 10;
 
 /// What comes before the objects of [`Framing::Records`], apart from case and white space.
-const RECORDS: &str = "{\"records\":[";
+const OPENINGS: [&str; 4] = [r#"{"records":["#, r#"{"events":["#, r#"{"entries":["#, r#"{"logs":["#];
 
 /// What ends the lines of a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,22 +20,22 @@ pub enum Framing {
     /// Each object is a line. So is any text between the objects, other than an array's punctuation.
     Array,
     /// Like [`Framing::Array`], for an array that is the only member of an object, as CloudTrail and Azure write their
-    /// events.
-    Records,
+    /// events. It has one of the [`OPENINGS`].
+    Records(&'static str),
 }
 
 impl Framing {
     /// True if its lines are objects.
     pub fn is_array(self) -> bool {
-        matches!(self, Framing::Array | Framing::Records)
+        matches!(self, Framing::Array | Framing::Records(_))
     }
 
     /// That of a text with this start.
     pub fn detect(start: &str, takes_arrays: bool) -> Framing {
         if takes_arrays && first_item(start).is_some_and(may_be_object) && !has_text_after_array(start) {
             Framing::Array
-        } else if takes_arrays && has_records(start) {
-            Framing::Records
+        } else if takes_arrays && let Some(opening) = OPENINGS.into_iter().find(|it| has_records(start, it)) {
+            Framing::Records(opening)
         } else if !start.contains('\n') && start.trim_end_matches('\r').contains('\r') {
             Framing::CarriageReturns
         } else {
@@ -45,26 +45,32 @@ impl Framing {
 
     /// False if the lines after this start may still change its framing.
     pub fn is_decided(start: &str) -> bool {
-        let may_have_records = RECORDS.starts_with(&opening(start)) && start.contains('{');
+        let may_have_records = OPENINGS.iter().any(|it| it.starts_with(&opening(start, it))) && start.contains('{');
         start.contains('\n')
             && !may_have_records
             && !matches!(first_item(start).map(str::trim_ascii_end), Some("" | "{"))
     }
 }
 
-/// One character more of a text's start than [`RECORDS`] has, written like it.
-fn opening(start: &str) -> String {
+/// One character more of a text's start than the `expected` opening has, written like it.
+fn opening(start: &str, expected: &str) -> String {
     let characters = start.trim_start_matches('\u{feff}').chars().filter(|c| !c.is_ascii_whitespace());
-    characters.take(RECORDS.len() + 1).map(|c| c.to_ascii_lowercase()).collect()
+    characters.take(expected.len() + 1).map(|c| c.to_ascii_lowercase()).collect()
 }
 
-fn has_records(start: &str) -> bool {
+fn has_records(start: &str, expected: &str) -> bool {
     // A line of an ordinary log may start with that key too.
     let has_other_keys = || {
         let line = start.trim_start_matches('\u{feff}').trim_ascii_start().lines().next().unwrap_or_default();
         serde_json::from_str::<HashMap<String, IgnoredAny>>(line).is_ok_and(|members| members.len() > 1)
     };
-    matches!(opening(start).strip_prefix(RECORDS), Some("{" | "]")) && !has_other_keys()
+    matches!(opening(start, expected).strip_prefix(expected), Some("{" | "]")) && !has_other_keys()
+}
+
+/// True for the start of a request with logs in OTLP's JSON.
+#[inline]
+pub fn is_otlp(line: &[u8]) -> bool {
+    line.strip_prefix(b"{").is_some_and(|members| members.trim_ascii_start().starts_with(b"\"resourceLogs\""))
 }
 
 /// What follows the bracket that opens a text.
@@ -121,7 +127,7 @@ pub struct Splitter {
     state: State,
     /// How many objects are open.
     depth: usize,
-    /// How much of [`RECORDS`] the line has been so far; `None` once it differs.
+    /// How much of the opening the line has been so far; `None` once it differs.
     matched: Option<usize>,
 }
 
@@ -140,7 +146,7 @@ impl Splitter {
         let (state, step) = match (self.framing, self.state, character) {
             (_, State::Start, '\0') => (State::Start, Step::Skip),
             (Framing::Array, ..) => self.in_array(character),
-            (Framing::Records, ..) => self.in_records(character),
+            (Framing::Records(opening), ..) => self.in_records(opening, character),
             // The second half of a CRLF.
             (Framing::CarriageReturns, State::Start, '\n') => (State::Start, Step::Skip),
             (Framing::CarriageReturns, _, '\r') | (_, _, '\n') => (State::Text, Step::Terminate),
@@ -151,16 +157,16 @@ impl Splitter {
     }
 
     /// The object around the array is punctuation too.
-    fn in_records(&mut self, character: char) -> (State, Step) {
+    fn in_records(&mut self, opening: &str, character: char) -> (State, Step) {
         if self.state == State::Start && character == '}' {
             return (State::Start, Step::Keep);
         }
         let (state, step) = self.in_array(character);
         if state != State::Start && !character.is_ascii_whitespace() {
-            let is_next = |at: &usize| RECORDS[*at..].starts_with(character.to_ascii_lowercase());
+            let is_next = |at: &usize| opening[*at..].starts_with(character.to_ascii_lowercase());
             self.matched = self.matched.filter(is_next).map(|at| at + 1);
         }
-        if self.matched == Some(RECORDS.len()) {
+        if self.matched == Some(opening.len()) {
             self.matched = Some(0);
             return (State::Start, Step::Discard);
         }

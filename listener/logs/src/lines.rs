@@ -1,5 +1,5 @@
 //! Turns a stream of bytes into lines of text: compression, encodings and line endings.
-use crate::framing::{Framing, START_BYTES_MAX, Splitter, Step};
+use crate::framing::{Framing, START_BYTES_MAX, Splitter, Step, is_otlp};
 use flate2::read::MultiGzDecoder;
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 use std::ops::Range;
@@ -7,6 +7,8 @@ use std::str::FromStr;
 
 /// Longer lines are truncated to this many bytes.
 pub const LINE_BYTES_MAX: usize = 2 << 20;
+/// The limit for a line of OTLP, which is a batch of thousands of messages.
+const BATCH_BYTES_MAX: usize = 16 << 20;
 
 const BUFFER_BYTES: usize = 64 << 10;
 const PEEK_BYTES: usize = 1_024;
@@ -175,6 +177,11 @@ impl Lines {
         self.reader.buffer().is_empty()
     }
 
+    /// True if the next read will not block.
+    pub(crate) fn has_buffered_line(&self) -> bool {
+        self.reader.buffer().contains(&if self.framing.is_array() { b'}' } else { b'\n' })
+    }
+
     /// The next line, or `None` at the end. All bytes that are consumed are passed to `consumed`.
     ///
     /// NULs in front of a line are skipped: they are the hole that a writer leaves when its file is truncated.
@@ -200,8 +207,9 @@ impl Lines {
                 encoding => take_units(available, encoding, &mut splitter, &mut half, &mut bytes),
             };
             line.is_terminated = is_terminated;
-            line.is_truncated |= bytes.len() > LINE_BYTES_MAX;
-            bytes.truncate(LINE_BYTES_MAX);
+            let bytes_max = if is_otlp(&bytes) { BATCH_BYTES_MAX } else { LINE_BYTES_MAX };
+            line.is_truncated |= bytes.len() > bytes_max;
+            bytes.truncate(bytes_max);
             consumed(&available[..taken]);
             self.reader.consume(taken);
         }

@@ -3,6 +3,7 @@ use metlog_model::colours::without_colours;
 use metlog_model::wire::message::ENV_VERSION_WIRE;
 use metlog_model::wire::{Message, Severity};
 use serde::{Deserialize, Serialize};
+use std::fmt::{Display, Write};
 use std::sync::Arc;
 
 /// The most that a record may take on the wire. A line grows when it is decoded, and when groups repeat it.
@@ -110,6 +111,16 @@ impl Fields {
         self.spans.push([start, start + key.len(), self.text.len()]);
     }
 
+    /// Adds a field whose value is not text yet.
+    pub(crate) fn push_displayed(&mut self, key: &str, value: impl Display) {
+        self.copy_shared();
+        let start = self.text.len();
+        self.text.push_str(key);
+        // Writing to a string cannot fail.
+        let _ = write!(self.text, "{value}");
+        self.spans.push([start, start + key.len(), self.text.len()]);
+    }
+
     /// Adds fields without copying them.
     pub(crate) fn share(&mut self, shared: &Arc<Fields>) {
         debug_assert!(shared.shared.is_none());
@@ -163,15 +174,25 @@ impl Fields {
     }
 
     /// The first value with this key.
+    #[inline]
     pub fn get(&self, key: &str) -> Option<&str> {
+        self.get_own(key).or_else(|| self.shared.as_ref()?.get_own(key))
+    }
+
+    #[inline]
+    fn get_own(&self, key: &str) -> Option<&str> {
         // Every line is searched for several keys, and slicing text would check each boundary.
-        let found = self.spans.iter().find(|&&[start, value, _]| self.text.as_bytes()[start..value] == *key.as_bytes());
-        found.map(|&[_, value, end]| &self.text[value..end]).or_else(|| self.shared.as_ref()?.get(key))
+        let text = self.text.as_bytes();
+        let found = self
+            .spans
+            .iter()
+            .find(|&&[start, value, _]| value - start == key.len() && text[start..value] == *key.as_bytes());
+        found.map(|&[_, value, end]| &self.text[value..end])
     }
 
     /// True if a key is in both.
     pub(crate) fn has_a_key_of(&self, other: &Fields) -> bool {
-        !other.is_empty() && self.iter().any(|(key, _)| other.get(key).is_some())
+        other.iter().any(|(key, _)| self.get(key).is_some())
     }
 
     /// The number of fields.

@@ -1,10 +1,13 @@
 //! Reads one source from its start to its end, without keeping positions.
-use crate::lines::{Encoding, Lines};
-use crate::parse::{Joiner, Parsed, Parser, Previous, Settled};
+use crate::lines::{Encoding, Line, Lines};
+use crate::parse::{Joiner, Parsed, Parser, Plan, Previous, Sample, Settled};
 use metlog_formats::metlog_json::as_json;
+use metlog_model::time::SECOND;
+use std::collections::VecDeque;
 use std::io::{self, Cursor, Read};
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 /// Reads the messages of one source. The name is part of the released API, and has nothing to do with a *stream* of
 /// fields that many messages share.
@@ -13,6 +16,13 @@ pub struct Stream {
     joiner: Joiner<()>,
     previous: Previous,
     number: u64,
+    path: PathBuf,
+    /// Its first lines, until they are enough for a plan.
+    sample: Option<Sample>,
+    /// What was read for the sample, and is yet to be parsed.
+    ahead: VecDeque<io::Result<Option<Line>>>,
+    /// When it was last written, if it is a regular file.
+    written_at: Option<i64>,
 }
 
 impl Stream {
@@ -23,19 +33,48 @@ impl Stream {
     pub fn open(source: impl Read + Send + 'static, path: &Path, encoding: Encoding) -> io::Result<Stream> {
         let lines = Lines::open(source, encoding)?;
         let joiner = Joiner::new(path);
-        Ok(Stream { lines, joiner, previous: Previous::default(), number: 0 })
+        // A request has no name. It is any few lines of a log, which must not be read differently from the next few.
+        let sample = (!path.as_os_str().is_empty()).then(Sample::default);
+        Ok(Stream {
+            lines,
+            joiner,
+            previous: Previous::default(),
+            number: 0,
+            path: path.to_owned(),
+            sample,
+            ahead: VecDeque::new(),
+            written_at: None,
+        })
     }
 
     /// Makes each message carry the path of its file, in the field `log.file.path`.
     pub fn add_path(&mut self, path: &Path) {
         let path = crate::files::resolved(path);
+        self.written_at = path.metadata().ok().filter(|it| it.is_file()).and_then(|it| it.mtime().checked_mul(SECOND));
         self.joiner.add_path(&path);
         self.joiner.source.add_docker(&mut Default::default(), &path);
     }
 
     /// True if the next step may block.
     pub fn is_drained(&self) -> bool {
-        self.lines.is_drained()
+        self.ahead.is_empty() && self.lines.is_drained()
+    }
+
+    /// Adds to the sample the next line and those that need no waiting, and makes a new plan.
+    fn plan(&mut self, parser: &Parser, now: i64) {
+        let Some(sample) = &mut self.sample else { return };
+        let mut has_more = true;
+        while has_more {
+            let read = self.lines.read(|_| ());
+            has_more = false;
+            if let Ok(Some(line)) = &read {
+                sample.push(&line.text);
+                has_more = !sample.is_full() && (self.written_at.is_some() || self.lines.has_buffered_line());
+            }
+            self.ahead.push_back(read);
+        }
+        self.joiner.set_plan(&parser.survey(sample, &self.path, &Plan::default(), now).plan);
+        self.sample.take_if(|sample| sample.is_full());
     }
 
     /// Reads a line, and passes on the messages that it completes. False at the end. `now` is in µs since 1970 UTC.
@@ -46,8 +85,12 @@ impl Stream {
         if parser.reads_json() {
             self.lines.split_array();
         }
+        parser.times.written_at = self.written_at;
+        if self.ahead.is_empty() {
+            self.plan(parser, now);
+        }
         let mut output = parser.output(&mut self.previous, now, each);
-        match self.lines.read(|_| ()) {
+        match self.ahead.pop_front().unwrap_or_else(|| self.lines.read(|_| ())) {
             Ok(Some(line)) => {
                 self.number += 1;
                 self.joiner.push(line, (), self.number, &mut output);

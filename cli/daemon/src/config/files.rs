@@ -14,7 +14,9 @@ pub fn read(listener: &mut Section<'_>, options: &mut Options) {
     for mut section in listener.sections("files") {
         options.files.push(input(&mut section));
         options.file_services.push(section.read("service", values::text));
-        options.file_keys.push(Keys::from_settings(|key| section.read(key, values::text)));
+        let mut keys = Keys::from_settings(|key| section.read(key, values::text));
+        keys.severity_scale = section.read("severity_scale", parsed);
+        options.file_keys.push(keys);
         options.file_starts.push(section.read("start_at", start).unwrap_or_default());
         options.file_fields.push(super::rules::fields(&mut section));
         section.finish();

@@ -5,7 +5,7 @@ use crate::output::logs;
 use crate::output::plural::{counted, grouped};
 use chrono::DateTime;
 use metlog_logs::files::Summary;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt::Display;
 use std::path::Path;
 
@@ -19,6 +19,7 @@ pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
     let has_failed = |it: &Summary| failures.iter().any(|why| why.starts_with(&format!("{}: ", it.path.display())));
     let lists_all = sources.files.len() <= LISTED_MAX;
     let mut listed = 0;
+    let mut last_plan: &[String] = &[];
     for file in &sources.files {
         let name = sources.name_of(file).display();
         let is_empty = file.metadata().is_ok_and(|metadata| metadata.len() == 0);
@@ -28,6 +29,11 @@ pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
             Some(summary) if summary.lines > 0 || !is_empty => {
                 listed += 1;
                 say(&name, summary);
+                if std::mem::replace(&mut last_plan, &summary.plan) != summary.plan {
+                    summary.plan.iter().for_each(|line| logs::say(&format!("  {line}")));
+                } else if !summary.plan.is_empty() {
+                    logs::say("  plan: the same");
+                }
             }
             _ if is_empty => logs::say(&format!("{name}: empty")),
             _ => logs::say(&format!("{name}: skipped: all its lines are in another of the files")),
@@ -39,6 +45,8 @@ pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
     }
     if let Some(total) = summaries.iter().cloned().reduce(sum).filter(|_| !lists_all) {
         say(&format!("total of {}", counted(summaries.len() as u64, "file")), &total);
+        let plans = BTreeSet::from_iter(summaries.iter().flat_map(|summary| &summary.plan));
+        plans.iter().take(LISTED_MAX).for_each(|line| logs::say(&format!("  {line}")));
     }
 }
 

@@ -166,6 +166,11 @@ impl Reader {
         self.fetched.load(Ordering::Relaxed)
     }
 
+    /// True if any newline in the file on the disk ends a line.
+    pub fn has_plain_lines(&self) -> bool {
+        !self.is_compressed() && self.framing == Framing::Newlines && self.encoding.unit_bytes() == 1
+    }
+
     pub fn is_compressed(&self) -> bool {
         self.sample.is_compressed
     }

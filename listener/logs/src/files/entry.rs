@@ -1,7 +1,7 @@
 //! What is remembered about each file.
 use super::content::Position;
 use super::listing::{Candidate, FileId, Log, Stamp};
-use crate::parse::{Previous, Seen, Tally};
+use crate::parse::{Plan, Previous, Seen, Tally};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -42,6 +42,13 @@ pub(super) struct Entry {
     /// The header of the table that goes on at the position.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub header: Option<String>,
+    #[serde(default, skip_serializing_if = "Plan::is_empty")]
+    pub plan: Plan,
+    /// Its size when this process last took a sample of it, and its plan in words.
+    #[serde(skip)]
+    pub surveyed_bytes: Option<u64>,
+    #[serde(skip)]
+    pub description: Vec<String>,
     pub is_compressed: bool,
     /// It is compressed, and was read to its end.
     pub is_complete: bool,

@@ -11,6 +11,7 @@ mod identify;
 mod inputs;
 mod inventory;
 mod listing;
+mod planning;
 mod pods;
 mod read;
 mod seam;

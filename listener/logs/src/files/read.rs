@@ -2,6 +2,7 @@
 use super::Follower;
 use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
+use super::planning;
 use super::pods::{self, Treatment};
 use super::start;
 use super::text::require_text;
@@ -104,6 +105,8 @@ impl Follower {
             let encoding = self.options.inputs[input].encoding;
             let reader = Reader::open(&file, &entry.position, end, encoding, self.parsers[input].reads_json())?;
             entry.is_compressed = reader.is_compressed();
+            planning::update(entry, &file, &self.parsers[input], encoding);
+            joiner.set_plan(&entry.plan);
             entry.file = (entry.stays_open && !entry.is_compressed).then_some(file);
             Ok(reader)
         });

@@ -1,39 +1,59 @@
 //! Tells whether a file can be read in two runs, by parsing the lines around the cut both with and without it.
 use super::content::read_at;
 use super::inputs::Input;
+use super::planning;
 use crate::lines::{Lines, is_compressed};
-use crate::parse::{Joiner, Keys, Parsed, Parser, Previous, Settled};
-use metlog_model::time::HOUR;
+use crate::parse::{Joiner, Keys, Parsed, Parser, Plan, Previous, Settled};
+use metlog_model::time::{HOUR, SECOND};
 use std::fs::File;
 use std::io::{self, Cursor};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 
 /// How much is parsed of the start of the file, which may have a header, and on each side of the cut.
 const SAMPLE_BYTES: usize = 64 << 10;
 
-/// False if a line or a stack trace goes on after the offset `cut`, or a line there takes its time from one before.
-pub(super) fn is_clean(file: &File, path: &Path, cut: u64, input: &Input, keys: &Keys) -> io::Result<bool> {
+/// False if a line or a stack trace goes on after the offset `cut`, a line there takes its time from one before, or
+/// the lines there change the file's plan.
+pub(super) fn is_clean(file: &Arc<File>, path: &Path, cut: u64, input: &Input, keys: &Keys) -> io::Result<bool> {
     let mut before = read_at(file, 0, cut.min(SAMPLE_BYTES as u64) as usize)?;
     if is_compressed(&before)? {
+        return Ok(false);
+    }
+    let mut parser = Parser::new(input.parse.clone());
+    parser.set_keys(keys.clone());
+    let metadata = file.metadata()?;
+    parser.times.written_at = metadata.mtime().checked_mul(SECOND);
+    let plan_until =
+        |end: u64| planning::survey(file, path, end, &parser, input.encoding, &Plan::default()).map(|it| it.plan);
+    let plan = plan_until(metadata.len())?;
+    if cut > 0 && !plan.surely_reads_like(&plan_until(cut)?) {
         return Ok(false);
     }
     let start = cut.saturating_sub(SAMPLE_BYTES as u64).max(before.len() as u64);
     before.extend(read_at(file, start, (cut - start) as usize)?);
     let after = read_at(file, cut, SAMPLE_BYTES)?;
     let now = chrono::Utc::now().timestamp_micros();
-    let at_once = messages(vec![[&before[..], &after].concat()], path, input, keys, now)?;
-    Ok(at_once == messages(vec![before, after], path, input, keys, now)?)
+    let at_once = messages(vec![[&before[..], &after].concat()], path, input, &mut parser, &plan, now)?;
+    Ok(at_once == messages(vec![before, after], path, input, &mut parser, &plan, now)?)
 }
 
 /// A description of each message, if each part is read by a run of its own.
-fn messages(parts: Vec<Vec<u8>>, path: &Path, input: &Input, keys: &Keys, mut now: i64) -> io::Result<Vec<String>> {
-    let mut parser = Parser::new(input.parse.clone());
-    parser.set_keys(keys.clone());
+fn messages(
+    parts: Vec<Vec<u8>>,
+    path: &Path,
+    input: &Input,
+    parser: &mut Parser,
+    plan: &Plan,
+    mut now: i64,
+) -> io::Result<Vec<String>> {
     let whole = parts.concat();
     let encoding = input.encoding.detect(&whole);
     let framing = encoding.framing(&whole, parser.reads_json());
     let mut previous = Previous::default();
     let mut joiner = Joiner::new(path);
+    joiner.set_plan(plan);
     let mut offset = 0;
     let mut found = Vec::new();
     for part in parts {

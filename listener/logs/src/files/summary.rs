@@ -19,6 +19,8 @@ pub struct Summary {
     pub times: Option<RangeInclusive<i64>>,
     /// What was not understood.
     pub remarks: Vec<Remark>,
+    /// Where its time, level and text were found, and then each assumption.
+    pub plan: Vec<String>,
 }
 
 impl Follower {
@@ -29,7 +31,14 @@ impl Follower {
             formats.sort_by_key(|(_, messages)| std::cmp::Reverse(*messages));
             let remarks = entry.tally.remarks(self.parsers[entry.input?].is_verbatim());
             let times = entry.seen.times.clone();
-            Some(Summary { path: entry.path().to_owned(), lines: entry.lines, formats, times, remarks })
+            Some(Summary {
+                path: entry.path().to_owned(),
+                lines: entry.lines,
+                formats,
+                times,
+                remarks,
+                plan: entry.description.clone(),
+            })
         };
         let mut all = Vec::from_iter(self.tracked.files.iter().filter_map(summary));
         all.sort_by(|a, b| a.path.cmp(&b.path));

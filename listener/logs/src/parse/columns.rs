@@ -1,9 +1,11 @@
 //! Finds the columns of a message among the fields of a structured logger.
 use super::counts::Counts;
-use super::time::Time;
+use super::severity::Scale;
+use super::time::Stamp;
 use super::{severity, short};
 use crate::lines::LINE_BYTES_MAX;
 use crate::record::{Fields, Record};
+use metlog_formats::syslog::zones;
 use metlog_model::time::HOUR;
 use metlog_model::wire::Severity;
 use std::borrow::Cow;
@@ -23,7 +25,7 @@ pub enum Column {
 
 pub const COLUMNS: usize = Column::SpanId as usize + 1;
 /// The rank of keys that applications use for other things too, so that an unreadable value is no mistake.
-const AMBIGUOUS: u8 = 9;
+pub const AMBIGUOUS: u8 = 9;
 const SEVERITY_NUMBERS: [&str; 3] = ["severity_number", "severityNumber", "SeverityNumber"];
 /// When a line can have been written, from the time at which another program passed it on. Anything else is the time of
 /// a booking, or a duration. A day allows for any time zone.
@@ -42,9 +44,63 @@ pub struct Line {
     pub is_row: bool,
     /// What [`is_of_pino`] says of its fields.
     pub is_of_pino: bool,
+    /// The scale of levels that the user has named …
+    pub named_scale: Option<Scale>,
+    /// … and that of the file's plan.
+    pub planned_scale: Option<Scale>,
+}
+
+/// A level that is a number.
+#[derive(Debug, Clone, Copy)]
+pub struct Numbered {
+    pub value: i32,
+    /// `None` if it is on no scale that is known for the line.
+    pub scale: Option<Scale>,
+    /// Neither the user nor the line's keys say what its scale is.
+    pub is_open: bool,
 }
 
 impl Line {
+    pub fn new(fields: &Fields, named_scale: Option<Scale>, planned_scale: Option<Scale>) -> Line {
+        let is_of_pino = is_of_pino(fields);
+        Line { takes_logger: false, passed_at: None, is_row: false, is_of_pino, named_scale, planned_scale }
+    }
+
+    fn severity(self, key: &str, value: &str, fields: &Fields) -> (Option<Severity>, Option<Numbered>) {
+        if matches!(key, "priority" | "pri" | "log.syslog.priority") && self.named_scale.is_none() {
+            return (severity::of_priority(value), None);
+        }
+        let Ok(number) = value.trim_ascii().parse() else { return (severity::of_field(value), None) };
+        let known = self.named_scale.or_else(|| self.own_scale(key, number, fields));
+        let scale = known.or(self.planned_scale).filter(|scale| scale.read(number).is_some());
+        let usual = || match number {
+            60..100 if self.is_of_pino => Scale::Pino.read(number),
+            -8 | -4 | 0 | 8 if is_like_slog(fields) => Scale::Slog.read(number),
+            _ => severity::read(value),
+        };
+        let severity = known.or(scale).map_or_else(usual, |scale| scale.read(number));
+        (severity, Some(Numbered { value: number, scale, is_open: known.is_none() }))
+    }
+
+    /// The scale that the keys of the line show.
+    fn own_scale(self, key: &str, number: i32, fields: &Fields) -> Option<Scale> {
+        let has = |key: &str| fields.get(key).is_some();
+        Some(match key {
+            "levelno" => Scale::Python,
+            // Other loggers count in hundreds.
+            "level" if self.is_of_pino && number >= 10 && ((number < 100 && has("msg")) || has("pid")) => Scale::Pino,
+            "level" if (10..=60).contains(&number) && has("v") => Scale::Pino,
+            _ if SEVERITY_NUMBERS.contains(&key) => Scale::OpenTelemetry,
+            // Nextcloud.
+            _ if number < 10 && has("reqId") && has("app") => Scale::Zerolog,
+            _ if number >= 10 && ["lineno", "funcName", "asctime", "pathname"].into_iter().any(has) => Scale::Python,
+            _ if number > 7 => return None,
+            "PRIORITY" | "LEVEL_NUM" => Scale::Syslog,
+            _ if key.contains("syslog") || has("short_message") || is_of_syslog(fields) => Scale::Syslog,
+            _ => return None,
+        })
+    }
+
     /// Like the function [`column_of`], but also by the key's place in the line.
     pub fn column_of(self, key: &str, fields: &Fields) -> Option<(Column, u8)> {
         let (column, rank) = column_of(key, fields)?;
@@ -187,11 +243,12 @@ pub fn is_foreign(key: &str) -> bool {
 /// What was found, apart from the columns that are set in the record.
 #[derive(Debug, Default)]
 pub struct ColumnValues {
-    pub time: Option<Time>,
+    pub time: Option<Stamp>,
     pub severity: Option<u8>,
     pub has_message: bool,
-    /// The severity is a number of pino's, in a line that is not like pino's.
-    pub has_doubtful_scale: bool,
+    pub number: Option<Numbered>,
+    /// For each column, the index that its field had.
+    pub taken: [usize; COLUMNS],
 }
 
 /// Moves fields of the record into its columns. A value that cannot be read stays a field.
@@ -200,12 +257,12 @@ pub fn extract(
     record: &mut Record,
     line: Line,
     column_of: impl Fn(&str, &Fields) -> Option<(Column, u8)>,
-    read_time: impl Fn(&str) -> Option<Time>,
+    read_time: impl Fn(&str) -> Option<Stamp>,
+    scratch: &mut String,
     counts: &mut Counts,
 ) -> ColumnValues {
     let Line { takes_logger, passed_at, .. } = line;
     let mut found = ColumnValues::default();
-    let mut ids = [None, None];
     let mut ranks = [u8::MAX; COLUMNS];
     let mut taken = [usize::MAX; COLUMNS];
     let mut is_expected = [false; COLUMNS];
@@ -217,34 +274,21 @@ pub fn extract(
         if rank >= ranks[column as usize] && !is_later_text() {
             continue;
         }
-        let name = Some(short(value)).filter(|name| !matches!(*name, "" | "null"));
+        let name = || Some(short(value)).filter(|name| !matches!(*name, "" | "null"));
         let read = match column {
             Column::Time if rank == AMBIGUOUS && passed_at.is_some() => continue,
-            Column::Time => match (read_time(&with_date(value, &record.fields)), passed_at) {
+            Column::Time => match (read_time(with_date(value, &record.fields, scratch)), passed_at) {
                 (Some(time), Some(passed_at)) if !PLAUSIBLE.contains(&(time.micros - passed_at)) => continue,
                 (time, _) => time.map(|time| {
-                    found.time = Some(Time { micros: time.micros + fraction_beside(key, &record.fields), ..time });
+                    found.time = Some(Stamp { micros: time.micros + fraction_beside(key, &record.fields), ..time });
                 }),
             },
             Column::Severity => {
-                let is_nextcloud =
-                    value.len() == 1 && ["reqId", "app"].iter().all(|it| record.fields.get(it).is_some());
-                let severity = match key {
-                    "priority" | "pri" | "log.syslog.priority" => severity::of_priority(value),
-                    "levelno" => severity::of_python(value),
-                    _ if SEVERITY_NUMBERS.contains(&key) => severity::of_opentelemetry(value),
-                    _ if is_nextcloud => severity::of_nextcloud(value),
-                    _ if line.is_of_pino && at == 0 => severity::of_pino(value, record.fields.get("pid").is_some()),
-                    "level" if value.len() <= 2 && is_like_slog(&record.fields) => severity::of_slog(value),
-                    _ => severity::of_field(value),
-                };
-                severity.map(|severity| {
-                    found.severity = Some(severity.number());
-                    found.has_doubtful_scale = key == "level"
-                        && matches!(value, "20" | "30" | "40" | "50")
-                        && !line.is_of_pino
-                        && record.fields.get("v").is_none();
-                })
+                let (severity, number) = line.severity(key, value, &record.fields);
+                if severity.is_some() || found.severity.is_none() {
+                    found.number = number;
+                }
+                severity.map(|severity| found.severity = Some(severity.number()))
             }
             // Traefik's access log has such a message.
             Column::Message if key == "msg" && value.is_empty() => continue,
@@ -252,11 +296,10 @@ pub fn extract(
                 value.clone_into(&mut record.payload);
                 Some(())
             }
-            Column::Logger => name.filter(|_| takes_logger).map(|name| name.clone_into(&mut record.logger)),
-            Column::Hostname => name.map(|name| record.hostname = Some(name.to_owned())),
+            Column::Logger => name().filter(|_| takes_logger).map(|name| name.clone_into(&mut record.logger)),
+            Column::Hostname => name().map(|name| name.clone_into(record.hostname.get_or_insert_default())),
             Column::Pid => value.parse().ok().map(|pid| record.pid = Some(pid)),
-            Column::TraceId => id(value).map(|id| ids[0] = Some(id)),
-            Column::SpanId => id(value).map(|id| ids[1] = Some(id)),
+            Column::TraceId | Column::SpanId => is_id(value).then_some(()),
         };
         is_expected[column as usize] |= rank < AMBIGUOUS;
         if read.is_some() {
@@ -274,20 +317,27 @@ pub fn extract(
         }
         is_rendered || ranks[Column::Message as usize] <= AMBIGUOUS + 1
     };
-    record.fields.remove(&taken);
-    for (key, id) in ["trace_id", "span_id"].into_iter().zip(ids) {
-        id.into_iter().for_each(|id| record.fields.push(key, &id));
+    for (key, column) in [("trace_id", Column::TraceId), ("span_id", Column::SpanId)] {
+        if taken[column as usize] != usize::MAX {
+            record.fields.at(taken[column as usize]).1.clone_into(scratch);
+            scratch.make_ascii_lowercase();
+            record.fields.push(key, scratch);
+        }
     }
-    found
+    record.fields.remove(&taken);
+    ColumnValues { taken, ..found }
 }
 
-/// Completes a time of day with the date in another field, and with the offset that FortiGate has in a third.
-fn with_date<'v>(time: &'v str, fields: &Fields) -> Cow<'v, str> {
+/// Completes a time of day with the date in another field, and with the zone that firewalls have in a third.
+fn with_date<'v>(time: &'v str, fields: &Fields, scratch: &'v mut String) -> &'v str {
     let is_time_of_day = time.bytes().take(3).any(|byte| byte == b':');
     let date = is_time_of_day.then(|| fields.iter().find(|(key, _)| key.eq_ignore_ascii_case("date"))).flatten();
-    let Some((_, date)) = date else { return time.into() };
-    let offset = fields.get("tz").filter(|zone| zone.starts_with(['+', '-']) && !time.contains(['+', '-', 'Z']));
-    format!("{date} {time} {}", offset.unwrap_or_default()).trim_end().to_owned().into()
+    let Some((_, date)) = date else { return time };
+    let is_zone = |zone: &&str| zone.starts_with(['+', '-']) || zones::abbreviations().any(|known| known == *zone);
+    let zone = fields.get("tz").or_else(|| fields.get("timezone")).filter(is_zone);
+    scratch.clear();
+    scratch.extend([date, " ", time, " ", zone.filter(|_| !time.contains(['+', '-', 'Z'])).unwrap_or_default()]);
+    scratch
 }
 
 /// The severity of a line that has no key for one. The keys that show it mean more than that, so they stay fields.
@@ -306,7 +356,10 @@ fn implied_severity(fields: &Fields, is_row: bool) -> Option<Severity> {
         // This is Datadog's key for the severity.
         return named(fields.get("status")?);
     }
-    let may_have_one = |name: &str| SEVERITY_OR_OTHER.contains(&name.replace([' ', '_'], "").to_lowercase().as_str());
+    let may_have_one = |name: &str| {
+        let letters = name.bytes().filter(|byte| !b" _".contains(byte)).map(|byte| byte.to_ascii_lowercase());
+        SEVERITY_OR_OTHER.iter().any(|known| known.bytes().eq(letters.clone()))
+    };
     fields.iter().find_map(|(name, value)| named(value).filter(|_| may_have_one(name)))
 }
 
@@ -325,10 +378,13 @@ pub fn has_any(fields: &Fields) -> bool {
 
 /// A trace or span ID as the table `spans` has it.
 pub fn id(text: &str) -> Option<String> {
+    is_id(text).then(|| text.to_ascii_lowercase())
+}
+
+fn is_id(text: &str) -> bool {
     // Without branches: digits and letters come at random, so every other one would be mispredicted.
     let is_hex = |byte: u8| (byte.wrapping_sub(b'0') < 10) | ((byte | 0x20).wrapping_sub(b'a') < 6);
-    (matches!(text.len(), 16 | 32) && text.bytes().fold(true, |all, byte| all & is_hex(byte)))
-        .then(|| text.to_ascii_lowercase())
+    matches!(text.len(), 16 | 32) && text.bytes().fold(true, |all, byte| all & is_hex(byte))
 }
 
 /// Sets the payload from Serilog's message template, in which `{Name}` stands for a property. False if there is none.

@@ -11,7 +11,7 @@ const RESET: &str = "\x1b[0m";
 const TIME_BYTES: usize = "2025-03-04T05:06:07.123456789Z".len();
 
 /// What the prefix says about a line.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Prefix {
     pub container: String,
     /// µs since 1970 UTC.

@@ -17,7 +17,7 @@ const AFTER_FULL_PART_MICROSECONDS: u64 = 1_000_000;
 const AFTER_SHORT_PART_MICROSECONDS: u64 = 10_000;
 
 /// What the runtime says about a line.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Envelope {
     /// µs since 1970 UTC.
     pub time: i64,
@@ -46,7 +46,7 @@ pub fn unwrap(line: &mut Line, format: Format, path: &mut String, fields: &mut F
             json::flatten(&line.text, path, fields)?;
             docker(line, fields)
         }
-        b'1'..=b'9' if format.allows(Format::Cri) => cri(line),
+        b'1'..=b'9' if format.allows(Format::Cri) && line.text.as_bytes().get(4) == Some(&b'-') => cri(line),
         _ => None,
     }
 }

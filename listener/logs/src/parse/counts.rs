@@ -48,10 +48,16 @@ pub(crate) struct MoreCounts {
     pub misdated: u64,
     /// Messages whose time would be another if the number after it were taken for its offset.
     pub doubtful_offsets: u64,
-    /// Messages whose date would be more recent if it began with the day.
+    /// Messages whose date could be meant in another order.
     pub doubtful_orders: u64,
-    /// Messages whose level is a number that means something else to Python than to pino.
+    /// Messages whose level is a number that could be on another scale.
     pub doubtful_scales: u64,
+    /// Messages whose time is that of a key, or a whole number, which could mean something else.
+    pub doubtful_times: u64,
+    /// Messages that got the time of a later one, because none before them has one.
+    pub banners: u64,
+    /// Lines that begin like OTLP's JSON, but cannot be read as that.
+    pub invalid_otlp: u64,
     /// Structured lines that lack a key which the user has named.
     pub keyless: u64,
     /// Lines of a table that are no rows.
@@ -109,6 +115,10 @@ impl MoreCounts {
         remarks([
             (self.misdated, HAS, "an invalid time: that of the line before was used: see --time-format"),
             (self.doubtful_offsets, HAS, "a number like +07 after the time, not taken for its zone: see --time-zone"),
+            (self.doubtful_orders, HAS, "a date whose order of day, month and year was guessed: see --time-format"),
+            (self.doubtful_times, HAS, "a time that may be that of something else: see --time-key and --line-regex"),
+            (self.doubtful_scales, HAS, "a level that is a number, whose scale was guessed: see --severity-scale"),
+            (self.invalid_otlp, IS, "not valid OTLP: sent as one message"),
             (self.keyless, DOES, "not have a key that is named: see --time-key, --severity-key and --message-key"),
             (self.misfits, DOES, "not fit the columns of the header: sent without them"),
             (self.titles, IS, "above the header: left out"),
@@ -127,13 +137,8 @@ impl Tally {
         let with_advice = remarks([
             (counts.without_time, HAS, "an invalid time: the current time was used: see --time-format and --time-zone"),
             (counts.without_severity, HAS, "an unknown severity: the default was used: see --severity-key"),
-            (more.doubtful_orders, HAS, "a date that was read as year/month/day: for other orders, see --time-format"),
-            (
-                more.doubtful_scales,
-                HAS,
-                "a level that was read as pino's, in which 40 is a warning: see --severity-key",
-            ),
             (undated, HAS, undated_text),
+            (more.banners, HAS, "no date and time: the first in the file was used"),
             (more.inherited, HAS, "no date and time: that of the line before was used"),
         ]);
         [Counts { without_time: 0, without_severity: 0, ..counts }.remarks(), more.warnings(), with_advice].concat()
@@ -146,7 +151,7 @@ impl Tally {
         }
     }
 
-    fn numbers(&mut self) -> [&mut u64; 20] {
+    fn numbers(&mut self) -> [&mut u64; 23] {
         let Counts {
             json,
             texts,
@@ -166,6 +171,9 @@ impl Tally {
             doubtful_offsets,
             doubtful_orders,
             doubtful_scales,
+            doubtful_times,
+            banners,
+            invalid_otlp,
             keyless,
             misfits,
             titles,
@@ -188,6 +196,9 @@ impl Tally {
             doubtful_offsets,
             doubtful_orders,
             doubtful_scales,
+            doubtful_times,
+            banners,
+            invalid_otlp,
             keyless,
             misfits,
             titles,
@@ -199,7 +210,7 @@ impl Tally {
 impl Seen {
     /// Adds a message, with its time unless that is the time of reading.
     pub fn add(&mut self, format: &'static str, time: Option<i64>) {
-        match self.formats.iter_mut().find(|(name, _)| *name == format) {
+        match self.formats.iter_mut().find(|(name, _)| std::ptr::eq(*name, format) || *name == format) {
             Some((_, messages)) => *messages += 1,
             None => self.formats.push((format, 1)),
         }

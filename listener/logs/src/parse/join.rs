@@ -7,15 +7,20 @@ mod tables;
 
 use super::compose::{self, Evidence, Prefix};
 use super::container::{self, Envelope};
-use super::head::{Head, Shown};
+use super::head::{Head, Shown, is_usual_request};
 use super::options::{Format, Multiline};
 use super::trace::{self, Guess, Opening, Trace};
-use super::{Output, Parsed, Source, Text, table};
+use super::{Output, Parsed, Parser, Plan, Source, Text, otlp, table};
+use crate::framing::is_otlp;
 use crate::lines::{Encoding, LINE_BYTES_MAX, Line};
+use crate::record::Record;
 use std::path::Path;
 
 /// What is held is passed on once this much of the other channel has followed it, to bound what is read again.
 const OVERTAKEN_BYTES_MAX: usize = 2 * LINE_BYTES_MAX;
+/// How many buffers of lines are kept for reuse, and how large they may be.
+const SPARE_BUFFERS_MAX: usize = 4;
+const SPARE_BYTES_MAX: usize = 64 << 10;
 
 /// The offsets up to which nothing is waited for any longer.
 #[derive(Debug, Clone, Copy)]
@@ -32,18 +37,16 @@ impl Settled {
 }
 
 /// Joins lines. `P` is the position of a line in its file.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Joiner<P> {
     pub source: Source,
     channels: [Channel<P>; 2],
     /// The first lines of the file, while they may be above the header of a table.
     titles: Vec<Held<P>>,
-    /// Each line comes by itself, so that none is a header or shows the layout of others.
-    pub is_single: bool,
 }
 
 /// What is held back of a container's standard output or standard error. Other files use only the first channel.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 struct Channel<P> {
     /// A record that more lines may belong to.
     record: Option<(Held<P>, Trace)>,
@@ -53,7 +56,7 @@ struct Channel<P> {
     overtaken: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 struct Held<P> {
     text: Text,
     /// The position before its first line.
@@ -74,7 +77,7 @@ impl<P: Copy> Joiner<P> {
     /// For the log at this path.
     pub fn new(path: &Path) -> Joiner<P> {
         let channels = [(); 2].map(|()| Channel { record: None, partial: None, overtaken: 0 });
-        Joiner { source: Source::of(path), channels, titles: Vec::new(), is_single: false }
+        Joiner { source: Source::of(path), channels, titles: Vec::new() }
     }
 
     /// Makes each message carry this path.
@@ -82,11 +85,23 @@ impl<P: Copy> Joiner<P> {
         self.source.path = Some(path.to_string_lossy().into_owned());
     }
 
+    /// Reads the next lines with this plan.
+    pub fn set_plan(&mut self, plan: &Plan) {
+        self.source.plan.clone_from(plan);
+    }
+
     /// The position before the first line that is held, if any is.
     pub fn held_from(&self) -> Option<P> {
         let records = self.channels.iter().filter_map(|channel| channel.record.as_ref().map(|(held, _)| held));
         let partials = self.channels.iter().filter_map(|channel| channel.partial.as_ref().map(|(held, _)| held));
         records.chain(partials).chain(self.titles.first()).min_by_key(|held| held.first_end).map(|held| held.start)
+    }
+
+    /// Like [`Joiner::push`], for a whole and valid line. It is copied into the buffer of an earlier one.
+    pub fn push_str(&mut self, line: &str, start: P, end: u64, output: &mut Output<'_>) {
+        let mut text = output.spare();
+        text.push_str(line);
+        self.push(Line { text, ..Line::default() }, start, end, output);
     }
 
     /// Takes the line from `start` to `end`, and passes on the records that it completes.
@@ -97,7 +112,7 @@ impl<P: Copy> Joiner<P> {
         if end <= output.previous.passed[at] {
             return;
         }
-        let is_bare = envelope.is_none() && !self.is_single && output.parser.reads_tables();
+        let is_bare = envelope.is_none() && !self.source.is_single && output.parser.reads_tables();
         // A pattern is written for the line as it is in the file.
         let may_have_prefix = is_bare && output.parser.pattern.is_none();
         let prefix = may_have_prefix.then(|| self.strip_prefix(&mut line.text, output)).flatten();
@@ -204,8 +219,14 @@ impl<P> Channel<P> {
         let text = line.text.lines.as_str();
         let parser = &*output.parser;
         let multiline = &parser.multiline;
+        // A request has no layout, and neither continues a message nor begins a stack trace.
+        if matches!(multiline, Multiline::Auto) && is_usual_request(text) {
+            self.pass_record(source, output);
+            self.record = Some((line, Trace::default()));
+            return;
+        }
         if parser.format != Format::Lines || matches!(multiline, Multiline::Auto) {
-            line.text.head = Head::of(text, &parser.times);
+            line.text.head = Head::with_places(text, &parser.times, &source.plan.places);
         }
         let opening = Opening { line: text, head: line.text.head.as_ref() };
         let guess = match parser.format {
@@ -241,12 +262,12 @@ impl<P> Channel<P> {
             held.text.is_lossy |= line.text.is_lossy;
             held.end = line.end;
             *trace = next;
-            return;
+            return output.parser.reuse(line.text.lines);
         }
         // Blank lines after JSON are dropped like those after any other message.
         if matches!(multiline, Multiline::Auto) && output.parser.format != Format::Lines && text.trim_ascii().is_empty()
         {
-            return;
+            return output.parser.reuse(line.text.lines);
         }
         let trace = match multiline {
             Multiline::Off => None,
@@ -261,7 +282,7 @@ impl<P> Channel<P> {
         self.pass_record(source, output);
         match trace {
             Some(trace) => self.record = Some((line, trace)),
-            None => line.pass(source, output),
+            None => line.finish(source, output),
         }
     }
 
@@ -296,7 +317,7 @@ impl<P> Channel<P> {
     }
 
     fn pass_record(&mut self, source: &Source, output: &mut Output<'_>) {
-        let Some((mut held, _)) = self.record.take() else { return };
+        let Some((held, _)) = &mut self.record else { return };
         let uncaught = held.traceback.take().filter(|(at, _)| trace::is_uncaught(&held.text.lines[*at..]));
         let mut passed = 0;
         for (at, envelope) in uncaught.map_or(std::mem::take(&mut held.doubtful), |cut| vec![cut]) {
@@ -309,6 +330,24 @@ impl<P> Channel<P> {
         }
         held.trim_blank_lines();
         held.pass(source, output);
+        output.parser.reuse(std::mem::take(&mut held.text.lines));
+        self.record = None;
+    }
+}
+
+impl Output<'_> {
+    /// An empty buffer for a line, with the room of an earlier one.
+    pub(crate) fn spare(&mut self) -> String {
+        self.parser.spare.pop().unwrap_or_default()
+    }
+}
+
+impl Parser {
+    fn reuse(&mut self, mut buffer: String) {
+        if self.spare.len() < SPARE_BUFFERS_MAX && buffer.capacity() <= SPARE_BYTES_MAX {
+            buffer.clear();
+            self.spare.push(buffer);
+        }
     }
 }
 
@@ -324,14 +363,34 @@ impl<P> Held<P> {
         lines.truncate(blank);
     }
 
+    fn finish(self, source: &Source, output: &mut Output<'_>) {
+        self.pass(source, output);
+        output.parser.reuse(self.text.lines);
+    }
+
     fn pass(&self, source: &Source, output: &mut Output<'_>) {
+        output.previous.passed[self.text.envelope.as_ref().map_or(0, |envelope| envelope.stream)] = self.end;
+        if is_otlp(self.text.lines.as_bytes()) && output.parser.reads_json() && !source.is_single {
+            if let Some(records) = otlp::records(&self.text.lines, self.text.runtime_time().unwrap_or(output.now)) {
+                output.parser.counts.lossy += u64::from(self.text.is_lossy);
+                return records.into_iter().for_each(|record| self.pass_one(Some(record), source, output));
+            }
+            output.parser.more.invalid_otlp += 1;
+        }
+        self.pass_one(None, source, output);
+    }
+
+    /// Passes on its message, or one `record` of those in it, unless that is to be skipped.
+    #[inline]
+    fn pass_one(&self, record: Option<Record>, source: &Source, output: &mut Output<'_>) {
         let Output { parser, previous, now, each } = output;
-        previous.passed[self.text.envelope.as_ref().map_or(0, |envelope| envelope.stream)] = self.end;
-        let Some(skip) = previous.skipped.filter(|skip| self.first_end <= skip.until) else {
-            return each(parser.parse(&self.text, source, previous, *now));
+        let skipped = previous.skipped.filter(|skip| self.first_end <= skip.until).map(|skip| (skip, parser.tally()));
+        let parsed = match record {
+            Some(record) => parser.adopt(record, &self.text, source, *now),
+            None => parser.parse(&self.text, source, previous, *now),
         };
-        let before = parser.tally();
-        match parser.parse(&self.text, source, previous, *now) {
+        let Some((skip, before)) = skipped else { return each(parsed) };
+        match parsed {
             Parsed::Text(record) | Parsed::Json(record, _) if record.timestamp < skip.before => parser.reset_to(before),
             Parsed::Statistic(_) if *now < skip.before => parser.reset_to(before),
             parsed => each(parsed),

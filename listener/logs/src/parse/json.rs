@@ -2,8 +2,13 @@
 use crate::record::Fields;
 use jiter::{Jiter, Peek};
 use metlog_formats::metlog_json::{DEPTH_MAX, FIELDS_MAX, PATH_BYTES_MAX, without_lone_surrogates};
-use serde_json::Value;
+use std::cell::Cell;
 use std::fmt::Write;
+
+thread_local! {
+    /// Where strings with escapes are decoded.
+    static TAPE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Replaces `fields` with the members of an object; `None` if the text is anything else. `path` is scratch space.
 pub fn flatten(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
@@ -14,9 +19,11 @@ fn flatten_valid(text: &str, path: &mut String, fields: &mut Fields) -> Option<(
     let mut attempt = |depth| {
         path.clear();
         fields.clear();
-        let mut reading = Reading { text, jiter: Jiter::new(text.as_bytes()).with_allow_inf_nan(), path, fields };
+        let jiter = Jiter::with_tape(text.as_bytes(), TAPE.take()).with_allow_inf_nan();
+        let mut reading = Reading { text, jiter, path, fields };
         let first = reading.jiter.next_object().ok()?.map(|key| reading.path.push_str(key));
         let read = reading.members(first.is_some(), 0, depth).and_then(|()| reading.jiter.finish().ok());
+        TAPE.set(reading.jiter.into_tape());
         Some((read, reading.fields.len() > FIELDS_MAX))
     };
     match attempt(DEPTH_MAX)? {
@@ -93,8 +100,11 @@ impl Reading<'_, '_> {
     }
 }
 
-/// The fields as an object of strings.
-pub fn object(fields: &Fields) -> String {
-    let member = |(key, value): (&str, &str)| format!("{}:{}", Value::from(key), Value::from(value));
-    format!("{{{}}}", Vec::from_iter(fields.iter().map(member)).join(","))
+/// Replaces `text` with the fields as an object of strings.
+pub fn write_object(fields: &Fields, text: &mut String) {
+    let mut bytes = std::mem::take(text).into_bytes();
+    bytes.clear();
+    // Strings always serialize, to UTF-8.
+    let _ = serde::Serializer::collect_map(&mut serde_json::Serializer::new(&mut bytes), fields.iter());
+    *text = String::from_utf8(bytes).unwrap_or_default();
 }

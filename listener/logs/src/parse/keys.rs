@@ -1,5 +1,6 @@
 //! The keys or columns that a user has named for the time, the severity and the text.
 use super::columns::Column;
+use super::severity::Scale;
 use crate::record::Fields;
 
 /// Where a structured line has its columns: keys of JSON or logfmt, with dots for nested ones, or names in a table's
@@ -13,12 +14,14 @@ pub struct Keys {
     pub severity: Option<String>,
     /// That of the text, which becomes the payload.
     pub message: Option<String>,
+    /// What the severity means if it is a number.
+    pub severity_scale: Option<Scale>,
 }
 
 impl Keys {
     /// Takes them from settings, by the names `time_key`, `severity_key` and `message_key`.
     pub fn from_settings(mut get: impl FnMut(&'static str) -> Option<String>) -> Keys {
-        Keys { time: get("time_key"), severity: get("severity_key"), message: get("message_key") }
+        Keys { time: get("time_key"), severity: get("severity_key"), message: get("message_key"), severity_scale: None }
     }
 
     /// Those that are named, each with its column.
@@ -32,13 +35,18 @@ impl Keys {
     }
 
     /// The column of a key, and its rank. A line that has a named key has no `usual` one for that column.
+    #[inline]
     pub(super) fn choose(&self, key: &str, fields: &Fields, usual: Option<(Column, u8)>) -> Option<(Column, u8)> {
+        if self.time.is_none() && self.severity.is_none() && self.message.is_none() {
+            return usual;
+        }
         let is_taken = |column: Column| self.named().any(|(key, named)| named == column && fields.get(key).is_some());
         self.column_of(key).map(|column| (column, 0)).or(usual.filter(|(column, _)| !is_taken(*column)))
     }
 
     /// True if a text may be JSON that has one of them.
     pub(super) fn may_be_in(&self, text: &str) -> bool {
-        self.named().any(|(key, _)| text.contains(&format!("{}\"", key.rsplit('.').next().unwrap_or(key))))
+        let has = |name: &str| text.match_indices(name).any(|(at, _)| text[at + name.len()..].starts_with('"'));
+        self.named().any(|(key, _)| has(key.rsplit('.').next().unwrap_or(key)))
     }
 }

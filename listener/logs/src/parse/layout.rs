@@ -3,9 +3,8 @@ use Part::*;
 use metlog_model::wire::Severity;
 
 /// A way to start a line.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub struct Layout {
-    #[cfg_attr(not(test), expect(dead_code, reason = "tests and debug output name the layout"))]
     pub name: &'static str,
     pub parts: &'static [Part],
     pub sequel: Sequel,
@@ -23,7 +22,7 @@ pub enum Sequel {
 }
 
 /// A part of a layout. It takes what it can, and gives nothing back.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Part {
     /// Exactly this.
     Text(&'static str),
@@ -31,6 +30,8 @@ pub enum Part {
     Space,
     /// Any spaces and punctuation between columns, and any groups in brackets that are no time.
     Gap,
+    /// The end of the line.
+    End,
     /// One or more digits.
     Number,
     /// Anything up to white space.
@@ -90,6 +91,9 @@ const fn layout(name: &'static str, sequel: Sequel, parts: &'static [Part]) -> L
     Layout { name, parts, sequel }
 }
 
+/// That of a line whose time is where its file's plan says.
+pub static PLACED: Layout = layout("planned", Sequel::Unknown, &[]);
+
 /// The first that matches wins.
 #[rustfmt::skip]
 pub static LAYOUTS: [Layout; 30] = [
@@ -105,8 +109,7 @@ pub static LAYOUTS: [Layout; 30] = [
     layout("PostgreSQL",        Sequel::Joined,  &[Time, PostgresLevel]),
     layout("time and severity as a word", Sequel::Unknown, &[Time, Gap, LevelAsWord]),
     layout("time, names and severity", Sequel::Unknown, &[Time, LevelAfterColumns(3)]),
-    layout("Telegraf",          Sequel::Unknown, &[Time, Space, LETTER, Text("! ")]),
-    layout("Gitea",             Sequel::Unknown, &[Time, Space, Word, Text(" ["), LETTER, Text("] ")]),
+    layout("time on its own line", Sequel::Joined, &[Time, End]),
     layout("time",              Sequel::Unknown, &[Time]),
     layout("MySQL's slow query", Sequel::Joined, &[Text(SLOW_QUERY_TIME), Time]),
     layout("MySQL's next slow query", Sequel::Joined, &[Text(SLOW_QUERY_USER)]),
@@ -123,4 +126,5 @@ pub static LAYOUTS: [Layout; 30] = [
     layout("severity",          Sequel::Unknown, &[Level]),
     layout("Rails",             Sequel::Apart,   &[Gap, Text("Started "), Word, Space, Word, Text(" for "), Word, Text(" at "), Time]),
     layout("source, time and severity", Sequel::Unknown, &[Word, Gap, Time, LevelAfterColumns(1)]),
+    layout("Redis with brackets", Sequel::Joined, &[Text("["), Number, Word, Space, Time, Space, REDIS]),
 ];

@@ -1,6 +1,6 @@
 //! Makes messages of lines. A [`Joiner`] decides which lines belong together, and a [`Parser`] reads the first of them:
 //! as Metlog JSON, by a pattern, as a row of a table, or in one of the [`Format`]s. No line is rejected: what cannot
-//! be read is counted.
+//! be read is counted. What no line can say by itself comes from its file's `plan`.
 mod access;
 pub(crate) mod columns;
 mod compose;
@@ -14,9 +14,12 @@ mod layout;
 mod logfmt;
 mod metlog;
 mod options;
+mod otlp;
+mod plan;
 mod read;
 pub(crate) mod severity;
 mod shared;
+mod survey;
 mod syslog;
 mod table;
 #[cfg(test)]
@@ -30,9 +33,13 @@ pub(crate) use head::without_colours;
 pub(crate) use join::{Joiner, Settled};
 pub use keys::Keys;
 pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
+pub(crate) use plan::Plan;
+pub use severity::{Scale, UnknownScale};
+pub(crate) use survey::{Sample, Survey};
 pub use time::{Time, TimeReader, UnknownZone, Zone, since_1970};
 
 use crate::docker;
+use crate::lines::LINE_BYTES_MAX;
 use crate::record::{Fields, RECORD_BYTES_MAX, Record};
 use compose::Prefix;
 use container::Envelope;
@@ -44,6 +51,7 @@ use regex::Regex;
 use serde::{Deserialize, Serialize};
 use shared::{Given, Shared};
 use std::path::Path;
+use time::{Moment, Stamp};
 
 /// What a line inherits from those before it in its file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,7 +121,7 @@ pub(crate) struct Output<'o> {
 }
 
 /// What a log's path says about its lines.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Source {
     name: String,
     /// Set if messages are to carry it.
@@ -124,6 +132,9 @@ pub(crate) struct Source {
     service: Option<String>,
     /// What its latest header says.
     table: Option<table::Table>,
+    plan: Plan,
+    /// Each line comes by itself, so that none is a header, shows the layout of others, or has several messages.
+    pub is_single: bool,
 }
 
 impl Source {
@@ -137,12 +148,20 @@ impl Source {
 
     fn of(path: &Path) -> Source {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Source { name, path: None, fields: container::kubernetes_fields(path), service: None, table: None }
+        Source {
+            name,
+            path: None,
+            fields: container::kubernetes_fields(path),
+            service: None,
+            table: None,
+            plan: Plan::default(),
+            is_single: false,
+        }
     }
 }
 
 /// Lines that belong together.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 struct Text {
     lines: String,
     /// That of the first line, if a joiner has looked for it and found one.
@@ -172,11 +191,11 @@ impl Text {
 }
 
 /// The time and severity that a line states.
-type Stated = (Option<Time>, Option<u8>);
+type Stated = (Option<Stamp>, Option<u8>);
 
 /// The circumstances of a line.
 #[derive(Clone, Copy)]
-struct Context {
+struct Context<'p> {
     now: i64,
     /// The time of the line before.
     before: Option<i64>,
@@ -189,6 +208,15 @@ struct Context {
     has_layout: bool,
     /// Nothing has named the logger better than the line itself can.
     takes_logger: bool,
+    plan: &'p Plan,
+}
+
+impl Context<'_> {
+    fn moment(self) -> Moment {
+        // A runtime's time is better than one without a zone.
+        let better = self.is_in_container.then_some(self.now);
+        Moment { previous: self.before, better, order: self.plan.order.map(|it| it.value), ..Moment::new(self.now) }
+    }
 }
 
 /// Turns lines into messages.
@@ -209,6 +237,13 @@ pub struct Parser {
     pub(crate) is_local: bool,
     shared: Shared,
     scratch: String,
+    groups: access::patterns::Groups,
+    /// The buffers of lines that were passed on, for the next ones.
+    spare: Vec<String>,
+    /// The level of the last line, if it was a number.
+    number: Option<columns::Numbered>,
+    /// Set while a sample is read.
+    observed: Option<Vec<read::Observed>>,
     more: MoreCounts,
     /// What users call the format of the last message.
     format_name: &'static str,
@@ -244,6 +279,10 @@ impl Parser {
             is_local: false,
             shared: Shared::default(),
             scratch: String::new(),
+            groups: Default::default(),
+            spare: Vec::new(),
+            number: None,
+            observed: None,
             more: MoreCounts::default(),
             format_name: "",
             needs_colours_removed: false,
@@ -252,6 +291,13 @@ impl Parser {
             counts: Counts::default(),
             suggestion: None,
         }
+    }
+
+    /// One that reads lines in the same way, and has counted nothing.
+    fn with_same_settings(&self) -> Parser {
+        let multiline = Some(self.multiline.clone());
+        let options = Options { format: self.format, multiline, pattern: self.pattern.clone(), ..Options::default() };
+        Parser { keys: self.keys.clone(), times: self.times.clone(), ..Parser::new(options) }
     }
 
     /// Gives its messages the field `service.name`, unless they have it or are Metlog JSON that names its logger.
@@ -330,7 +376,6 @@ impl Parser {
         self.counts.truncated += u64::from(text.is_truncated);
         self.counts.carriage_returns += u64::from(memchr::memchr(b'\r', text.lines.as_bytes()).is_some());
         let trimmed = text.lines.trim_ascii_end();
-        let envelope = text.envelope.as_ref();
         let written_at = text.runtime_time().unwrap_or(now);
         let kind = match trimmed.starts_with('{') && self.keys.may_be_in(trimmed) {
             true => None,
@@ -345,6 +390,26 @@ impl Parser {
                 self.read(text, source, previous, written_at);
             }
         }
+        self.complete(kind, text, source, now)
+    }
+
+    /// Passes on one of the records in a line of OTLP.
+    fn adopt<'p>(&'p mut self, record: Record, text: &'p Text, source: &Source, now: i64) -> Parsed<'p> {
+        self.record = record;
+        self.counts.texts += 1;
+        self.format_name = "OTLP";
+        let named = self.logger.as_deref().or(Some(source.name.as_str()).filter(|_| self.record.logger.is_empty()));
+        if let Some(logger) = named {
+            short(logger).clone_into(&mut self.record.logger);
+        }
+        self.assign_to(text.container(source));
+        self.complete(None, text, source, now)
+    }
+
+    /// Counts the record, and adds what its source says. `kind` is set for Metlog JSON.
+    fn complete<'p>(&'p mut self, kind: Option<Kind>, text: &'p Text, source: &Source, now: i64) -> Parsed<'p> {
+        let trimmed = text.lines.trim_ascii_end();
+        let envelope = text.envelope.as_ref();
         let record = &mut self.record;
         if kind == Some(Kind::Statistic) {
             self.seen.add(self.format_name, None);
@@ -358,6 +423,11 @@ impl Parser {
             record.fields.clear();
             record.tokens.clear();
             record.payload.clone_from(&text.lines);
+            // Decoding at most triples a line, so this is a batch of OTLP that was not read as one.
+            if record.payload.len() > 3 * LINE_BYTES_MAX {
+                record.payload.truncate(text.lines.floor_char_boundary(LINE_BYTES_MAX));
+                self.counts.truncated += u64::from(!text.is_truncated);
+            }
         }
         let is_verbatim = self.format == Format::Lines;
         let mut keeps_origin = kind == Some(Kind::Message);

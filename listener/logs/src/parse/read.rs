@@ -1,16 +1,19 @@
 //! Fills a parser's record from text that is not Metlog JSON: by a pattern, in a format, or as it is.
 mod inner;
+mod keyed;
+mod observed;
 
 pub use inner::Inner;
+pub use observed::{Keyed, Observed};
 
 use super::access::{self, combined, patterns};
 use super::head::{Head, Shown, without_colours};
 use super::options::{Format, Multiline};
 use super::table::Table;
-use super::time::Time;
+use super::time::{Moment, Stamp};
 use super::{Context, Dated, Parser, Previous, Source, Stated, Text, has_names, short, split_first};
 use super::{columns, container, json, logfmt, severity, syslog, trace};
-use crate::record::Fields;
+use inner::Outer;
 use metlog_model::wire::Severity;
 use std::borrow::Cow;
 
@@ -27,9 +30,10 @@ impl Parser {
         let takes_logger = self.logger.is_none() && container.is_none();
         let before = previous.timestamp;
         let shown = previous.shown;
-        let has_layout = text.head.is_some();
+        let has_layout = text.head.is_some_and(|head| !head.is_placed());
+        let plan = &source.plan;
         let is_dated = is_in_container || self.is_dated;
-        let context = Context { now, before, is_in_container, is_dated, shown, has_layout, takes_logger };
+        let context = Context { now, before, is_in_container, is_dated, shown, has_layout, takes_logger, plan };
         if self.is_verbatim() && self.counts.texts <= EXAMINED_LINES && self.suggestion.is_none() {
             self.suggestion = self.suggest(&text.lines, context);
         }
@@ -39,7 +43,10 @@ impl Parser {
         let record = &mut self.record;
         short(&self.r#type).clone_into(&mut record.r#type);
         short(self.logger.as_deref().or(container).unwrap_or(&source.name)).clone_into(&mut record.logger);
-        record.hostname = None;
+        // An empty name stands for none while the line is read, so that its buffer is kept.
+        record.hostname.iter_mut().for_each(String::clear);
+        self.number = None;
+        self.observed.iter_mut().for_each(|all| all.push(Observed::default()));
         record.pid = None;
         record.env_version = None;
         record.tokens.clear();
@@ -53,8 +60,30 @@ impl Parser {
             Some(stated)
         });
         // The joiner does not look for the heads of rows.
-        let head = if table.is_some() && stated.is_none() { Head::of(&text.lines, &self.times) } else { text.head };
+        let head = if table.is_some() && stated.is_none() {
+            Head::with_places(&text.lines, &self.times, &context.plan.places)
+        } else {
+            text.head
+        };
         let (time, severity) = stated.unwrap_or_else(|| self.read_plain(text, head, previous, context));
+        // Pairs may have their time within a value, as those of auditd do.
+        let placed = head.filter(|head| head.is_placed() && stated.is_some());
+        let time = time.or_else(|| self.time_in_head(placed?, &text.lines, context));
+        self.record.hostname.take_if(|name| name.is_empty());
+        self.count_guesses(time, context);
+        if let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) {
+            let is_own = stated.is_some() || head.is_some();
+            *observed = Observed {
+                line: text.first_line().to_owned(),
+                head,
+                format: self.format_name,
+                time: time.filter(|_| is_own),
+                severity: severity.filter(|_| is_own),
+                number: self.number,
+                is_in_container,
+                keyed: observed.keyed.take(),
+            };
+        }
         let timestamp = time.map(|time| time.micros);
         if stated.is_some() {
             *previous = Previous { timestamp, severity, in_stack_trace: false, ..*previous };
@@ -65,9 +94,12 @@ impl Parser {
             let is_invalid = std::mem::replace(&mut self.counts.without_time, invalid_times) > invalid_times;
             *if is_invalid { &mut self.more.misdated } else { &mut self.more.inherited } += 1;
         }
+        let is_banner = timestamp.is_none() && !is_dated && previous.dated.is_none();
+        let first_time = plan.first_time.filter(|_| is_banner && self.counts.without_time == invalid_times);
+        self.more.banners += u64::from(first_time.is_some());
         previous.dated = timestamp.map(|time| Dated { time, read_at: now }).or(previous.dated);
         self.is_local = time.is_some_and(|time| time.is_local);
-        self.record.timestamp = timestamp.or(inherited.map(|dated| dated.time)).unwrap_or(now);
+        self.record.timestamp = timestamp.or(inherited.map(|dated| dated.time)).or(first_time).unwrap_or(now);
         self.record.severity = severity.unwrap_or(Severity::default().number());
         // The codes would split the words that people search for.
         if self.needs_colours_removed {
@@ -78,14 +110,50 @@ impl Parser {
         }
     }
 
+    /// Counts a line whose date or level could be meant otherwise.
+    fn count_guesses(&mut self, time: Option<Stamp>, context: Context<'_>) {
+        let plan = context.plan;
+        if let Some((date, _)) = time.and_then(|time| time.unordered) {
+            let is_known = plan.order.is_some_and(|order| !order.is_guess && date.read(order.value).is_some());
+            self.more.doubtful_orders += u64::from(!is_known && date.certain().is_none());
+        }
+        if let Some(number) = self.number.filter(|number| number.is_open) {
+            let is_known = number.scale.is_some() && plan.scale.is_some_and(|scale| !scale.is_guess);
+            self.more.doubtful_scales += u64::from(!is_known);
+        }
+    }
+
+    /// Reads the line within the record's payload.
+    fn unpack(&mut self, outer: Outer, context: Context<'_>) -> Stated {
+        let found = self.inner.unpack(&mut self.record, outer, &self.keys, &self.times, context);
+        self.number = found.number.or(self.number);
+        (found.time, found.severity)
+    }
+
+    fn time_in_head(&mut self, head: Head, lines: &str, context: Context<'_>) -> Option<Stamp> {
+        // A runtime's time is better than one that may lack its zone.
+        (!context.is_in_container).then_some(())?;
+        let moment = Moment { order: context.moment().order.or(head.usual_order()), ..context.moment() };
+        let read_time = |time: &str| self.times.stamp(time, moment);
+        let is_number = |time: &str| head.is_placed() && time.bytes().all(|byte| byte.is_ascii_digit());
+        let (time, is_number) = head.read_time(lines, |time| (read_time(time), is_number(time)))?;
+        self.counts.without_time += u64::from(time.is_none());
+        self.more.doubtful_times += u64::from(is_number);
+        if let Some(local) = time.filter(|time| time.is_local) {
+            let with_offset = head.time_with_doubtful_offset(lines).and_then(|time| read_time(&time));
+            self.more.doubtful_offsets += u64::from(with_offset.is_some_and(|other| other.micros != local.micros));
+        }
+        time
+    }
+
     /// Keeps what a line says from replacing the logger and the host of its container.
-    fn assign_to(&mut self, container: Option<&str>) {
+    pub(super) fn assign_to(&mut self, container: Option<&str>) {
         if let Some(container) = container {
             self.record.assign(short(self.logger.as_deref().unwrap_or(container)), None);
         }
     }
 
-    fn suggest(&mut self, line: &str, context: Context) -> Option<Format> {
+    fn suggest(&mut self, line: &str, context: Context<'_>) -> Option<Format> {
         let mut copy = crate::lines::Line { text: line.to_owned(), ..Default::default() };
         if container::unwrap(&mut copy, Format::Auto, &mut self.scratch, &mut self.record.fields).is_some() {
             return Some(if line.starts_with('{') { Format::Docker } else { Format::Cri });
@@ -103,7 +171,7 @@ impl Parser {
         lines: &str,
         table: Option<&Table>,
         container: Option<&str>,
-        context: Context,
+        context: Context<'_>,
     ) -> Option<Stated> {
         let pattern = self.pattern.take()?;
         let stated = self.read_groups(&pattern, format, lines, table, container, context);
@@ -118,7 +186,7 @@ impl Parser {
         lines: &str,
         table: Option<&Table>,
         container: Option<&str>,
-        context: Context,
+        context: Context<'_>,
     ) -> Option<Stated> {
         // The further lines of a row are within its cells, and no sequel of its text.
         let (first, rest) = if table.is_some() { (lines, "") } else { split_first(lines) };
@@ -145,7 +213,10 @@ impl Parser {
         let (mut time, mut severity) = structured.unwrap_or_default();
         let payload = groups.name("payload").map(|found| found.as_str());
         if let Some(payload) = payload.or(structured.is_none().then_some(line)) {
-            let is_whole_row = of_row.is_some() && record.payload == json::object(&record.fields);
+            if of_row.is_some() {
+                json::write_object(&record.fields, &mut self.scratch);
+            }
+            let is_whole_row = of_row.is_some() && record.payload == self.scratch;
             if structured.is_some() && !is_whole_row && record.payload != lines && record.payload != payload {
                 record.fields.push("message", &record.payload);
             }
@@ -157,15 +228,17 @@ impl Parser {
             match name {
                 "payload" => (),
                 "time" => {
-                    let read = |text: &str| self.times.read(text, context.now, context.before);
-                    // Spark's dates can be read only with the century that its layout adds.
-                    let with_century = |own: &str| read(own).filter(|_| own.strip_prefix("20") == Some(value));
-                    let by_layout = || Head::of(lines, &self.times)?.read_time(lines, with_century)?;
-                    time = read(value).or_else(by_layout).or(time);
+                    let moment = Moment { better: None, ..context.moment() };
+                    let by_layout = || {
+                        let order = Head::of(lines, &self.times)?.usual_order();
+                        self.times.stamp(value, Moment { order, ..moment })
+                    };
+                    time = self.times.stamp(value, moment).or_else(by_layout).or(time);
                     self.counts.without_time = counts.without_time + u64::from(time.is_none());
                 }
                 "severity" => {
-                    severity = severity::read(value).map(Severity::number).or(severity);
+                    let scaled = || self.keys.severity_scale?.read(value.trim().parse().ok()?);
+                    severity = scaled().or_else(|| severity::read(value)).map(Severity::number).or(severity);
                     self.counts.without_severity = counts.without_severity + u64::from(severity.is_none());
                 }
                 "type" => short(value).clone_into(&mut record.r#type),
@@ -176,36 +249,13 @@ impl Parser {
                 field => record.fields.push_preferred(field, value),
             }
         }
+        if payload.is_some() && severity.is_none() && format != Format::Lines {
+            severity = self.unpack(Outer::Dated, context).1;
+        }
         Some((time, severity))
     }
 
-    /// Moves the record's fields into its columns.
-    fn extract(&mut self, table: Option<&Table>, context: Context) -> columns::ColumnValues {
-        let Parser { record, times, counts, keys, more, .. } = self;
-        // A runtime's time is better than one without a zone.
-        let runtime = context.is_in_container.then_some(context.now);
-        let read = |text: &str| times.read_or(text, context.now, context.before, runtime);
-        // The times of a W3C log are in UTC wherever it was written.
-        let in_utc = |text: &str| table.filter(|table| table.is_w3c).and_then(|_| read(&format!("{text}Z")));
-        let read_time = |text: &str| in_utc(text).or_else(|| read(text));
-        let line = columns::Line {
-            takes_logger: context.takes_logger,
-            passed_at: context.is_dated.then_some(context.now),
-            is_row: table.is_some(),
-            is_of_pino: columns::is_of_pino(&record.fields),
-        };
-        let column_of = |key: &str, fields: &Fields| {
-            let usual = table.and_then(|table| table.column_of(key)).or_else(|| line.column_of(key, fields));
-            keys.choose(key, fields, usual)
-        };
-        more.keyless += u64::from(keys.named().any(|(key, _)| record.fields.get(key).is_none()));
-        let found = columns::extract(record, line, column_of, read_time, counts);
-        more.doubtful_scales += u64::from(found.has_doubtful_scale);
-        access::complete(&mut record.fields);
-        found
-    }
-
-    fn read_row(&mut self, table: &Table, lines: &str, context: Context) -> Option<Stated> {
+    fn read_row(&mut self, table: &Table, lines: &str, context: Context<'_>) -> Option<Stated> {
         if table.read(lines, &mut self.record.fields).is_none() {
             self.more.misfits += 1;
             return None;
@@ -215,21 +265,24 @@ impl Parser {
         self.needs_colours_removed = false;
         let found = self.extract(Some(table), context);
         let record = &mut self.record;
-        let request = table.is_w3c.then(|| access::complete_w3c(&mut record.fields)).flatten();
-        if !found.has_message {
+        let request = if table.is_w3c { access::complete_w3c(&mut record.fields, &mut self.scratch) } else { None };
+        match request {
+            _ if found.has_message => (),
+            Some(request) => request.clone_into(&mut record.payload),
             // Unlike the line, JSON is the same for any separator, and privacy rules for fields reach into it.
-            record.payload = request.unwrap_or_else(|| json::object(&record.fields));
+            None => json::write_object(&record.fields, &mut record.payload),
         }
-        let of_cell = || found.has_message.then(|| self.inner.severity(&record.payload, &self.keys, &self.times))?;
-        Some((found.time, found.severity.or_else(of_cell)))
+        Some((found.time, found.severity))
     }
 
-    fn read_json(&mut self, lines: &str, context: Context) -> Option<Stated> {
+    fn read_json(&mut self, lines: &str, context: Context<'_>) -> Option<Stated> {
         lines.trim_ascii_start().starts_with('{').then_some(())?;
         // An object may span the lines, or be the first of them.
-        let (first, rest) = split_first(lines);
         let mut as_json = |text: &str| json::flatten(text, &mut self.scratch, &mut self.record.fields);
-        let rest = as_json(lines).map(|()| "").or_else(|| as_json(first).map(|()| rest))?;
+        let rest = as_json(lines).map(|()| "").or_else(|| {
+            let (first, rest) = split_first(lines);
+            as_json(first).map(|()| rest)
+        })?;
         let found = self.extract(None, context);
         match found.has_message {
             true => self.record.payload.push_str(rest),
@@ -245,15 +298,14 @@ impl Parser {
         &mut self,
         format: Format,
         lines: &str,
-        context: Context,
+        context: Context<'_>,
         shown: &mut Shown,
     ) -> Option<(Format, Stated)> {
         if let Some(stated) = format.allows(Format::Json).then(|| self.read_json(lines, context)).flatten() {
             return Some((Format::Json, stated));
         }
-        let Parser { record, scratch, times, counts, keys, inner, format_name, .. } = self;
-        let runtime = context.is_in_container.then_some(context.now);
-        let read_time = |text: &str| times.read_or(text, context.now, context.before, runtime);
+        let Parser { record, scratch, times, counts, keys, groups, format_name, .. } = self;
+        let read_time = |text: &str| times.stamp(text, context.moment());
         let (first, rest) = split_first(lines);
         record.fields.clear();
         if format.allows(Format::Combined)
@@ -273,17 +325,18 @@ impl Parser {
         {
             *shown = layout;
             // HAProxy usually logs through syslog.
-            patterns::read(&record.payload, &mut record.fields);
-            let stated = (time, priority.or_else(|| inner.unpack(record, keys, times)));
-            record.payload.push_str(rest);
+            patterns::read(&record.payload, groups, &mut record.fields);
             *format_name = "syslog";
-            return Some((Format::Syslog, stated));
+            let inner = self.unpack(Outer::Dated, context).1;
+            self.record.payload.push_str(rest);
+            // Whatever passes on a program's output gives all of it one of these.
+            let is_default = |it: &u8| [Severity::NOTICE, Severity::INFORMATIONAL].map(Severity::number).contains(it);
+            return Some((Format::Syslog, (time, priority.filter(|it| !is_default(it)).or(inner).or(priority))));
         }
         if format.allows(Format::Combined)
-            && let Some(matched) = patterns::read(&without_colours(lines), &mut record.fields)
+            && let Some(matched) = patterns::read(&without_colours(lines), groups, &mut record.fields)
         {
-            let read_stated =
-                |time: &str| if matched.is_utc { read_time(&format!("{time}Z")) } else { read_time(time) };
+            let read_stated = |time: &str| times.stamp(time, Moment { is_utc: matched.is_utc, ..context.moment() });
             let stated = matched.time.and_then(read_stated);
             let time = stated.filter(|time| !time.is_local).or_else(|| read_time(matched.epoch?)).or(stated);
             counts.without_time += u64::from(matched.time.is_some() && time.is_none());
@@ -308,7 +361,7 @@ impl Parser {
     }
 
     /// Keeps the lines whole. They state a time and severity at their start, or inherit them.
-    fn read_plain(&mut self, text: &Text, head: Option<Head>, previous: &mut Previous, context: Context) -> Stated {
+    fn read_plain(&mut self, text: &Text, head: Option<Head>, previous: &mut Previous, context: Context<'_>) -> Stated {
         self.format_name = "text";
         self.record.fields.clear();
         self.record.payload.clone_from(&text.lines);
@@ -321,38 +374,27 @@ impl Parser {
         let has_more_lines = text.lines.contains('\n');
         // A layout may span two lines.
         let is_open = has_more_lines && head.is_some_and(|head| head.severity.is_none());
-        let head = if is_open { Head::of(&text.lines, &self.times) } else { head };
+        let head = if is_open { Head::with_places(&text.lines, &self.times, &context.plan.places) } else { head };
         let head = head.filter(|_| self.format != Format::Lines);
         let is_message = head.is_some();
         let severity = head.and_then(|head| previous.shown.severity(&head));
         previous.in_stack_trace = !is_message && (previous.in_stack_trace || trace::is_part(first));
         let is_expected = context.is_in_container || matches!(self.format, Format::Auto | Format::Lines);
         self.counts.unparsed += u64::from(!is_expected && !previous.in_stack_trace && !first.is_empty());
-        // A runtime's time is better than one that may lack its zone.
-        let read_time = |time: &str| self.times.read(time, context.now, context.before);
-        let time = head.filter(|_| !context.is_in_container).and_then(|head| head.read_time(&text.lines, read_time));
-        self.counts.without_time += u64::from(matches!(time, Some(None)));
-        let time = time.flatten();
-        if let Some((head, local)) = head.zip(time.filter(|time| time.is_local)) {
-            let with_offset = head.time_with_doubtful_offset(&text.lines).and_then(|time| read_time(&time));
-            self.more.doubtful_offsets += u64::from(with_offset.is_some_and(|other| other.micros != local.micros));
-            let other_order = head.time_with_day_first(&text.lines).and_then(|time| read_time(&time));
-            let likelier = local.micros + 1..=self.times.latest(context.now);
-            self.more.doubtful_orders += u64::from(other_order.is_some_and(|other| likelier.contains(&other.micros)));
-        }
-        let inherited = previous.timestamp.map(|micros| Time { micros, is_local: false });
+        let time = head.and_then(|head| self.time_in_head(head, &text.lines, context));
+        let inherited = previous.timestamp.map(Stamp::new);
         let inherited = inherited.filter(|_| !is_message && !context.is_in_container);
         if is_message {
             previous.timestamp = time.map(|time| time.micros);
             // Go's `log`, and many a script, write no level even for a panic.
             let implied = || trace::has_stack_trace(split_first(&text.lines).1).then_some(Severity::ERROR);
             // `kubectl logs --timestamps` puts its time before a program's whole line.
-            let inner = || {
-                let (time, line) = text.lines.split_once(' ')?;
-                (time.ends_with('Z')).then(|| self.inner.severity(line, &self.keys, &self.times))?
-            };
-            previous.severity =
-                severity.map(Severity::number).or_else(inner).or_else(|| implied().map(Severity::number));
+            let rest = head.and_then(|head| head.after_leading_time(&text.lines));
+            let is_structured =
+                |at: &usize| ["{", "level=", "time=", "ts="].iter().any(|it| text.lines[*at..].starts_with(it));
+            let rest = rest.filter(|at| severity.is_none() || is_structured(at));
+            let inner = rest.and_then(|at| self.unpack(Outer::Text(at), context).1);
+            previous.severity = inner.or_else(|| severity.or_else(implied).map(Severity::number));
         } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
             previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
             previous.in_stack_trace = true;

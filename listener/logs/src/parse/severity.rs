@@ -1,6 +1,8 @@
 //! Severities as logging libraries write them.
 use metlog_model::colours::without_colours;
 use metlog_model::wire::Severity;
+use serde::{Deserialize, Serialize};
+use std::str::FromStr;
 
 /// Names and abbreviations beyond [`Severity::NAMES`].
 const NAMES: [(Severity, &[&str]); 6] = [
@@ -17,6 +19,11 @@ const NAMES: [(Severity, &[&str]); 6] = [
 
 /// Reads a name with any padding, a syslog number (0 to 7), or a number of pino and bunyan (10 to 60).
 pub fn read(text: &str) -> Option<Severity> {
+    match text {
+        "info" | "INFO" => return Some(Severity::INFORMATIONAL),
+        "debug" | "DEBUG" => return Some(Severity::DEBUG),
+        _ => (),
+    }
     // winston colours even the level.
     let text = without_colours(text);
     let text = text.trim();
@@ -43,18 +50,30 @@ fn of_name(text: &str) -> Option<Severity> {
 /// Like [`read`], where the text is known to be a severity: also the names that are ordinary words elsewhere.
 pub fn of_field(text: &str) -> Option<Severity> {
     read(text).or_else(|| match text.trim_end_matches(|c: char| c.is_ascii_digit()) {
-        "LOG" | "http" | "SUCCESS" => Some(Severity::INFORMATIONAL),
+        "LOG" | "log" | "http" | "SUCCESS" | "success" | "Note" | "NOTE" => Some(Severity::INFORMATIONAL),
         // PostgreSQL and MongoDB number their levels for debugging.
         "DEBUG" | "D" => Some(Severity::DEBUG),
         _ => None,
     })
 }
 
-/// Like [`of_field`], for pino, whose custom levels may lie above its `fatal`, 60. Other loggers count in hundreds, so
-/// such a number is believed only in a line that also has pino's `pid`.
-pub fn of_pino(text: &str, has_pid: bool) -> Option<Severity> {
-    let is_above_fatal = text.parse::<u32>().is_ok_and(|level| level > 60 && (level < 100 || has_pid));
-    if is_above_fatal { Some(Severity::CRITICAL) } else { of_field(text) }
+/// A name or a letter, in a place or key where the other lines have their levels.
+pub fn from_word(text: &str) -> Option<Severity> {
+    match text {
+        "T" | "t" => Some(Severity::DEBUG),
+        "N" | "n" => Some(Severity::NOTICE),
+        "http" | "log" | "config" | "exception" | "success" => None,
+        _ => (text.len() <= "informational".len() && text.starts_with(char::is_alphabetic)).then(|| of_field(text))?,
+    }
+}
+
+/// The number in `%LINK-3-UPDOWN:`, which network devices write near the start of a message.
+pub fn from_cisco_tag(line: &str) -> Option<Severity> {
+    let start = memchr::memchr(b'%', &line.as_bytes()[..line.len().min(80)])?;
+    let (tag, _) = line[start + 1..].split_once(':')?;
+    let is_allowed = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || b"_-".contains(&byte);
+    let is_tag = tag.starts_with(char::is_alphabetic) && tag.bytes().all(is_allowed);
+    Severity::new(tag.rsplit('-').nth(1).filter(|number| is_tag && number.len() == 1)?.parse().ok()?)
 }
 
 /// syslog's priority: the name of a severity, or the facility times eight plus its number.
@@ -62,41 +81,84 @@ pub fn of_priority(text: &str) -> Option<Severity> {
     text.trim().parse::<u8>().map_or_else(|_| read(text), |number| Severity::new(number % 8))
 }
 
-/// Nextcloud counts from 0 for debugging to 4 for fatal errors.
-pub fn of_nextcloud(text: &str) -> Option<Severity> {
-    let all = [Severity::DEBUG, Severity::INFORMATIONAL, Severity::WARNING, Severity::ERROR, Severity::CRITICAL];
-    all.get(text.parse::<usize>().ok()?).copied()
+/// What levels mean that are numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Scale {
+    /// From 0 for emergencies to 7 for debugging.
+    Syslog,
+    /// 30 is information, and 50 an error. bunyan has it too.
+    Pino,
+    /// 20 is information, and 40 an error.
+    Python,
+    /// 0 is information, and 8 an error.
+    Slog,
+    /// 0 is information, and 2 an error.
+    Zap,
+    /// 1 is information, and 3 an error. Ruby and Nextcloud have it too.
+    Zerolog,
+    /// 2 is information, and 4 an error.
+    Dotnet,
+    /// 9 is information, and 17 an error.
+    OpenTelemetry,
+    /// 200 is information, and 400 an error.
+    Monolog,
 }
 
-/// Go's slog counts in fours from 0 for information. Its 4 is a warning in syslog too.
-pub fn of_slog(text: &str) -> Option<Severity> {
-    match text {
-        "-8" | "-4" => Some(Severity::DEBUG),
-        "0" => Some(Severity::INFORMATIONAL),
-        "8" => Some(Severity::ERROR),
-        _ => of_field(text),
+impl Scale {
+    const ALL: [(&str, Scale); 9] = [
+        ("syslog", Scale::Syslog),
+        ("pino", Scale::Pino),
+        ("python", Scale::Python),
+        ("slog", Scale::Slog),
+        ("zap", Scale::Zap),
+        ("zerolog", Scale::Zerolog),
+        ("dotnet", Scale::Dotnet),
+        ("opentelemetry", Scale::OpenTelemetry),
+        ("monolog", Scale::Monolog),
+    ];
+
+    /// The numbers at which debug, info, warning, error and critical begin, and the first beyond those. `None` for
+    /// syslog, which counts downwards.
+    fn steps(self) -> Option<[i32; 6]> {
+        Some(match self {
+            Scale::Syslog => return None,
+            // Custom levels may lie above its `fatal`.
+            Scale::Pino => [10, 30, 40, 50, 60, i32::MAX],
+            Scale::Python => [0, 20, 30, 40, 50, 256],
+            Scale::Slog => [-16, 0, 4, 8, 12, 17],
+            Scale::Zap => [-127, 0, 1, 2, 3, 6],
+            Scale::Zerolog => [-1, 1, 2, 3, 4, 6],
+            Scale::Dotnet => [0, 2, 3, 4, 5, 6],
+            Scale::OpenTelemetry => [1, 9, 13, 17, 21, 25],
+            Scale::Monolog => [100, 200, 300, 400, 500, 601],
+        })
+    }
+
+    pub(super) fn read(self, number: i32) -> Option<Severity> {
+        const RISING: [Severity; 5] =
+            [Severity::DEBUG, Severity::INFORMATIONAL, Severity::WARNING, Severity::ERROR, Severity::CRITICAL];
+        let Some(steps) = self.steps() else { return Severity::new(u8::try_from(number).ok()?) };
+        RISING.get(steps.iter().rposition(|step| *step <= number)?).copied()
+    }
+
+    pub(super) fn describe(self) -> String {
+        let name = Scale::ALL.iter().find(|(_, scale)| *scale == self).map_or("", |(name, _)| name);
+        let (info, error) = self.steps().map_or((6, 3), |[_, info, _, error, ..]| (info, error));
+        format!("{name}, where {info} is info and {error} an error")
     }
 }
 
-/// Python counts from 10 for debugging to 50 for critical errors.
-pub fn of_python(text: &str) -> Option<Severity> {
-    Some(match text.parse::<u8>().ok()? {
-        0..20 => Severity::DEBUG,
-        20..30 => Severity::INFORMATIONAL,
-        30..40 => Severity::WARNING,
-        40..50 => Severity::ERROR,
-        50.. => Severity::CRITICAL,
-    })
-}
+/// The name is not that of a [`Scale`].
+#[derive(Debug, thiserror::Error)]
+#[error("expected one of {}", Scale::ALL.map(|(name, _)| name).join(", "))]
+pub struct UnknownScale;
 
-/// OpenTelemetry has four numbers for each of trace, debug, info, warn, error and fatal.
-pub fn of_opentelemetry(text: &str) -> Option<Severity> {
-    match text.parse::<u8>().ok()? {
-        1..=8 => Some(Severity::DEBUG),
-        9..=12 => Some(Severity::INFORMATIONAL),
-        13..=16 => Some(Severity::WARNING),
-        17..=20 => Some(Severity::ERROR),
-        21..=24 => Some(Severity::CRITICAL),
-        _ => None,
+impl FromStr for Scale {
+    type Err = UnknownScale;
+
+    fn from_str(text: &str) -> Result<Scale, UnknownScale> {
+        Scale::ALL.into_iter().find(|(name, _)| *name == text).map(|(_, scale)| scale).ok_or(UnknownScale)
     }
 }

@@ -1,6 +1,6 @@
 //! Reads the lines of a syslog daemon's file, and tells them from a time that is followed by ordinary words.
 use super::head::Shown;
-use super::time::{self, TimeReader};
+use super::time::{self, Stamp, TimeReader};
 use super::{Context, Stated, severity, short};
 use crate::record::Record;
 use metlog_formats::syslog::{self, Line};
@@ -13,7 +13,7 @@ const TAGS: [&str; 7] = ["kernel", "rsyslogd", "syslogd", "sudo", "su", "root", 
 pub fn read(
     line: &str,
     is_certain: bool,
-    context: Context,
+    context: Context<'_>,
     times: &TimeReader,
     record: &mut Record,
 ) -> Option<(Stated, Shown)> {
@@ -23,16 +23,19 @@ pub fn read(
     if !found.application.is_empty() {
         short(found.application).clone_into(&mut record.logger);
     }
-    record.hostname = Some(short(found.hostname).to_owned()).filter(|name| !name.is_empty());
+    short(found.hostname).clone_into(record.hostname.get_or_insert_default());
     record.pid = found.pid();
     found.fields(|key, value| record.fields.push(key, value));
     let stated = found.time.filter(|time| !context.is_in_container || time.utc().is_some());
     let time = stated.and_then(|stated| times.read_syslog(stated, context.now, context.before));
+    let has_year = |word: &str| word.bytes().take_while(u8::is_ascii_digit).count() == 4;
+    let lacks_year = !found.timestamp.split(' ').any(has_year);
+    let time = time.map(|time| Stamp { is_local: time.is_local, lacks_year, ..Stamp::new(time.micros) });
     Some(((time.filter(|it| time::storable(it.micros).is_some()), found.severity().map(Severity::number)), shown))
 }
 
 /// `TIME host tag: text` has the shape of `TIME cache miss: user 7`, so it takes more evidence.
-fn of_daemon(line: &str, found: &Line<'_>, context: Context) -> Option<Shown> {
+fn of_daemon(line: &str, found: &Line<'_>, context: Context<'_>) -> Option<Shown> {
     let has_tag = line.strip_suffix(found.text).is_some_and(|header| header.trim_ascii_end().ends_with(':'));
     if !has_tag || context.is_in_container || !found.hostname.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return None;
@@ -49,7 +52,7 @@ fn of_daemon(line: &str, found: &Line<'_>, context: Context) -> Option<Shown> {
     let host = || Shown::Host(crc32c::crc32c(found.hostname.to_ascii_lowercase().as_bytes()));
     let shown = match context.shown {
         Shown::Syslog => Shown::Syslog,
-        same if same == host() => Shown::Syslog,
+        same @ Shown::Host(_) if same == host() => Shown::Syslog,
         _ if has_pid && (is_traditional || is_precise) => Shown::Syslog,
         Shown::Nothing | Shown::Host(_) if is_known || (is_like_host && (has_daemons_time || has_pid)) => Shown::Syslog,
         Shown::Nothing if has_pid || (is_traditional && has_daemons_time) => host(),

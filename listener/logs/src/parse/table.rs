@@ -19,7 +19,7 @@ const TITLE_CELLS_MAX: usize = 2;
 const EVENT_VIEWER: [&str; 2] = ["Event ID", "Task Category"];
 
 /// The columns of a file.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Table {
     /// The line that names them.
     pub header: String,
@@ -31,7 +31,7 @@ pub struct Table {
 }
 
 /// A column of the table that may be one of the message.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 struct Known {
     at: usize,
     column: Column,

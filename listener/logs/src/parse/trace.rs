@@ -43,7 +43,7 @@ pub enum Guess {
 }
 
 /// What the lines of a record so far lead one to expect.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Trace {
     state: State,
     /// How many lines were joined on a guess.
@@ -158,8 +158,8 @@ impl Trace {
             _ if !first.has_time() || first.sequel() == Sequel::Apart => false,
             Guess::Never => false,
             _ if first.is_at_least(Severity::ERROR) => true,
-            Guess::Cautiously => false,
-            Guess::Always => !self.follows_blank,
+            Guess::Cautiously if !first.head.is_some_and(Head::is_placed) => false,
+            Guess::Cautiously | Guess::Always => !self.follows_blank,
         };
         (is_text && !has_clock(line)).then(|| self.guessed(first))?
     }
@@ -180,6 +180,7 @@ impl Trace {
         let starts_message = match next.head {
             _ if self.state == State::Python => false,
             Some(_) if next.line.len() == text.len() + 1 => true,
+            Some(head) if head.is_placed() => true,
             Some(head) if head.has_time() => is_indented(first.line),
             Some(_) => first.head.is_some() && next.word_end() == first.word_end() && !first.has_time(),
             None => self.state == State::None && is_indented(first.line) && first.head.is_none(),

@@ -1,5 +1,4 @@
 //! Parses one line by itself, as if it were all of a file without a name.
-use crate::lines::Line;
 use crate::parse::{Joiner, Keys, Multiline, Options, Parsed, Parser, Previous, Settled, without_colours};
 use crate::record::Record;
 use std::path::Path;
@@ -29,7 +28,7 @@ impl Single {
     pub fn new(options: Options, keys: Keys) -> Single {
         let mut parser = Parser::new(Options { multiline: Some(Multiline::Off), ..options });
         let mut joiner = Joiner::new(Path::new(""));
-        joiner.is_single = true;
+        joiner.source.is_single = true;
         parser.set_keys(keys);
         Single { parser, joiner }
     }
@@ -47,7 +46,7 @@ impl Single {
             }
         };
         let mut output = self.parser.output(&mut previous, now, &mut each);
-        self.joiner.push(Line { text: text.to_owned(), ..Line::default() }, (), 1, &mut output);
+        self.joiner.push_str(text, (), 1, &mut output);
         self.joiner.flush(Settled::ALL, &mut output);
         std::mem::swap(&mut self.parser.record, record);
         let is_metlog = self.parser.counts.json > metlog_before;

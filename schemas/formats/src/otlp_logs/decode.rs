@@ -6,7 +6,7 @@ use super::nested::{flatten, text};
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_model::span::{Value, hex};
 use metlog_model::streams::StreamId;
-use metlog_wire::Severity;
+use metlog_wire::{Message, Severity};
 use serde_json::Value as Json;
 
 /// The refusal reason for items with invalid protobuf.
@@ -241,6 +241,22 @@ fn severity(number: i32) -> Option<Severity> {
 /// Each record as a message.
 pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
     let mut values = Vec::new();
+    let read = for_each_message(request, |message| {
+        values.push(match message {
+            Ok((message, timestamp)) => described::message(&message, timestamp),
+            Err(bytes) => described::refused(MALFORMED, bytes),
+        });
+        Some(())
+    });
+    read.map(|()| values).ok_or_else(|| MALFORMED.to_owned())
+}
+
+/// Passes on each record as a message with its own time, or as its bytes if it is malformed. `None` if the request is
+/// malformed, or as soon as `with` returns that.
+pub fn for_each_message(
+    request: &[u8],
+    mut with: impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
+) -> Option<()> {
     let mut rows = MessageRows::default();
     each(request, 1, |resource_logs| {
         let mut shared = Shared::default();
@@ -253,17 +269,16 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
                 row.text(Text::Logger, &of_scope.logger);
                 row.text(Text::Hostname, &of_scope.hostname);
                 row.pid = of_scope.pid;
-                values.push(match fill(bytes, &mut row) {
+                let message = match fill(bytes, &mut row) {
                     Ok(()) => {
                         of_scope.fields.iter().for_each(|(key, value)| row.field(key, value));
-                        described::message(&row.to_message(0), row.timestamp)
+                        Ok((row.to_message(0), row.timestamp))
                     }
-                    Err(Malformed) => described::refused(MALFORMED, bytes),
-                });
-                Ok(())
+                    Err(Malformed) => Err(bytes),
+                };
+                with(message).ok_or(Malformed)
             })
         })
     })
-    .map_err(|Malformed| MALFORMED.to_owned())?;
-    Ok(values)
+    .ok()
 }

@@ -11,6 +11,8 @@
 mod decode;
 mod nested;
 
+pub use decode::for_each_message;
+
 use super::otlp::{self, Signal, count};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_wire::v1::SigningKey;

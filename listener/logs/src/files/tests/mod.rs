@@ -1,4 +1,5 @@
 //! Tests patterns, held records and the descriptor limit, with positions stored as a journal stores them.
+mod plans;
 mod starts;
 mod tables;
 

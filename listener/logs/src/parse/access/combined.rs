@@ -1,5 +1,5 @@
 //! Reads the common and combined access log formats of Apache and nginx.
-use super::{Unit, add_duration, milliseconds, parts_of};
+use super::{Unit, add_duration, milliseconds, parts_of, split_at, split_last_word};
 use crate::parse::head::without_colours;
 use crate::parse::logfmt::unquote;
 use crate::record::Record;
@@ -13,9 +13,12 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
             record.fields.push(key, value);
         }
     };
-    let (who, rest) = line.split_once(" [")?;
-    let (time, rest) = rest.split_once("] ").filter(|(time, _)| time.contains('/'))?;
-    let (before, last) = who.rsplit_once(' ')?;
+    let (who, rest) = split_at(line, b'[')?;
+    // An address of IPv6 may be in brackets too.
+    let (who, rest) = who.strip_suffix(' ').map(|who| (who, rest)).or_else(|| line.split_once(" ["))?;
+    let (time, rest) = split_at(rest, b']').filter(|(time, _)| time.bytes().any(|byte| byte == b'/'))?;
+    let rest = rest.strip_prefix(' ')?;
+    let (before, last) = split_last_word(who)?;
     let (hosts, ident, user) = match before.strip_suffix(" -") {
         Some(hosts) => (hosts, "-", last),
         // The name of a user may have spaces.
@@ -24,10 +27,8 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
             None => before.rsplit_once(' ').map(|(hosts, ident)| (hosts, ident, last))?,
         },
     };
-    let mut words = unquote(rest, &mut record.payload)?.strip_prefix(' ')?.splitn(3, ' ');
-    let status = words.next()?;
-    let bytes = words.next()?;
-    let mut rest = words.next().unwrap_or_default();
+    let (status, rest) = split_at(unquote(rest, &mut record.payload)?.strip_prefix(' ')?, b' ')?;
+    let (bytes, mut rest) = split_at(rest, b' ').unwrap_or((rest, ""));
     let is_number = |text: &str| text == "-" || text.parse::<u64>().is_ok();
     if !is_number(status) || !is_number(bytes) {
         return None;

@@ -6,6 +6,7 @@ pub mod combined;
 pub mod patterns;
 
 use crate::record::Fields;
+use metlog_model::wire::short;
 
 const STATUS: &str = "status";
 const DURATION: &str = "duration_ms";
@@ -58,22 +59,25 @@ pub fn complete(fields: &mut Fields) {
     };
     let Some((status, duration)) = fields.iter().find_map(find) else { return };
     if fields.get(STATUS).is_none() {
-        fields.push(STATUS, &status.to_string());
+        fields.push_displayed(STATUS, status);
     }
     if fields.get(DURATION).is_none() {
         add_duration(duration, fields);
     }
 }
 
-/// Adds `method`, `path` and `status` to the fields of a W3C log, and returns the request.
-pub fn complete_w3c(fields: &mut Fields) -> Option<String> {
+/// Adds `method`, `path` and `status` to the fields of a W3C log, and returns the request in `scratch`.
+pub fn complete_w3c<'s>(fields: &mut Fields, scratch: &'s mut String) -> Option<&'s str> {
     for (own, usual) in [("cs-method", "method"), ("cs-uri-stem", "path"), ("sc-status", STATUS)] {
-        if let Some(value) = fields.get(own).filter(|_| fields.get(usual).is_none()).map(str::to_owned) {
-            fields.push(usual, &value);
+        if let Some(value) = fields.get(own).filter(|_| fields.get(usual).is_none()) {
+            value.clone_into(scratch);
+            fields.push(usual, scratch);
         }
     }
-    let query = fields.get("cs-uri-query").map(|query| format!("?{query}")).unwrap_or_default();
-    Some(format!("{} {}{query}", fields.get("cs-method")?, fields.get("cs-uri-stem")?))
+    scratch.clear();
+    scratch.extend([fields.get("cs-method")?, " ", fields.get("cs-uri-stem")?]);
+    scratch.extend(fields.get("cs-uri-query").into_iter().flat_map(|query| ["?", query]));
+    Some(scratch)
 }
 
 /// Reads `0.25`, or a number with its own unit such as `250ms`. A negative one stands for a request that did not end.
@@ -94,13 +98,29 @@ fn milliseconds(text: &str, unit: Unit) -> Option<f64> {
 fn add_duration(milliseconds: Option<f64>, fields: &mut Fields) {
     if let Some(milliseconds) = milliseconds {
         // Rounding to nanoseconds removes what binary fractions add.
-        fields.push(DURATION, &((milliseconds * 1e6).round() / 1e6).to_string());
+        let rounded = (milliseconds * 1e6).round() / 1e6;
+        // Most are whole, and an integer is much quicker to write.
+        match f64::from(rounded as u32) == rounded {
+            true => fields.push_displayed(DURATION, rounded as u32),
+            false => fields.push_displayed(DURATION, rounded),
+        }
     }
 }
 
 /// The method, path and protocol of `GET / HTTP/1.1`, as fields.
 fn parts_of(request: &str) -> Option<[(&'static str, &str); 3]> {
-    let (start, protocol) = request.rsplit_once(' ').filter(|(_, protocol)| protocol.starts_with("HTTP/"))?;
-    let (method, path) = start.split_once(' ')?;
+    let (start, protocol) = split_last_word(request).filter(|(_, protocol)| protocol.starts_with("HTTP/"))?;
+    let (method, path) = split_at(start, b' ')?;
     Some([("method", method), ("path", path), ("protocol", protocol)])
+}
+
+/// Like `split_once` with an ASCII character, but quicker for the few bytes of a word.
+#[inline]
+fn split_at(text: &str, byte: u8) -> Option<(&str, &str)> {
+    short::find(text.as_bytes(), |word| short::is_byte(word, byte)).map(|at| (&text[..at], &text[at + 1..]))
+}
+
+#[inline]
+fn split_last_word(text: &str) -> Option<(&str, &str)> {
+    text.bytes().rposition(|byte| byte == b' ').map(|at| (&text[..at], &text[at + 1..]))
 }

@@ -1,7 +1,7 @@
 //! The table of text logs whose parts become fields. A further one is a row here, and a sample in `fixtures/patterns.txt`.
 use super::{Unit, add_duration, milliseconds, parts_of};
 use crate::record::Fields;
-use regex::Regex;
+use regex::{CaptureLocations, Regex};
 use std::sync::LazyLock;
 
 /// The layout of a log of requests.
@@ -120,13 +120,20 @@ pub struct Matched<'t> {
     pub epoch: Option<&'t str>,
 }
 
+/// For each pattern, room for the places of its groups.
+#[derive(Debug, Default)]
+pub struct Groups([Option<CaptureLocations>; PATTERNS.len()]);
+
 /// Adds the parts of a message as fields; `None`, with none added, if it has none of the layouts.
-pub fn read<'t>(text: &'t str, fields: &mut Fields) -> Option<Matched<'t>> {
-    let (pattern, regex) = PATTERNS.iter().zip(REGEXES.iter()).find(|(_, regex)| regex.is_match(text))?;
-    let groups = regex.captures(text)?;
-    let value = |name: &str| groups.name(name).map(|found| found.as_str()).filter(|it| !matches!(*it, "" | "-"));
-    for name in regex.capture_names().flatten() {
-        match (name, value(name)) {
+pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Option<Matched<'t>> {
+    let (at, regex) = REGEXES.iter().enumerate().find(|(_, regex)| regex.is_match(text))?;
+    let pattern = &PATTERNS[at];
+    let groups = groups.0[at].get_or_insert_with(|| regex.capture_locations());
+    regex.captures_read(groups, text)?;
+    let group = |at: usize| groups.get(at).map(|(start, end)| &text[start..end]).filter(|it| !matches!(*it, "" | "-"));
+    let value = |name: &str| group(regex.capture_names().position(|it| it == Some(name))?);
+    for (at, name) in regex.capture_names().enumerate().filter_map(|(at, name)| Some((at, name?))) {
+        match (name, group(at)) {
             ("time" | "utc" | "epoch" | "duration", _) | (_, None) => (),
             ("request", Some(request)) => add_request(request, fields),
             (name, Some(value)) => fields.push(name, value),

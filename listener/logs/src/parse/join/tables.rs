@@ -41,7 +41,7 @@ impl<P: Copy> Joiner<P> {
             match table.ignores(text) {
                 true => (),
                 false if table.is_open_after(text, false) => self.channels[0].record = Some((line, Trace::default())),
-                false => line.pass(&self.source, output),
+                false => line.finish(&self.source, output),
             }
         } else if is_first && self.may_be_title(text) {
             self.titles.push(line);

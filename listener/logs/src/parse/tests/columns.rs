@@ -58,7 +58,7 @@ fn named_keys_win_in_json_logfmt_and_tables() {
     let read = |text: &str| {
         let mut parser = Parser::new(Options { format: Format::Auto, ..Options::default() });
         let key = |name: &str| Some(name.to_owned());
-        parser.set_keys(Keys { time: key("at.utc"), severity: key("how"), message: key("what") });
+        parser.set_keys(Keys { time: key("at.utc"), severity: key("how"), message: key("what"), ..Keys::default() });
         read_with(parser, "app.log", text)
     };
     for text in [

@@ -182,11 +182,11 @@ fn json_of_known_programs_gets_its_columns() {
 
 #[test]
 fn the_advice_for_lines_without_a_time_helps() {
-    let text = "04.03.25 05:06:07 ERROR failed\n\tat a.B.c\n[04.03.25 05:06:07] slow";
+    let text = "2025#063 05:06:07 ERROR failed\n\tat a.B.c\n[2025#063 05:06:07] slow";
     let parser = auto(text).1;
     assert!(parser.undated() == 2 && parser.advice().contains("--time-format"));
     assert!(parser.remarks()[0].to_string().starts_with("2 lines have no date and time"));
-    let time_format = Some("%d.%m.%y %H:%M:%S".to_owned());
+    let time_format = Some("%Y#%j %H:%M:%S".to_owned());
     let (records, parser) = read(Options { format: Format::Auto, time_format, ..Options::default() }, "app", text);
     let found = Vec::from_iter(records.iter().map(|record| (record.timestamp, record.severity)));
     assert_eq!((found, parser.undated()), (vec![(TIME, 3), (TIME, 6)], 0));

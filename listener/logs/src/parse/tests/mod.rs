@@ -1,9 +1,11 @@
 //! Tests the parser on realistic lines.
 mod access;
+mod allocations;
 mod columns;
 mod containers;
 mod formats;
 pub(crate) mod layouts;
+mod plans;
 mod tables;
 
 use super::*;

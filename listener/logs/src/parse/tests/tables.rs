@@ -45,13 +45,13 @@ fn a_table_gives_the_same_rows_however_it_is_saved() {
 #[test]
 fn lines_that_do_not_fit_are_kept_and_counted() {
     let text =
-        "time,user,action\n2025-03-04T05:06:07Z,\"ann,in\n2025-03-04T05:06:08Z,bob,out\n2 rows\n03/04/2025 05:06,cy,in";
+        "time,user,action\n2025-03-04T05:06:07Z,\"ann,in\n2025-03-04T05:06:08Z,bob,out\n2 rows\n13/14/2025 05:06,cy,in";
     let (rows, remarks) = with_remarks("a.csv", text);
     let expected = [
         r#"0 6 {"user":"\"ann","action":"in"} user="ann action=in"#,
         r#"1 6 {"user":"bob","action":"out"} user=bob action=out"#,
         "1 6 2 rows",
-        r#"1 6 {"time":"03/04/2025 05:06","user":"cy","action":"in"} time=03/04/2025 05:06 user=cy action=in"#,
+        r#"1 6 {"time":"13/14/2025 05:06","user":"cy","action":"in"} time=13/14/2025 05:06 user=cy action=in"#,
     ];
     assert_eq!(rows, expected);
     assert!(remarks.contains("1 line does not fit the columns") && remarks.contains("1 line has an invalid time"));
@@ -113,15 +113,22 @@ fn the_header_of_another_table_does() {
 
 #[test]
 fn a_date_that_could_be_misread_is_reported() {
-    for time in ["03/04/25 05:06:07", "3/4/25 5:06:07 PM", "202503040506", "2025030405"] {
+    let guessed = "1 line has a date whose order";
+    let invalid = "1 line has an invalid time";
+    for (time, remark) in [
+        ("03/04/25 05:06:07", guessed),
+        ("3/4/25 5:06:07 PM", guessed),
+        ("202503040506", invalid),
+        ("2025030405", invalid),
+    ] {
         for text in [format!("time,message\n{time},a"), format!(r#"{{"time":"{time}","msg":"a"}}"#)] {
-            assert!(with_remarks("app.log", &text).1.starts_with("1 line has an invalid time"), "{text}");
+            assert!(with_remarks("app.log", &text).1.starts_with(remark), "{text}");
         }
     }
     let pattern = Regex::new(r"^(?<time>\S+ \S+)").ok();
-    let text = "03/04/25 05:06:07 failed\n25/03/04 05:06:07 WARN TaskSetManager: lost";
+    let text = "25/03/04 05:06:07 WARN TaskSetManager: lost";
     let (records, parser) = read(Options { pattern, ..Options::default() }, "app.log", text);
-    assert_eq!((records[0].timestamp, records[1].timestamp, parser.counts.without_time), (NOW, TIME, 1));
+    assert_eq!((records[0].timestamp, parser.more.doubtful_orders), (TIME, 1));
 }
 
 #[test]

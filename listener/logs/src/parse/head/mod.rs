@@ -1,11 +1,16 @@
-//! Finds the time and severity at the start of a line of text, by the table of layouts.
-mod time_shapes;
+//! Finds the time and severity at the start of a line of text, by the table of layouts or in a plan's places.
+mod levels;
+pub mod places;
 
-use super::layout::{LAYOUTS, Layout, Part, SLOW_QUERY_TIME, SLOW_QUERY_USER, SPARK_TIME};
+pub use places::Places;
+
+use super::layout::{LAYOUTS, Layout, PLACED, Part, SLOW_QUERY_TIME, SLOW_QUERY_USER, SPARK_TIME};
 use super::severity;
-use super::time::TimeReader;
+use super::time::{OFFSET_HOURS_MAX, Order, Span, TimeReader};
+use levels::{COMMON, USUAL, bare_level, common_in_any_case, csv_level, in_brackets, in_capitals};
+use levels::{level_after_brackets, level_after_namesake, postgres_label, split_letters};
 pub use metlog_model::colours::without_colours;
-use metlog_model::wire::Severity;
+use metlog_model::wire::{Severity, short};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -13,17 +18,6 @@ use std::borrow::Cow;
 const HEAD_BYTES: usize = 255;
 /// How many columns may come before the severity.
 const COLUMNS_MAX: usize = 8;
-/// No time zone is further from UTC.
-const OFFSET_HOURS_MAX: u8 = 14;
-/// The severities that are rarely anything else, unlike `ALERT` or `FAIL`.
-const COMMON: [&str; 13] = [
-    "TRACE", "DEBUG", "INFO", "NOTICE", "WARN", "WARNING", "ERROR", "SEVERE", "CRITICAL", "FATAL", "INF", "WRN", "ERR",
-];
-/// Those that no logger is named after.
-const USUAL: [&str; 5] = ["debug", "info", "warn", "warning", "error"];
-/// Those that winston and .NET write before a colon.
-const LOWER_CASE: [&str; 12] =
-    ["silly", "verbose", "debug", "info", "warn", "warning", "error", "fatal", "trce", "dbug", "fail", "crit"];
 /// The words after which `error` or `debug` is likely to be a part of a sentence.
 const SENTENCE_WORDS: [&str; 16] = [
     "budget",
@@ -47,13 +41,11 @@ const SENTENCE_WORDS: [&str; 16] = [
 const POSTGRES_SEQUELS: [&str; 7] = ["DETAIL", "HINT", "QUERY", "CONTEXT", "LOCATION", "STATEMENT", "BACKTRACE"];
 
 /// What the start of a line states.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Head {
     pub layout: &'static Layout,
-    /// Where its time starts and ends, in [`examined`].
-    time: Option<(usize, usize)>,
-    /// False for a mere time of day.
-    has_date: bool,
+    /// Where its time is, in [`examined`].
+    pub time: Option<Span>,
     /// It may be a word of the message: see [`Shown::severity`].
     pub severity: Option<Severity>,
     /// How many columns without brackets come before the severity.
@@ -109,11 +101,7 @@ impl Shown {
 impl Head {
     /// By the first layout that matches.
     pub fn of(lines: &str, times: &TimeReader) -> Option<Head> {
-        if lines.starts_with(['{', '\t']) || ["time=", "ts=", "level="].iter().any(|key| lines.starts_with(key)) {
-            return None;
-        }
-        // Access logs are the largest files, and their lines would be tried with every layout in vain.
-        if is_usual_request(lines) {
+        if lines.starts_with('\t') || is_in_a_format(lines) {
             return None;
         }
         let text = examined(lines);
@@ -132,17 +120,64 @@ impl Head {
         })
     }
 
-    fn new(layout: &'static Layout) -> Head {
-        Head {
-            layout,
-            time: None,
-            has_date: false,
-            severity: None,
-            names: 0,
-            words: 0,
-            is_like_go: false,
-            is_word: false,
+    /// Like [`Head::of`], and what the layouts leave open is looked for in the places.
+    #[inline]
+    pub fn with_places(lines: &str, times: &TimeReader, places: &Places) -> Option<Head> {
+        let known = Head::of(lines, times);
+        if (places.times.is_empty() && places.level.is_none()) || lines.starts_with("{\"") || is_usual_request(lines) {
+            return known;
         }
+        let text = examined(lines);
+        // A number may be padded. Anything else that is indented goes on from the line before.
+        let is_sequel = lines.starts_with([' ', '\t']) && !text.starts_with(|c: char| c.is_ascii_digit());
+        let is_open = !places.times.is_empty() && !is_sequel && !known.is_some_and(|head| head.has_time());
+        let found = is_open.then(|| places::times(&text, times).find(|(place, _)| places.times.contains(place)));
+        let mut head = match found.flatten() {
+            Some((_, time)) => Head::from_place(&text, with_offset_in_hours(&text, time), known),
+            None => known?,
+        };
+        if let Some((place, time)) = places.level.zip(head.time)
+            && (head.severity.is_none() || head.words > 0 || head.is_placed() || place.is_letter)
+            && let Some(severity) = place.read(&text, time)
+        {
+            head = Head { severity: Some(severity), words: 0, is_word: false, ..head };
+        }
+        Some(head)
+    }
+
+    fn from_place(text: &str, time: Span, known: Option<Head>) -> Head {
+        let mut head = Head { time: Some(time), ..Head::new(&PLACED) };
+        let is_marked =
+            |it: &places::Level<'_>| COMMON.contains(&it.name) || (it.is_enclosed && USUAL.contains(&it.name));
+        let before_time = || places::levels(&text[..time.end], time).find(is_marked).map(|it| it.severity);
+        let severity = known.and_then(|known| known.severity).or_else(before_time);
+        head.severity = severity.or_else(|| Some(head.level_after_columns(&text[time.end..], 1)?.0));
+        head
+    }
+
+    /// True if only a plan has found its time.
+    pub fn is_placed(&self) -> bool {
+        self.layout.parts.is_empty()
+    }
+
+    /// The order of its date, if its layout has one.
+    pub fn usual_order(&self) -> Option<Order> {
+        matches!(self.layout.parts, [Part::TimeLike(SPARK_TIME), ..]).then_some(Order::Year)
+    }
+
+    pub fn columns_before_time(&self, lines: &str) -> Option<usize> {
+        Some(places::count_columns(examined(lines).get(..self.time?.start)?.trim_end_matches('[')))
+    }
+
+    /// Where the rest begins, in lines that begin with their time, and have no colours around it.
+    pub fn after_leading_time(&self, lines: &str) -> Option<usize> {
+        let end = self.time.filter(|time| time.start <= 1)?.end;
+        let (time, rest) = lines.split_at_checked(end)?;
+        (!time.starts_with(' ') && !time.contains('\x1b')).then(|| lines.len() - skip(rest, is_separator).len())
+    }
+
+    fn new(layout: &'static Layout) -> Head {
+        Head { layout, time: None, severity: None, names: 0, words: 0, is_like_go: false, is_word: false }
     }
 
     /// True even if it lacks the date.
@@ -157,26 +192,14 @@ impl Head {
 
     /// Applies `read` to the date and time in the lines of which this is the head.
     pub fn read_time<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
-        let (start, end) = self.time.filter(|_| self.has_date)?;
-        let text = examined(lines);
-        let time = text.get(start..end)?;
-        // Only the layout tells that `25/03/04` begins with the year, so the century is added here.
-        let is_sparks = matches!(self.layout.parts, [Part::TimeLike(SPARK_TIME), ..]);
-        Some(if is_sparks { read(&format!("20{time}")) } else { read(time) })
-    }
-
-    /// A time like Spark's, as it would be meant if it began with the day and not the year.
-    pub fn time_with_day_first(&self, lines: &str) -> Option<String> {
-        let (start, end) = self.time.filter(|_| matches!(self.layout.parts, [Part::TimeLike(SPARK_TIME), ..]))?;
-        let text = examined(lines);
-        let time = text.get(start..end)?;
-        Some(format!("20{}/{}/{}{}", &time[6..8], &time[3..5], &time[..2], &time[8..]))
+        let Span { start, end, .. } = self.time.filter(|time| time.has_date)?;
+        examined(lines).get(start..end).map(read)
     }
 
     /// The time together with a number after it that may be its offset, as in `05:06:07 +07 app started`. It may also
     /// begin the message, as in `05:06:07 +07 degrees`.
     pub fn time_with_doubtful_offset(&self, lines: &str) -> Option<String> {
-        let (start, end) = self.time?;
+        let Span { start, end, .. } = self.time?;
         let text = examined(lines);
         let rest = text.get(end..).filter(|rest| is_like(rest, " +99") || is_like(rest, " -99"))?;
         let is_word = rest[4..].chars().next().is_none_or(char::is_whitespace);
@@ -191,7 +214,7 @@ impl Head {
         if line.starts_with(SLOW_QUERY_USER) {
             return first.starts_with(SLOW_QUERY_TIME) && !is_continued;
         }
-        let after_time = |head: &Head, line| head.time.and_then(|(_, end)| str::get(line, end..));
+        let after_time = |head: &Head, line| head.time.and_then(|time| str::get(line, time.end..));
         let (Some(line), Some(first)) = (after_time(self, line), after_time(first_head, first)) else { return false };
         if let Some(text) = line.strip_prefix("] PHP ") {
             return text.starts_with(' ') || text.starts_with("Stack trace:");
@@ -204,13 +227,11 @@ impl Head {
         label.is_some_and(|(prefix, ..)| postgres_label(first).is_some_and(|(same, ..)| same == prefix))
     }
 
-    /// `text` is at the offset `at`, and has a time from `start` to `end`.
-    fn take_time<'t>(&mut self, text: &'t str, at: usize, (start, end): (usize, usize)) -> &'t str {
-        let time = &text.as_bytes()[start..end];
-        self.time = Some((at + start, at + end));
-        self.has_date = time.get(2) != Some(&b':') || time.iter().any(|byte| b" /-".contains(byte));
-        self.is_like_go = time.get(4) == Some(&b'/');
-        &text[end..]
+    /// `text` is at the offset `at`, and has this time.
+    fn take_time<'t>(&mut self, text: &'t str, at: usize, time: Span) -> &'t str {
+        self.time = Some(Span { start: at + time.start, end: at + time.end, ..time });
+        self.is_like_go = is_like(&text[time.start..], "9999/");
+        &text[time.end..]
     }
 
     /// What follows a part at the start of `text`, which is at the offset `at`.
@@ -234,7 +255,13 @@ impl Head {
                 return name.contains(|c: char| c.is_ascii_uppercase()).then_some(rest);
             }
             Part::Time => return None,
-            Part::TimeLike(shape) => return is_like(text, shape).then(|| self.take_time(text, at, (0, shape.len()))),
+            Part::TimeLike(shape) => {
+                let time = Span { start: 0, end: shape.len(), has_date: true };
+                return is_like(text, shape).then(|| self.take_time(text, at, time));
+            }
+            Part::End => {
+                return Some(text.trim_start_matches([' ', ']'])).filter(|it| it.is_empty() || it.starts_with('\n'));
+            }
             Part::Capitals => in_capitals(text)?,
             Part::OneOf(names) => names.iter().find_map(|(name, level)| Some((*level, text.strip_prefix(name)?)))?,
             Part::Level => level_after_brackets(text)?,
@@ -321,25 +348,27 @@ impl Head {
     }
 }
 
-/// The severity after a column that is rather a logger with the name of one, as in `[alert] INFO`.
-fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity, &'t str)> {
-    let name = column.trim_matches(|c: char| !c.is_ascii_alphabetic());
-    if !name.contains(|c: char| c.is_ascii_lowercase()) || USUAL.iter().any(|usual| usual.eq_ignore_ascii_case(name)) {
-        return None;
-    }
-    let next = skip(rest, is_separator);
-    in_capitals(next).filter(|(_, after)| COMMON.contains(&&next[..next.len() - after.len()]))
+/// True for the usual starts of JSON, logfmt and access logs. They are the largest files, and their lines would be
+/// tried with every layout in vain.
+fn is_in_a_format(line: &str) -> bool {
+    line.starts_with('{')
+        || is_usual_request(line)
+        || ["time=", "ts=", "level="].iter().any(|key| line.starts_with(key))
 }
 
-/// True for a line that begins like `10.0.0.1 - - [04/Mar/2025:05:06:07 +0000] "`.
-fn is_usual_request(line: &str) -> bool {
-    let Some(space) = memchr::memchr(b' ', line.as_bytes()) else { return false };
-    let Some(time) = line[space..].strip_prefix(" - - [") else { return false };
-    line.starts_with(|c: char| c.is_ascii_digit()) && is_like(time, "99/") && time.get(26..29) == Some("] \"")
+/// True for a line that begins like `10.0.0.1 - ann [04/Mar/2025:05:06:07 +0000] "`.
+#[inline]
+pub fn is_usual_request(line: &str) -> bool {
+    fn after_word(bytes: &[u8]) -> Option<&[u8]> {
+        short::find(bytes, |word| short::is_byte(word, b' ')).map(|space| &bytes[space + 1..])
+    }
+    let address = Some(line.as_bytes()).filter(|it| matches!(it, [b'0'..=b'9' | b':', ..]) && it.get(4) != Some(&b'-'));
+    let time = address.and_then(|it| after_word(after_word(it)?.strip_prefix(b"- ")?));
+    time.is_some_and(|time| matches!(time, [b'[', _, _, b'/', ..]) && time.get(27..30) == Some(b"] \""))
 }
 
 /// The start of a message, without padding and colours.
-fn examined(lines: &str) -> Cow<'_, str> {
+pub fn examined(lines: &str) -> Cow<'_, str> {
     let start = &lines[..lines.floor_char_boundary(HEAD_BYTES)];
     match without_colours(start) {
         Cow::Borrowed(text) => text.trim_start_matches(' ').into(),
@@ -368,15 +397,15 @@ fn is_like(text: &str, shape: &str) -> bool {
 }
 
 /// Where a time at the start of the text, or after its first bracket, starts and ends.
-fn time_at(text: &str, times: &TimeReader) -> Option<(usize, usize)> {
-    let start = usize::from(text.starts_with('['));
-    let own = |start: usize| Some((start, start + times.length_of_own(&text[start..])?));
-    own(0).or_else(|| own(start)).or_else(|| {
-        let time = time_shapes::find(&text[start..])?;
-        let offset = time.rsplit_once(' ').filter(|(_, zone)| zone.starts_with(['+', '-']));
-        let clock_end = start + offset.map_or(time.len(), |(clock, _)| clock.len());
-        Some((start, if has_offset_in_hours(&text[clock_end..]) { clock_end + 4 } else { start + time.len() }))
-    })
+fn time_at(text: &str, times: &TimeReader) -> Option<Span> {
+    let time = times.find_at(text, 0).or_else(|| times.find_at(text, text.starts_with('[').then_some(1)?))?;
+    Some(if times.format.is_some() { time } else { with_offset_in_hours(text, time) })
+}
+
+fn with_offset_in_hours(text: &str, time: Span) -> Span {
+    let offset = text[time.start..time.end].rsplit_once(' ').filter(|(_, zone)| zone.starts_with(['+', '-']));
+    let clock_end = offset.map_or(time.end, |(clock, _)| time.start + clock.len());
+    if has_offset_in_hours(&text[clock_end..]) { Span { end: clock_end + 4, ..time } } else { time }
 }
 
 /// ` -03` after a time could be any number, or the start of `-03:30`, so it must end a column, or a severity must
@@ -419,74 +448,4 @@ fn after_brackets(text: &str) -> Option<&str> {
         depth == 0
     })?;
     Some(&text[end + 1..])
-}
-
-fn level_after_brackets(mut text: &str) -> Option<(Severity, &str)> {
-    loop {
-        if let Some(found) = in_brackets(text).or_else(|| bare_level(text).filter(|_| !text.starts_with("level="))) {
-            return Some(found);
-        }
-        text = after_brackets(text).filter(|_| text.starts_with('['))?.trim_start_matches(' ');
-    }
-}
-
-fn split_letters(text: &str) -> (&str, &str) {
-    text.split_at(text.bytes().take_while(u8::is_ascii_alphabetic).count())
-}
-
-/// `WARN`, but not the start of `WARN_LIMIT`, `WARN.md` or `WARN = 1`.
-fn in_capitals(text: &str) -> Option<(Severity, &str)> {
-    let (name, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_uppercase).count());
-    let is_whole = rest.bytes().next().is_none_or(|byte| is_separator(byte) || matches!(byte, b'[' | b'/' | b'\n'));
-    let is_code = rest.starts_with(" = ") || rest.starts_with("[\"") || rest.starts_with("['");
-    (name.len() >= 3 && is_whole && !is_code).then(|| Some((severity::read(name)?, rest)))?
-}
-
-fn common_in_any_case(name: &str) -> Option<Severity> {
-    let mut all = COMMON.iter().chain(&["INFORMATION"]);
-    all.any(|common| common.eq_ignore_ascii_case(name)).then(|| severity::read(name))?
-}
-
-/// `WARN`, `warn:`, `level=warn`, or any case in a column that a tab, `|`, `]` or ` - ` ends.
-fn bare_level(text: &str) -> Option<(Severity, &str)> {
-    in_capitals(text).or_else(|| {
-        let value = text.strip_prefix("level=");
-        let (name, rest) = split_letters(value.unwrap_or(text));
-        let has_dash = rest.starts_with(' ') && rest.trim_start_matches(' ').starts_with("- ");
-        let is_marked = value.is_some()
-            || rest.trim_start_matches(' ').starts_with(['\t', '|'])
-            || ((rest.starts_with(']') || has_dash) && common_in_any_case(name).is_some())
-            || (rest.starts_with(':') && LOWER_CASE.contains(&name));
-        (name.len() >= 3 && is_marked).then(|| Some((severity::read(name)?, rest)))?
-    })
-}
-
-/// `[warn ]`, `<warn>`, `[core:warn]`, `[main/WARN]` or `[WARN main]`.
-fn in_brackets(text: &str) -> Option<(Severity, &str)> {
-    let rest = after_brackets(text)?;
-    let inside = text[1..text.len() - rest.len() - 1].trim_ascii();
-    let last = inside.rsplit([':', '/']).next().filter(|_| !inside.starts_with('/') && !inside.contains("//"));
-    let last = last.filter(|name| name.len() >= 3 && split_letters(name).1.is_empty());
-    // A thread or a logger may have such a name.
-    let last = last.filter(|name| !matches!(*name, "config" | "exception")).and_then(severity::read);
-    let first = || in_capitals(inside).filter(|(_, more)| more.starts_with([' ', '/'])).map(|(severity, _)| severity);
-    Some((last.or_else(first)?, rest))
-}
-
-/// The text before, in and after a label such as `ERROR:  `, which has two spaces.
-fn postgres_label(text: &str) -> Option<(&str, &str, &str)> {
-    let start = &text.as_bytes()[..text.len().min(HEAD_BYTES)];
-    let colon = memchr::memchr_iter(b':', start).find(|at| start[*at..].starts_with(b":  "))?;
-    let prefix = text[..colon].trim_end_matches(|c: char| c.is_ascii_uppercase());
-    let label = &text[prefix.len()..colon];
-    (label.len() >= 3 && !prefix.contains('\n')).then_some((prefix, label, &text[colon..]))
-}
-
-/// PostgreSQL's CSV has the severity before the five characters of an SQLSTATE, and the message after them.
-fn csv_level(text: &str) -> Option<Severity> {
-    let columns = Vec::from_iter(text.strip_prefix(',')?.split(','));
-    let is_state = |state: &str| state.len() == 5 && state.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    let is_label = |label: &str| label.starts_with(|c: char| c.is_ascii_uppercase());
-    let found = columns.windows(3).find(|it| is_label(it[0]) && is_state(it[1]) && it[2].starts_with('"'))?;
-    severity::of_field(found[0])
 }

@@ -1,0 +1,138 @@
+//! Finds a time or a level anywhere in the start of a line, and names its place, so that lines can be compared.
+//!
+//! One line proves nothing: a message may mention any time. Only the places that a plan has chosen are believed.
+use crate::parse::severity;
+use crate::parse::time::{Span, TimeReader};
+use metlog_model::wire::Severity;
+use serde::{Deserialize, Serialize};
+
+/// How far into a line a time may begin.
+const PREFIX_BYTES_MAX: usize = 200;
+/// How many columns on each side of the time may have the level.
+const COLUMNS_MAX: u8 = 10;
+
+/// Where the lines of a file have their time and their level, if no layout says so.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Places {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub times: Vec<TimePlace>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub level: Option<LevelPlace>,
+}
+
+/// What comes before a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimePlace {
+    pub columns: usize,
+    /// The first and the last character, apart from spaces. `a` stands for any letter or digit.
+    ends: [char; 2],
+    /// The time is a whole number.
+    pub is_number: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LevelPlace {
+    pub is_before_time: bool,
+    /// From 0, at the start of the line or after the time.
+    pub column: u8,
+    /// The levels are single letters.
+    pub is_letter: bool,
+}
+
+/// A column that could be a level.
+#[derive(Debug, Clone, Copy)]
+pub struct Level<'t> {
+    pub place: LevelPlace,
+    pub severity: Severity,
+    pub name: &'t str,
+    /// It has punctuation on both sides, which a word of a sentence has not.
+    pub is_enclosed: bool,
+}
+
+/// Each time with a date in the first line of a text, and its place.
+pub fn times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (TimePlace, Span)> + 't {
+    let bytes = text.as_bytes();
+    let end = memchr::memchr(b'\n', bytes).unwrap_or(bytes.len()).min(PREFIX_BYTES_MAX);
+    let mut taken = 0;
+    (0..end).filter_map(move |start| {
+        let is_in_word = start > 0 && (bytes[start - 1].is_ascii_alphanumeric() || b"./_".contains(&bytes[start - 1]));
+        if start < taken || is_in_word || !(bytes[start].is_ascii_alphanumeric() || b"+-".contains(&bytes[start])) {
+            return None;
+        }
+        let written = reader.find_at(text, start).filter(|span| span.has_date);
+        let span = written.or_else(|| whole_number(text, start))?;
+        taken = span.end;
+        let prefix = text[..start].trim_matches(' ');
+        let class = |c: Option<char>| c.map_or(' ', |c| if c.is_alphanumeric() { 'a' } else { c });
+        let ends = [class(prefix.chars().next()), class(prefix.chars().next_back())];
+        Some((TimePlace { columns: count_columns(prefix), ends, is_number: written.is_none() }, span))
+    })
+}
+
+/// Seconds, milliseconds, microseconds or nanoseconds since 1970, between 2004 and 2033.
+fn whole_number(text: &str, start: usize) -> Option<Span> {
+    let rest = &text.as_bytes()[start..];
+    let word = &rest[..rest.iter().take_while(|byte| byte.is_ascii_alphanumeric()).count()];
+    let is_time = matches!(word, [b'1', b'1'..=b'9', ..]) && matches!(word.len(), 10 | 13 | 16 | 19);
+    (is_time && word.iter().all(u8::is_ascii_digit)).then_some(Span { start, end: start + word.len(), has_date: true })
+}
+
+/// Each column around the time that could be a level.
+pub fn levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
+    [true, false].into_iter().flat_map(move |is_before_time| {
+        let side = side(text, time, is_before_time);
+        columns(side).zip(0..COLUMNS_MAX).filter_map(move |(found, column)| level(found, is_before_time, column))
+    })
+}
+
+impl LevelPlace {
+    pub fn read(self, text: &str, time: Span) -> Option<Severity> {
+        let found = columns(side(text, time, self.is_before_time)).nth(usize::from(self.column))?;
+        level(found, self.is_before_time, self.column).filter(|it| it.place == self).map(|it| it.severity)
+    }
+}
+
+fn side(text: &str, time: Span, is_before_time: bool) -> &str {
+    if is_before_time { &text[..time.start] } else { &text[time.end..] }
+}
+
+/// Reads `WARN`, `[w]`, `cache:warn`, `level="warn"` or `W/Tag`.
+fn level(found: Column<'_>, is_before_time: bool, column: u8) -> Option<Level<'_>> {
+    let inside = found.text.trim_matches(|c: char| !c.is_alphanumeric());
+    let last = inside.rsplit([':', '=', '"', '.']).next()?;
+    let first = inside.split(['/', ':']).next()?;
+    // `cart.c` and `C:\logs` have no level, and neither has `/error`.
+    let is_whole = |name: &&str| name.len() > 1 || *name == inside || inside[name.len()..].starts_with('/');
+    let last = Some(last).filter(|name| name.len() > 1 && !found.text.contains('/'));
+    let first = Some(first).filter(is_whole).filter(|_| !found.text.starts_with('/'));
+    let (name, severity) = last.into_iter().chain(first).find_map(|name| Some((name, severity::from_word(name)?)))?;
+    let place = LevelPlace { is_before_time, column, is_letter: name.len() == 1 };
+    Some(Level { place, severity, name, is_enclosed: found.is_enclosed })
+}
+
+pub fn count_columns(text: &str) -> usize {
+    columns(text).count()
+}
+
+struct Column<'t> {
+    text: &'t str,
+    is_enclosed: bool,
+}
+
+/// The columns of the first line. A group in brackets is one, whatever it holds.
+fn columns(mut rest: &str) -> impl Iterator<Item = Column<'_>> {
+    let is_between = |c: char| matches!(c, ' ' | '\t' | '|' | ',' | ';' | ']' | '>');
+    std::iter::from_fn(move || {
+        let text = rest.trim_start_matches(is_between);
+        let first = text.chars().next().filter(|c| *c != '\n')?;
+        let group = super::after_brackets(text).map(|after| text.len() - after.len());
+        let is_end = |c: char| is_between(c) || matches!(c, '[' | '\n');
+        let word = || text[first.len_utf8()..].find(is_end).map_or(text.len(), |at| at + first.len_utf8());
+        let (column, after) = text.split_at(group.unwrap_or_else(word));
+        rest = after;
+        let is_delimited =
+            after.starts_with(['|', '\t']) || (after.starts_with([',', ';']) && !after[1..].starts_with(' '));
+        Some(Column { text: column, is_enclosed: is_delimited || (group.is_some() && first != '(') })
+    })
+}

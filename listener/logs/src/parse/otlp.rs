@@ -1,0 +1,35 @@
+//! Reads a line of the Collector's file exporter, a whole OTLP request in JSON, as a listener reads that request.
+use super::short;
+use super::time::storable;
+use crate::record::{RECORD_BYTES_MAX, Record};
+use metlog_formats::otlp::{Signal, json};
+use metlog_formats::otlp_logs;
+use metlog_model::wire::limits::NAME_BYTES_MAX;
+
+/// Each record repeats its resource, so a short line could otherwise become any amount of rows.
+const RECORDS_BYTES_MAX: usize = 64 << 20;
+
+/// The records of a request. Those without a time get `now`. `None` unless all of them can be read.
+pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
+    let request = json::to_protobuf(Signal::Logs.request(), text.as_bytes()).ok()?;
+    let mut records = Vec::new();
+    let mut bytes = 0;
+    otlp_logs::for_each_message(&request, |message| {
+        let (message, time) = message.ok()?;
+        let record = Record {
+            timestamp: storable(time.unwrap_or(now))?,
+            r#type: short(&message.r#type).to_owned(),
+            logger: short(&message.logger).to_owned(),
+            severity: message.severity.number(),
+            hostname: Some(short(&message.hostname).to_owned()).filter(|name| !name.is_empty()),
+            pid: Some(message.pid).filter(|pid| *pid != 0),
+            payload: message.payload,
+            fields: message.fields.into(),
+            ..Record::default()
+        };
+        bytes += Some(record.bytes(NAME_BYTES_MAX)).filter(|bytes| *bytes < RECORD_BYTES_MAX - (64 << 10))?;
+        records.push(record);
+        (bytes <= RECORDS_BYTES_MAX).then_some(())
+    })?;
+    Some(records)
+}

@@ -1,0 +1,73 @@
+//! Gives a structured line its columns: by the keys that the user has named, the usual ones, and those of the plan.
+use super::inner::Outer;
+use super::observed::Keyed;
+use crate::parse::columns::{self, Column, ColumnValues};
+use crate::parse::table::Table;
+use crate::parse::time::Moment;
+use crate::parse::{Context, Parser, access, severity};
+use crate::record::Fields;
+use metlog_model::wire::Severity;
+
+impl Parser {
+    /// Moves the record's fields into its columns.
+    pub(super) fn extract(&mut self, table: Option<&Table>, context: Context<'_>) -> ColumnValues {
+        let Parser { record, times, counts, keys, more, scratch, observed, .. } = self;
+        let plan = context.plan;
+        let moment = Moment { is_utc: table.is_some_and(|table| table.is_w3c), ..context.moment() };
+        let line = columns::Line {
+            takes_logger: context.takes_logger,
+            passed_at: context.is_dated.then_some(context.now),
+            is_row: table.is_some(),
+            ..columns::Line::new(&record.fields, keys.severity_scale, plan.scale.map(|it| it.value))
+        };
+        let column_of = |key: &str, fields: &Fields| {
+            let usual = table.and_then(|table| table.column_of(key)).or_else(|| line.column_of(key, fields));
+            let planned =
+                || (plan.message_key.as_deref() == Some(key)).then_some((Column::Message, columns::AMBIGUOUS));
+            keys.choose(key, fields, usual.or_else(planned))
+        };
+        more.keyless += u64::from(keys.named().any(|(key, _)| record.fields.get(key).is_none()));
+        let observed = observed.as_mut().and_then(|all| all.last_mut()).map(|last| (last, record.fields.clone()));
+        let invalid_times = counts.without_time;
+        let unknown_severities = counts.without_severity;
+        let mut found = columns::extract(record, line, column_of, |text| times.stamp(text, moment), scratch, counts);
+        access::complete(&mut record.fields);
+
+        // These stay fields too, so that nothing is lost if the plan is wrong.
+        let mut time_key = None;
+        if found.time.is_none() && !context.is_dated {
+            let read = |key: &str| times.stamp(record.fields.get(key)?, moment);
+            if let Some((key, time)) = plan.time_keys.iter().find_map(|key| Some((key, read(&key.value)?))) {
+                // A usual key that cannot be read may still be the right one.
+                let has_other = std::mem::replace(&mut counts.without_time, invalid_times) > invalid_times;
+                more.doubtful_times += u64::from(key.is_guess || has_other);
+                found.time = Some(time);
+                time_key = Some(&key.value);
+            }
+        }
+        let severity_key = plan.severity_key.as_ref().filter(|_| found.severity.is_none());
+        if let Some(value) = severity_key.and_then(|key| record.fields.get(key)) {
+            found.severity = severity::from_word(value.trim()).map(Severity::number);
+            counts.without_severity = unknown_severities + u64::from(found.severity.is_none());
+        }
+
+        if let Some((observed, fields)) = observed {
+            let key = |column: Column| fields.iter().nth(found.taken[column as usize]).map(|(key, _)| key.to_owned());
+            observed.keyed = Some(Keyed {
+                time_key: key(Column::Time).or(time_key.cloned()),
+                severity_key: key(Column::Severity).or(severity_key.cloned()),
+                message_key: key(Column::Message),
+                has_message: found.has_message,
+                fields,
+            });
+        }
+        self.number = found.number;
+        if found.has_message && found.severity.is_none() && (table.is_some() || plan.has_inner_lines) {
+            let needs_time = found.time.is_none() && !context.is_dated && self.counts.without_time == invalid_times;
+            let (time, severity) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
+            found.time = found.time.or(time.filter(|_| needs_time));
+            found.severity = severity;
+        }
+        found
+    }
+}

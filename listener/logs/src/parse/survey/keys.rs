@@ -1,0 +1,98 @@
+//! Chooses keys for the structured lines that lack the usual ones, by their values and their names.
+use super::names::{self, Fit};
+use super::{Clock, are_in_order, grouped};
+use crate::parse::head::Head;
+use crate::parse::keys::Keys;
+use crate::parse::plan::{Choice, Plan};
+use crate::parse::read::{Keyed, Observed};
+use crate::parse::time::since_1970;
+use crate::parse::{columns, severity};
+use metlog_model::time::SECOND;
+use metlog_model::wire::Severity;
+use std::cmp::Reverse;
+
+/// A file may mix the lines of this many programs with unusual keys.
+const TIME_KEYS_MAX: usize = 4;
+
+/// Nothing is chosen for a column whose key the user has named.
+pub(super) fn decide(plan: &mut Plan, messages: &[Observed], named: &Keys, clock: Clock<'_>) {
+    // What pino does not write itself is the application's data.
+    let lines = |lacks: fn(&Observed) -> bool| {
+        let keyed = messages.iter().filter(|it| lacks(it)).filter_map(|it| it.keyed.as_ref());
+        Vec::from_iter(keyed.filter(|it| !columns::is_of_pino(&it.fields)))
+    };
+    let all = lines(|_| true);
+    if named.time.is_none() {
+        plan.time_keys = for_time(lines(|it| it.time.is_none() && !it.is_in_container), all.len(), clock);
+    }
+    if named.severity.is_none() {
+        plan.severity_key = for_severity(&lines(|it| it.severity.is_none()), all.len());
+    }
+    if named.message.is_none() {
+        plan.message_key = for_text(&all);
+    }
+    let has_inner_line = |line: &&Keyed| {
+        let text = line.message_key.as_ref().or(plan.message_key.as_ref()).and_then(|key| line.fields.get(key));
+        text.is_some_and(|text| text.starts_with("{\"") || Head::of(text, clock.times).is_some_and(|it| it.has_time()))
+    };
+    plan.has_inner_lines = lines(|it| it.severity.is_none()).into_iter().filter(has_inner_line).count() * 2 > all.len();
+}
+
+/// The keys and values of these lines, except the items of lists.
+fn members<'l>(lines: &[&'l Keyed]) -> impl Iterator<Item = (&'l str, &'l str)> {
+    lines.iter().flat_map(|line| line.fields.iter()).filter(|(key, _)| !key.contains('['))
+}
+
+fn for_time(mut undated: Vec<&Keyed>, all: usize, clock: Clock<'_>) -> Vec<Choice<String>> {
+    let mut chosen = Vec::new();
+    while chosen.len() < TIME_KEYS_MAX {
+        let times = grouped(members(&undated).filter_map(|(key, value)| Some((key, read_time(key, value, clock)?))));
+        let candidates = Vec::from_iter(times.iter().filter_map(|(key, times)| {
+            let fit = names::fit_for_time(key)?;
+            let present = undated.iter().filter(|line| line.fields.get(key).is_some()).count();
+            let is_common = times.len() * if fit == Fit::Unknown { 2 } else { 5 } >= all;
+            let is_likely = fit == Fit::Own || (is_common && are_in_order(times));
+            (is_likely && times.len() * 10 >= present * 9).then_some((*key, fit, times.len()))
+        }));
+        let best = candidates.iter().min_by_key(|(key, fit, lines)| (*fit, Reverse(*lines), key.matches('.').count()));
+        let Some(&(key, fit, _)) = best else { break };
+        let disagrees = |other: &str| {
+            let read = |line: &Keyed, key: &str| clock.read(line.fields.get(key)?);
+            undated
+                .iter()
+                .any(|line| read(line, key).zip(read(line, other)).is_some_and(|(a, b)| (a - b).abs() >= SECOND))
+        };
+        let has_rival = candidates.iter().any(|(other, fit, _)| *fit <= Fit::Likely && disagrees(other));
+        chosen.push(Choice { value: key.to_owned(), is_guess: fit != Fit::Own || has_rival });
+        undated.retain(|line| line.fields.get(key).is_none());
+    }
+    chosen
+}
+
+/// A number is a time only if its key says so, and it is too large for a duration.
+fn read_time(key: &str, value: &str, clock: Clock<'_>) -> Option<i64> {
+    const YEAR_2005: i64 = 1_104_537_600 * SECOND;
+    let is_time = |time: i64| time >= YEAR_2005 && names::fit_for_time(key).is_some_and(|fit| fit != Fit::Unknown);
+    since_1970(value).is_none_or(is_time).then(|| clock.read(value))?
+}
+
+/// The key whose values are levels. Unless its name says so too, nearly all must be, and `info` among them.
+fn for_severity(lines: &[&Keyed], all: usize) -> Option<String> {
+    let levels = members(lines).filter_map(|(key, value)| Some((key, (value, severity::from_word(value.trim())?))));
+    let candidates = grouped(levels).into_iter().filter_map(|(key, levels)| {
+        let present = lines.iter().filter(|line| line.fields.get(key).is_some()).count();
+        let has_info = levels.iter().any(|(name, _)| Severity::find(name.trim()) == Some(Severity::INFORMATIONAL));
+        let is_named = names::is_for_level(key) && levels.len() * 2 > present;
+        let is_evident = has_info && levels.len() * 10 >= present * 9 && levels.len() * 2 > all;
+        (is_named || is_evident).then_some((key, Reverse((is_named, levels.len()))))
+    });
+    candidates.min_by_key(|(_, rank)| *rank).map(|(key, _)| key.to_owned())
+}
+
+/// The key with the name of a text that most lines have, in place of a usual one.
+fn for_text(all: &[&Keyed]) -> Option<String> {
+    let lines = Vec::from_iter(all.iter().copied().filter(|line| !line.has_message));
+    let texts = grouped(members(&lines).filter(|(_, value)| value.contains(char::is_alphabetic)));
+    let found = texts.into_iter().find(|(key, texts)| texts.len() * 5 >= all.len() * 4 && names::is_for_text(key));
+    found.map(|(key, _)| key.to_owned())
+}

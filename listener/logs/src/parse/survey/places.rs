@@ -1,0 +1,108 @@
+//! Chooses the places in lines of text where enough of them have a time or a level.
+use super::{Clock, are_in_order, grouped, names};
+use crate::parse::head::examined;
+use crate::parse::head::places::{self, Level, LevelPlace, TimePlace};
+use crate::parse::read::Observed;
+use crate::parse::severity;
+use metlog_model::wire::Severity;
+use std::cmp::Reverse;
+
+const TIME_PLACES_MAX: usize = 6;
+/// After these, a time is what a sentence is about.
+const PREPOSITIONS: [&str; 8] = ["at", "on", "for", "of", "by", "is", "was", "in"];
+
+/// A time in a line.
+struct Sighting {
+    /// The index of the message.
+    message: usize,
+    /// `None` if the line cannot have been written then, or says that it is another time.
+    time: Option<i64>,
+    follows_words: bool,
+}
+
+pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlace> {
+    let is_open = |it: &Observed| {
+        matches!(it.format, "text" | "logfmt") && it.time.is_none() && !it.head.is_some_and(|head| head.has_time())
+    };
+    let open = messages.iter().enumerate().filter(|(_, it)| is_open(it));
+    let mut candidates = grouped(open.flat_map(|(at, message)| sightings(at, &message.line, clock)));
+    candidates.sort_by_key(|(_, sightings)| Reverse(sightings.len()));
+    let has_other_times = messages.iter().any(|it| it.time.is_some());
+    let mut is_dated = vec![false; messages.len()];
+    let mut chosen = Vec::new();
+    for (place, mut sightings) in candidates {
+        sightings.retain(|it| !is_dated[it.message]);
+        let times = Vec::from_iter(sightings.iter().filter_map(|it| it.time));
+        let is_doubtful = place.is_number || sightings.iter().filter(|it| it.follows_words).count() * 2 > times.len();
+        // Entries of many lines have few times, but the file begins with one.
+        let begins_file = !has_other_times && sightings.first().is_some_and(|it| it.message == 0);
+        let is_common = match is_doubtful {
+            true => times.len() >= 2 && times.len() * 2 > messages.len(),
+            false => begins_file || times.len() * 10 >= messages.len(),
+        };
+        if is_common && times.len() * 10 > sightings.len() * 8 && are_in_order(&times) && chosen.len() < TIME_PLACES_MAX
+        {
+            sightings.iter().for_each(|it| is_dated[it.message] = true);
+            chosen.push(place);
+        }
+    }
+    chosen
+}
+
+fn sightings(message: usize, line: &str, clock: Clock<'_>) -> Vec<(TimePlace, Sighting)> {
+    let text = examined(line);
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let all = places::times(&text, clock.times).map(|(place, span)| {
+        let prefix = &text[..span.start];
+        let mut words = prefix.trim_end_matches([' ', ':', '=', '"', '\'', '(']).rsplit(' ');
+        let last = words.next().unwrap_or_default();
+        let second_last = words.next().unwrap_or_default();
+        let is_lower_case =
+            is_word(last) && last.starts_with(char::is_lowercase) && severity::from_word(last).is_none();
+        let is_label = prefix.trim_end().ends_with(':') && words.next().is_none();
+        let names_another = |word: &str| !word.contains(['[', ']', '-', '.']) && names::fit_for_time(word).is_none();
+        let is_other = PREPOSITIONS.contains(&last)
+            || names_another(last)
+            || (is_word(second_last) && names_another(second_last))
+            || (place.is_number && (place.columns > 1 || last.ends_with(char::is_lowercase)));
+        let time = clock.read(&text[span.start..span.end]).filter(|_| !is_other);
+        let follows_words =
+            (is_lower_case && place.columns > 1 && !is_label) || prefix.trim_end_matches('"').ends_with('=');
+        (place, Sighting { message, time, follows_words })
+    });
+    all.collect()
+}
+
+/// `None` if the layouts find the levels already.
+pub(super) fn for_level(messages: &[Observed]) -> Option<LevelPlace> {
+    let texts = messages.iter().filter(|it| it.format == "text");
+    let lines = Vec::from_iter(texts.filter_map(|it| Some((examined(&it.line), it.head?.time?, it.severity))));
+    if lines.iter().all(|(.., severity)| severity.is_some()) {
+        return None;
+    }
+    let levels =
+        lines.iter().flat_map(|(text, time, known)| places::levels(text, *time).map(|it| (it.place, (it, *known))));
+    let known = lines.iter().filter(|(.., severity)| severity.is_some()).count();
+    let is_likely = |(place, found): &(LevelPlace, Vec<(Level<'_>, Option<u8>)>)| {
+        let new = found.iter().filter(|(_, known)| known.is_none()).count();
+        // Lines that have their level elsewhere are another program's.
+        let own_lines = lines.len() - (known - (found.len() - new));
+        let tenths = if place.is_letter { 8 } else { 6 };
+        new > 0
+            && found.len() * 10 >= own_lines * tenths
+            && found.len() * 5 >= lines.len()
+            && are_levels(&Vec::from_iter(found.iter().map(|(level, _)| *level)))
+    };
+    grouped(levels).into_iter().filter(is_likely).min_by_key(|(_, found)| Reverse(found.len())).map(|(place, _)| place)
+}
+
+/// False if the words in one place may be parts of sentences, as in `error rate is 0`.
+fn are_levels(levels: &[Level<'_>]) -> bool {
+    let is_info = |it: &Level<'_>| it.name.starts_with(['i', 'I']) || it.name == "LOG";
+    let is_in_capitals = |it: &Level<'_>| it.name.len() > 1 && !it.name.contains(char::is_lowercase);
+    let is_usual = |it: &Level<'_>| [Severity::ERROR, Severity::WARNING].contains(&it.severity) || is_info(it);
+    let kinds = grouped(levels.iter().map(|it| (it.severity, ()))).len();
+    (levels.len() >= 2 && levels.iter().any(is_info))
+        || (kinds >= 2 && levels.iter().all(is_in_capitals))
+        || (levels.iter().all(|it| it.is_enclosed) && levels.iter().any(is_usual))
+}

@@ -1,0 +1,39 @@
+//! Tests that reading a line allocates nothing, once the buffers have grown.
+#[path = "../../../../../schemas/wire/tests/allocator/mod.rs"]
+mod allocator;
+
+use super::*;
+
+#[test]
+fn a_line_needs_no_allocation() {
+    let mut wrong = Vec::new();
+    for (header, line) in [
+        ("", r#"10.0.0.1 - jo [04/Mar/2025:06:06:07 +0100] "GET /a HTTP/1.1" 200 12 "-" "curl/8" 0.2505"#),
+        ("", r#"{"level":30,"time":1741064767000,"pid":7,"hostname":"a","span_id":"0123456789ABCDEF","msg":"a"}"#),
+        ("", r#"{"log_timestamp":"2025-03-04T05:06:07Z","sev":"warn","a":{"b":[1]},"status":200,"request_time":0.1}"#),
+        ("", r#"{"log":"WARN slow\n","stream":"stdout","time":"2025-03-04T05:06:07Z"}"#),
+        ("", r#"{"time":"2025-03-04T05:06:07Z","msg":"a \"b\"\n\u00e9"}"#),
+        ("", r#"2025-03-04T05:06:07Z stdout F level=warn msg="a b""#),
+        ("", "2025-03-04 05:06:07,000 [main] INFO shop.Cart - saved"),
+        ("", "[7] 04.03.2025 05:06:07 i saved"),
+        ("", r#"Mar  4 05:06:07 web1 shop[12]: {"level":"error","msg":"refused"}"#),
+        ("time,user,action", "2025-03-04 05:06:07,ann,login"),
+    ] {
+        let mut parser = Parser::new(Options { format: Format::Auto, ..Options::default() });
+        let mut sample = Sample::default();
+        [header, line, line].into_iter().for_each(|line| sample.push(line));
+        let mut joiner = Joiner::new(Path::new("app.log"));
+        joiner.add_path(Path::new("app.log"));
+        joiner.set_plan(&parser.survey(&sample, Path::new("app.log"), &Plan::default(), NOW).plan);
+        let mut previous = Previous::default();
+        let mut each =
+            |parsed: Parsed<'_>| assert!(matches!(parsed, Parsed::Text(it) if it.timestamp == TIME), "{line}");
+        let mut output = parser.output(&mut previous, NOW, &mut each);
+        joiner.push_str(header, (), 1, &mut output);
+        let mut push = |end: u64| joiner.push_str(line, (), end, &mut output);
+        (2..10).for_each(&mut push);
+        let ((), allocations) = allocator::counted(|| (10..20).for_each(&mut push));
+        wrong.extend((allocations > 0).then_some((allocations, line)));
+    }
+    assert_eq!(wrong, []);
+}

@@ -1,0 +1,183 @@
+//! Tests what is decided from a sample of a file.
+//!
+//! In the fixture, `==` starts a file. Each line follows its severity, or `+` if it goes on from the one before. All
+//! have the same time, at which their file was last written.
+use super::*;
+use chrono::DateTime;
+use metlog_model::time::{DAY, HOUR, SECOND};
+use rand::prelude::*;
+
+struct Read {
+    records: Vec<Record>,
+    remarks: String,
+    description: String,
+}
+
+fn read_file(text: &str, written_at: i64, keys: Keys) -> Read {
+    let mut parser = Parser::new(Options { format: Format::Auto, ..Options::default() });
+    parser.set_keys(keys);
+    parser.times.written_at = Some(written_at);
+    let mut sample = Sample::default();
+    text.lines().for_each(|line| sample.push(line));
+    let survey = parser.survey(&sample, Path::new("app.log"), &Plan::default(), NOW);
+    let mut joiner = Joiner::new(Path::new("app.log"));
+    joiner.set_plan(&serde_json::from_str(&serde_json::to_string(&survey.plan).unwrap()).unwrap());
+    let mut records = Vec::new();
+    let mut each = |parsed: Parsed<'_>| {
+        let Parsed::Text(record) = parsed else { panic!("{parsed:?}") };
+        records.push(record.clone());
+    };
+    let mut previous = Previous::default();
+    let mut output = parser.output(&mut previous, NOW, &mut each);
+    text.lines().zip(1..).for_each(|(line, end)| joiner.push_str(line, (), end, &mut output));
+    joiner.flush(Settled::ALL, &mut output);
+    let remarks = String::from_iter(parser.remarks().iter().map(|remark| format!("{remark}\n")));
+    Read { records, remarks, description: survey.description.join("\n") }
+}
+
+fn planned(text: &str) -> Read {
+    read_file(text, TIME, Keys::default())
+}
+
+#[test]
+fn times_and_levels_are_found_where_no_layout_has_them() {
+    let mut wrong = Vec::new();
+    for file in include_str!("../../../fixtures/plans.txt").split("== ").skip(1) {
+        let lines = file.lines().skip(1).map(|line| line.split_once(' ').unwrap());
+        let expected = Vec::from_iter(lines.clone().filter_map(|(level, _)| Some((TIME, level.parse::<u8>().ok()?))));
+        let read = planned(&String::from_iter(lines.map(|(_, line)| format!("{line}\n"))));
+        let found = Vec::from_iter(read.records.iter().map(|it| (it.timestamp, it.severity)));
+        if found != expected || read.remarks.lines().any(|remark| !remark.ends_with("the first in the file was used")) {
+            wrong.push(format!("{file}{found:?}\n{}", read.remarks));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_time_that_a_line_only_mentions_is_not_taken() {
+    for line in [
+        "booked room 7 for 2025-03-01 10:00:00",
+        "token expires 2025-03-01 10:00:00",
+        "Last login: Sat Mar  1 10:00:00 2025",
+        "reminder 2025-09-01 10:00:00",
+        "order 1741000000 saved",
+        "05:06:07 INFO imported 2025-03-01 10:00:00",
+        r#"{"msg":"saved","order":1741000000,"expires_at":"2025-03-01T10:00:00Z"}"#,
+        r#"{"msg":"saved","checkin":"2025-09-01T10:00:00Z"}"#,
+    ] {
+        let read = planned(&format!("{line}\n").repeat(3));
+        assert_eq!(Vec::from_iter(read.records.iter().map(|it| it.timestamp)), [NOW; 3], "{line}");
+    }
+    let jumping = (0..40).map(|at| format!("{{\"joined\":\"20{}-01-01T00:00:00Z\"}}\n", 10 + at * 7 % 13));
+    assert_eq!(planned(&String::from_iter(jumping)).records[0].timestamp, NOW);
+    let read = planned(r#"{"flowStart":"2025-03-04T05:06:07Z","flowEnd":"2025-03-04T05:09:00Z"}"#);
+    assert!(read.records[0].timestamp == TIME && read.remarks.contains("--time-key"));
+}
+
+#[test]
+fn dates_in_any_order_are_right_or_reported() {
+    let dates = ["%d/%m/%Y", "%m/%d/%Y", "%d.%m.%Y", "%d/%m/%y", "%m/%d/%y", "%y/%m/%d", "%d-%m-%y", "%-m/%-d/%Y"];
+    let lines = ["@ saved", "[7] [@] INFO saved", r#"{"time":"@"}"#, r#"{"log_date":"@"}"#];
+    let mut random = StdRng::seed_from_u64(1);
+    let mut decided = 0;
+    for _ in 0..500 {
+        let format = format!("{} {}", dates.choose(&mut random).unwrap(), ["%T", "%r"].choose(&mut random).unwrap());
+        let line = lines.choose(&mut random).unwrap();
+        let start = TIME - random.random_range(0..100_000_000) * SECOND;
+        let step = [SECOND, 7 * HOUR, DAY, 31 * DAY].choose(&mut random).unwrap();
+        let times = Vec::from_iter((0..random.random_range(1..6)).map(|at| start + at * step));
+        let written = |time: &i64| DateTime::from_timestamp_micros(*time).unwrap().format(&format).to_string();
+        let text = String::from_iter(times.iter().map(|time| line.replace('@', &written(time)) + "\n"));
+        let is_copy = random.random();
+        let read = read_file(&text, if is_copy { NOW } else { times[times.len() - 1] }, Keys::default());
+        let is_right = read.records.iter().map(|it| it.timestamp).eq(times);
+        assert!(is_right || (is_copy && read.remarks.contains("guessed: see --time-format")), "{text}");
+        decided += usize::from(read.remarks.is_empty());
+    }
+    assert!(decided > 300, "{decided}");
+}
+
+#[test]
+fn numbers_are_read_on_the_scale_that_their_file_shows() {
+    let read = |levels: [i32; 3], severity_scale| {
+        let lines = levels.map(|level| format!("{{\"ts\":1741064767,\"message\":\"a\",\"level\":{level}}}\n"));
+        let read = read_file(&lines.concat(), TIME, Keys { severity_scale, ..Keys::default() });
+        (Vec::from_iter(read.records.iter().map(|it| it.severity)), read.remarks.contains("--severity-scale"))
+    };
+    for (info, error, is_guess) in
+        [(6, 3, false), (0, 8, false), (9, 17, false), (0, 2, true), (20, 40, true), (30, 50, true), (200, 400, true)]
+    {
+        assert_eq!(read([info, info, error], None), (vec![6, 6, 3], is_guess), "{info}");
+    }
+    assert_eq!(read([30, 40, 50], Some(Scale::Python)), (vec![4, 3, 2], false));
+}
+
+#[test]
+fn the_plan_is_described_with_its_assumptions() {
+    let read = planned(r#"{"logged":{"time":"04/03 05:06:07"},"level":20,"text":"saved"}"#);
+    let expected = r#"plan: time in "logged.time"; level in "level"; text in "text"
+assumed: times without a zone are in UTC (--time-zone)
+assumed: dates without a year are in the year up to the file's last change, on 2025-03-04
+found: dates are day/month/year (--time-format)
+guessed: levels are on the scale of python, where 20 is info and 40 an error (--severity-scale)"#;
+    assert_eq!((read.description.as_str(), read.records[0].payload.as_str()), (expected, "saved"));
+    let expected = "plan: time after column 1; level not found, so info (--line-regex); text is the line";
+    assert_eq!(planned("shop 2025-03-04T05:06:07Z saved").description, expected);
+}
+
+#[test]
+fn json_after_any_header_gives_its_level_text_and_fields() {
+    let json = r#"{"level":"error","msg":"refused","user":"u1","time":"2001-01-01T00:00:00Z"}"#;
+    let pattern = Regex::new(r"^x (?<time>\S+) (?<payload>.*)").ok();
+    for (text, pattern) in [
+        (format!("Mar  4 05:06:07 web1 shop[12]: {json}"), None),
+        (format!("2025-03-04T05:06:07Z {json}"), None),
+        (format!("[2025-03-04 05:06:07] {json}"), None),
+        (format!("time,message\n1741064767,\"{}\"", json.replace('"', "\"\"")), None),
+        (format!("x 1741064767 {json}"), pattern),
+    ] {
+        let record = read(Options { format: Format::Auto, pattern, ..Options::default() }, "a", &*text).0.remove(0);
+        let found = (record.timestamp, record.severity, &*record.payload, record.fields.get("user"));
+        assert_eq!(found, (TIME, 3, "refused", Some("u1")), "{text}");
+    }
+}
+
+#[test]
+fn each_record_of_otlp_and_each_event_of_a_list_is_a_row() {
+    let record = concat!(
+        r#"{"timeUnixNano":"1741064767000000000","severityNumber":17,"body":{"stringValue":"refused"},"#,
+        r#""attributes":[{"key":"n","value":{"intValue":"7"}}]}"#
+    );
+    let resource = r#"{"attributes":[{"key":"service.name","value":{"stringValue":"shop"}}]}"#;
+    let request = |count: usize| {
+        let scope = format!(r#"{{"logRecords":[{}]}}"#, vec![record; count].join(","));
+        format!("{{\"resourceLogs\":[{{\"resource\":{resource},\"scopeLogs\":[{scope}]}}]}}\n")
+    };
+    let event = r#"{"time":1741064767,"level":"error","msg":"refused","logger":"shop","n":7}"#;
+    for (text, count) in [(request(2) + &request(16_000), 16_002), (format!(r#"{{"events":[{event},{event}]}}"#), 2)] {
+        let records = auto_at("app.json", text);
+        let found = records.iter().map(|it| (it.timestamp, it.severity, &*it.logger, &*it.payload, it.fields.get("n")));
+        assert_eq!(Vec::from_iter(found), vec![(TIME, 3, "shop", "refused", Some("7")); count]);
+    }
+    let (records, parser) = read(Options::default(), "app.json", request(60_000));
+    assert_eq!((records[0].payload.len(), parser.counts.truncated), (LINE_BYTES_MAX, 1));
+    let broken = request(2).replacen(r#""7""#, r#""seven""#, 1);
+    let read = planned(&broken);
+    assert!(read.records[0].payload == broken.trim() && read.remarks.contains("1 line is not valid OTLP"));
+}
+
+#[test]
+fn damaged_lines_are_all_kept() {
+    let fixtures = [include_str!("../../../fixtures/plans.txt"), include_str!("../../../fixtures/layouts.txt")];
+    let lines = Vec::from_iter(fixtures.iter().flat_map(|it| it.lines()).filter(|line| line.contains(":06")));
+    let mut random = StdRng::seed_from_u64(1);
+    for _ in 0..2_000 {
+        let mut line = Vec::from_iter(lines.choose(&mut random).unwrap().chars().skip(random.random_range(0..3)));
+        line.truncate(random.random_range(8..90));
+        let at = random.random_range(0..line.len());
+        line[at] = *['é', '€', '[', ']', ' ', '9', ':', '/', '%', '-'].choose(&mut random).unwrap();
+        let line = String::from_iter(line);
+        assert!(!planned(&format!("{line}\n{line}")).records.is_empty(), "{line}");
+    }
+}

@@ -1,0 +1,460 @@
+//! The one grammar of times, for the start of a line, any place in it, and the value of a key:
+//!
+//! ```text
+//! time = [zone] [weekday] date [zone] clock [am | pm] [zone] [year] [zone]  |  clock
+//! ```
+//!
+//! It says what is written and where that ends. Whether such a day exists is for the reader to find out.
+use super::order::{Unordered, with_century};
+use metlog_formats::syslog::zones;
+use metlog_model::time::SECOND;
+use std::ops::RangeInclusive;
+
+#[rustfmt::skip]
+const MONTHS: [&str; 12] = [
+    "january", "february", "march", "april", "may", "june",
+    "july", "august", "september", "october", "november", "december",
+];
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+const AREAS: [&str; 9] = ["Africa", "America", "Asia", "Atlantic", "Australia", "Etc", "Europe", "Indian", "Pacific"];
+/// Before a date, these are more often a name than a zone.
+const ZONES_LIKE_WORDS: [&str; 5] = ["WEST", "WET", "CAT", "EAT", "AST"];
+/// No time zone is further from UTC.
+pub const OFFSET_HOURS_MAX: u8 = 14;
+
+/// A time as it is written.
+#[derive(Debug, Clone, Copy)]
+pub struct Written<'t> {
+    pub date: Option<Date>,
+    /// µs since midnight; `None` for a clock such as `25:00:00`.
+    pub clock: Option<i64>,
+    pub zone: Option<WrittenZone<'t>>,
+    /// Its number of bytes.
+    pub length: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Date {
+    Ordered { year: Option<u32>, month: u32, day: u32 },
+    Unordered(Unordered),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum WrittenZone<'t> {
+    /// Seconds east of UTC.
+    Offset(i32),
+    Name(&'t str),
+}
+
+/// How sure a date is by itself, which decides how loosely its clock may be written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Style {
+    /// With separators and a year.
+    Full,
+    /// Eight digits.
+    Compact,
+    /// Six digits.
+    CompactWithoutCentury,
+    /// `Mar  4`, which may have its year after the clock.
+    MonthFirst,
+    WithoutYear,
+}
+
+/// The time at the start of a text.
+pub fn scan(text: &str) -> Option<Written<'_>> {
+    let mut scanner = Scanner { text, at: 0 };
+    scanner.attempt(Scanner::date_and_clock).or_else(|| scanner.clock_alone())
+}
+
+/// The length of a number of seconds since 1970 at the start of a text, if its fraction shows that it is one.
+pub fn epoch_length(text: &str) -> Option<usize> {
+    let mut scanner = Scanner { text, at: 0 };
+    scanner.byte(b'1')?;
+    let whole = scanner.take(u8::is_ascii_digit).len();
+    scanner.byte(b'.')?;
+    match (whole, scanner.take(u8::is_ascii_digit).len()) {
+        (9, 3..=9) => (),
+        (0, 6..) => scanner.literal("e+09")?,
+        _ => return None,
+    }
+    scanner.word_end().map(|()| scanner.at)
+}
+
+fn ordered(year: Option<u32>, month: u32, day: u32) -> Date {
+    Date::Ordered { year, month, day }
+}
+
+/// A method that fails may have moved on, unless it takes a single byte or literal, or runs in an `attempt`.
+struct Scanner<'t> {
+    text: &'t str,
+    at: usize,
+}
+
+impl<'t> Scanner<'t> {
+    fn date_and_clock(&mut self) -> Option<Written<'t>> {
+        let starts_with_digit = self.peek()?.is_ascii_digit();
+        let mut zone = if starts_with_digit { None } else { self.attempt(Scanner::leading_zone) };
+        let has_weekday = !starts_with_digit && self.attempt(Scanner::weekday).is_some();
+        let (mut date, style) = if self.peek()?.is_ascii_digit() { self.number_first() } else { self.month_first() }?;
+        let is_spaced = self.separator(style)?;
+        if !self.peek()?.is_ascii_digit() {
+            zone = Some(self.leading_zone()?);
+        }
+        let start = self.at;
+        let clock = self.clock(style, is_spaced)?;
+        if style == Style::MonthFirst
+            && let Date::Ordered { year, .. } = &mut date
+            && let Some((before_year, found)) = self.attempt(|it| it.year_last(has_weekday))
+        {
+            *year = Some(found);
+            zone = before_year.or(zone);
+        }
+        if self.text.as_bytes()[start + 2] == b'.' {
+            zone = self.attempt(Scanner::offset_in_minutes).or(zone);
+        }
+        let zone = self.attempt(Scanner::zone).or(zone);
+        Some(Written { date: Some(date), clock, zone, length: self.at })
+    }
+
+    fn clock_alone(&mut self) -> Option<Written<'t>> {
+        for _ in 0..2 {
+            self.number(2..=2)?;
+            self.byte(b':')?;
+        }
+        self.number(2..=2)?;
+        self.attempt(Scanner::fraction);
+        Some(Written { date: None, clock: None, zone: None, length: self.at })
+    }
+
+    fn weekday(&mut self) -> Option<()> {
+        self.name(&WEEKDAYS)?;
+        self.byte(b',');
+        self.spaces()
+    }
+
+    /// `2025-03-04`, `04/Mar/2025`, `04.03.25`, `03-04` or `20250304`.
+    fn number_first(&mut self) -> Option<(Date, Style)> {
+        let start = self.at;
+        let first = self.number(1..=8)?;
+        match self.at - start {
+            1 | 2 => self.after_short_number(first, self.at - start),
+            4 if first >= 1400 || self.peek() != Some(b' ') => {
+                let separator = self.one_of(b"-/. _")?;
+                let is_number = separator != b' ' && self.peek()?.is_ascii_digit();
+                let month = if is_number { self.number(1..=2) } else { self.name(&MONTHS) }?;
+                self.repeated(separator)?;
+                // A line may begin with any number, and then with syslog's time.
+                let is_year = separator != b' ' || (1990..2040).contains(&first);
+                is_year.then_some((ordered(Some(first), month, self.number(1..=2)?), Style::Full))
+            }
+            digits => {
+                let (year, style) = match digits {
+                    4 => (None, Style::WithoutYear),
+                    6 => (Some(with_century(first / 10_000)), Style::CompactWithoutCentury),
+                    8 if (1970..2200).contains(&(first / 10_000)) => (Some(first / 10_000), Style::Compact),
+                    _ => return None,
+                };
+                let month = first / 100 % 100;
+                let day = first % 100;
+                ((1..=12).contains(&month) && (1..=31).contains(&day)).then_some((ordered(year, month, day), style))
+            }
+        }
+    }
+
+    fn after_short_number(&mut self, first: u32, digits: usize) -> Option<(Date, Style)> {
+        // SAS writes `04Mar2025`.
+        let Some(separator) = self.one_of(b"-/. ") else {
+            let month = self.name(&MONTHS)?;
+            return Some((ordered(Some(self.number(4..=4)?), month, first), Style::Full));
+        };
+        if !self.peek()?.is_ascii_digit() {
+            let month = self.name(&MONTHS)?;
+            let year = self.attempt(|it| it.year_after(separator));
+            return Some((ordered(year, month, first), if year.is_some() { Style::Full } else { Style::WithoutYear }));
+        }
+        let start = self.at;
+        let second = self.number(1..=2).filter(|_| separator != b' ')?;
+        let is_padded = digits == 2 && self.at - start == 2;
+        let third = self.attempt(|it| {
+            it.byte(separator)?;
+            it.attempt(|it| it.number(4..=4)).or_else(|| it.number(2..=2))
+        });
+        let date = Unordered { first, second, third, separator };
+        match third {
+            Some(_) => Some((Date::Unordered(date), Style::Full)),
+            None => {
+                (is_padded && date.readings().next().is_some()).then_some((Date::Unordered(date), Style::WithoutYear))
+            }
+        }
+    }
+
+    /// `Mar  4`, `March 4th, 2025` or `Mar/04/2025`.
+    fn month_first(&mut self) -> Option<(Date, Style)> {
+        let month = self.name(&MONTHS)?;
+        self.byte(b'.');
+        let separator = self.one_of(b" -/")?;
+        self.spaces();
+        let day = self.number(1..=2)?;
+        ["st", "nd", "rd", "th"].into_iter().find_map(|ending| self.literal(ending));
+        let year = self.attempt(|it| it.year_after(separator));
+        Some((ordered(year, month, day), if year.is_some() { Style::Full } else { Style::MonthFirst }))
+    }
+
+    fn year_after(&mut self, separator: u8) -> Option<u32> {
+        self.byte(b',');
+        self.repeated(separator)?;
+        let short = |it: &mut Self| it.number(2..=2).filter(|_| separator != b' ' && it.peek() == Some(b' '));
+        self.attempt(|it| it.number(4..=4)).or_else(|| short(self).map(with_century))
+    }
+
+    /// What is between a date and its clock. True if that is a space or a `T`.
+    fn separator(&mut self, style: Style) -> Option<bool> {
+        let has_century = matches!(style, Style::Full | Style::Compact);
+        match self.one_of(if has_century { b" Tt:-_,;|\t" } else { b" " })? {
+            b' ' if has_century && !self.peek()?.is_ascii_digit() => {
+                ["- ", "@ ", "| ", "at ", "-- "].into_iter().find_map(|word| self.literal(word));
+            }
+            b' ' | b'T' | b't' => (),
+            b',' if self.peek() == Some(b' ') => (),
+            _ => return Some(false),
+        }
+        self.spaces();
+        Some(true)
+    }
+
+    /// The inner `None` is that of [`Written::clock`].
+    fn clock(&mut self, style: Style, is_spaced: bool) -> Option<Option<i64>> {
+        let start = self.at;
+        let first = self.number(1..=6)?;
+        let has_century = matches!(style, Style::Full | Style::Compact);
+        let (hour, minute, second) = match self.at - start {
+            6 if matches!(style, Style::Compact | Style::CompactWithoutCentury) => {
+                self.word_end().or_else(|| (self.peek() == Some(b'Z')).then_some(()))?;
+                let parts = (first / 10_000, first / 100 % 100, Some(first % 100));
+                matches!(parts, (0..24, 0..60, Some(0..60))).then_some(parts)?
+            }
+            digits @ (1 | 2) => {
+                let separator = self.one_of(if style == Style::Full && digits == 2 { b":.-" } else { b":" })?;
+                let least = if has_century && separator == b':' { 1 } else { 2 };
+                let minute_at = self.at;
+                let minute = self.number(least..=2)?;
+                // Spreadsheets leave out the seconds.
+                let may_end = style == Style::Full && is_spaced && separator == b':' && self.at - minute_at == 2;
+                let second = if self.peek() == Some(separator) && self.has_digits_after_next(1) {
+                    self.at += 1;
+                    Some(self.number(least..=2)?)
+                } else {
+                    may_end.then_some(None)?
+                };
+                // `2025-03-04 10.20.30.40` ends with an address.
+                let is_address =
+                    separator == b'.' && is_spaced && self.peek() == Some(b'.') && !self.has_digits_after_next(3);
+                (!is_address).then_some((first, minute, second))?
+            }
+            _ => return None,
+        };
+        let micros = second.and_then(|_| self.attempt(Scanner::fraction)).unwrap_or(0);
+        let second = second.unwrap_or(0);
+        let hour = match self.attempt(Scanner::half_of_day) {
+            Some(hours_before) => (1..=12).contains(&hour).then_some(hour % 12 + hours_before),
+            None => Some(hour),
+        };
+        let hour = hour.filter(|hour| *hour < 24 && minute < 60 && second <= 60);
+        Some(hour.map(|hour| i64::from(hour * 3_600 + minute * 60 + second) * SECOND + micros))
+    }
+
+    /// In µs. Two digits after a colon could be anything, such as the frames of a video or the start of an address.
+    fn fraction(&mut self) -> Option<i64> {
+        let separator = self.one_of(b".,:")?;
+        let digits = self.take(u8::is_ascii_digit);
+        let is_fraction = match separator {
+            b':' => matches!(digits.len(), 3 | 6 | 9) && self.word_end().is_some() || self.peek() == Some(b'Z'),
+            _ => true,
+        };
+        let six = digits.bytes().chain(std::iter::repeat(b'0')).take(6);
+        (is_fraction && !digits.is_empty()).then(|| six.fold(0, |micros, digit| micros * 10 + i64::from(digit - b'0')))
+    }
+
+    /// 0 for `am`, and 12 for `pm`.
+    fn half_of_day(&mut self) -> Option<u32> {
+        self.byte(b' ').or_else(|| self.literal("\u{202f}"));
+        let half = self.one_of(b"aApP")?;
+        let has_dots = self.byte(b'.').is_some();
+        self.one_of(b"mM")?;
+        if has_dots {
+            self.byte(b'.');
+        }
+        self.word_end().map(|()| if half.eq_ignore_ascii_case(&b'p') { 12 } else { 0 })
+    }
+
+    /// The end of `Tue Mar  4 05:06:07 CET 2025`. Without a weekday the number may begin the message instead, so 2000
+    /// and 2048 are no years then.
+    fn year_last(&mut self, has_weekday: bool) -> Option<(Option<WrittenZone<'t>>, u32)> {
+        let unusual_zone = |it: &mut Self| {
+            it.byte(b' ').filter(|()| has_weekday)?;
+            it.attempt(|it| it.offset(2..=2)).or_else(|| {
+                Some(it.take(u8::is_ascii_uppercase))
+                    .filter(|name| (3..=5).contains(&name.len()))
+                    .map(WrittenZone::Name)
+            })
+        };
+        let zone = self.attempt(Scanner::zone).or_else(|| self.attempt(unusual_zone));
+        self.byte(b' ')?;
+        let year = self.number(4..=4)?;
+        let is_likely = |next: u8| {
+            matches!(year, 1990..=1999 | 2001..=2039) && (next.is_ascii_whitespace() || b"]:,|".contains(&next))
+        };
+        (has_weekday || self.peek().is_none_or(is_likely)).then_some((zone, year))
+    }
+
+    /// A zone after a clock. ` +07` is none here, since it could begin a message.
+    fn zone(&mut self) -> Option<WrittenZone<'t>> {
+        if self.byte(b'Z').is_some() {
+            return Some(WrittenZone::Offset(0));
+        }
+        let is_apart = self.byte(b' ').is_some();
+        if matches!(self.peek()?, b'+' | b'-') {
+            return self.offset(if is_apart { 4..=4 } else { 2..=4 });
+        }
+        let start = self.at;
+        self.peek().filter(u8::is_ascii_uppercase)?;
+        let name = self.take(u8::is_ascii_alphabetic);
+        if let Some(offset) = self.attempt(|it| matches!(name, "UTC" | "GMT").then(|| it.offset(1..=4))?) {
+            return Some(offset);
+        }
+        if self.peek() == Some(b'/') && AREAS.contains(&name) {
+            self.take(|byte| byte.is_ascii_alphanumeric() || b"/_+-".contains(byte));
+            return Some(WrittenZone::Name(&self.text[start..self.at]));
+        }
+        self.word_end()?;
+        is_abbreviation(name).then_some(WrittenZone::Name(name))
+    }
+
+    /// A zone and a space, before a date or its clock.
+    fn leading_zone(&mut self) -> Option<WrittenZone<'t>> {
+        let zone = match self.peek()? {
+            b'+' | b'-' => self.offset(4..=4)?,
+            b'Z' => return None,
+            _ => self.zone()?,
+        };
+        let is_likely = match zone {
+            WrittenZone::Offset(east) => east % 900 == 0 && east.abs() <= i32::from(OFFSET_HOURS_MAX) * 3_600,
+            WrittenZone::Name(name) => !ZONES_LIKE_WORDS.contains(&name),
+        };
+        self.spaces().filter(|()| is_likely).map(|()| zone)
+    }
+
+    /// `+2`, `+02`, `+0200` or `+02:00`, with this many digits in all.
+    fn offset(&mut self, digits: RangeInclusive<usize>) -> Option<WrittenZone<'t>> {
+        let sign_at = self.at;
+        let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
+        let mut number = self.number(1..=4)?;
+        let mut count = self.at - sign_at - 1;
+        if count <= 2 {
+            let minutes = self.attempt(|it| it.byte(b':').and_then(|()| it.number(2..=2)));
+            number = number * 100 + minutes.unwrap_or(0);
+            count += minutes.map_or(0, |_| 2);
+        }
+        self.word_end().filter(|()| digits.contains(&count) && (count != 3 || digits.contains(&1)))?;
+        Some(match (number / 100, number % 100) {
+            (hours @ 0..24, minutes @ 0..60) => {
+                WrittenZone::Offset(sign * (hours * 3_600 + minutes * 60).cast_signed())
+            }
+            // The reader knows no such zone, and reports the time.
+            _ => WrittenZone::Name(&self.text[sign_at..self.at]),
+        })
+    }
+
+    /// Db2 ends `05.06.07.123456` with `+060`.
+    fn offset_in_minutes(&mut self) -> Option<WrittenZone<'t>> {
+        let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
+        Some(WrittenZone::Offset(sign * 60 * self.number(3..=3)?.cast_signed()))
+    }
+
+    /// The number, from 1, of the name that is there in any case, whole or shortened to three letters or more.
+    fn name(&mut self, names: &[&str]) -> Option<u32> {
+        let word = self.take(u8::is_ascii_alphabetic).as_bytes();
+        let start = word.first_chunk::<3>()?.map(|letter| letter.to_ascii_lowercase());
+        let (name, number) = names.iter().zip(1..).find(|(name, _)| name.as_bytes().first_chunk() == Some(&start))?;
+        name.as_bytes().get(..word.len())?.eq_ignore_ascii_case(word).then_some(number)
+    }
+
+    /// All digits that are there, if they are this many.
+    #[inline]
+    fn number(&mut self, digits: RangeInclusive<usize>) -> Option<u32> {
+        let start = self.at;
+        let mut number = 0_u32;
+        while let Some(digit) = self.peek().filter(u8::is_ascii_digit) {
+            number = number.wrapping_mul(10).wrapping_add(u32::from(digit - b'0'));
+            self.at += 1;
+        }
+        digits.contains(&(self.at - start)).then_some(number)
+    }
+
+    /// A separator again. A space may be doubled, to pad a day.
+    fn repeated(&mut self, separator: u8) -> Option<()> {
+        if separator == b' ' { self.spaces() } else { self.byte(separator) }
+    }
+
+    fn spaces(&mut self) -> Option<()> {
+        self.byte(b' ')?;
+        while self.byte(b' ').is_some() {}
+        Some(())
+    }
+
+    fn word_end(&self) -> Option<()> {
+        self.peek().is_none_or(|byte| !byte.is_ascii_alphanumeric() && byte != b'_').then_some(())
+    }
+
+    /// `matches` must take only ASCII.
+    #[inline]
+    fn take(&mut self, matches: impl Fn(&u8) -> bool) -> &'t str {
+        let start = self.at;
+        while self.peek().is_some_and(|byte| matches(&byte)) {
+            self.at += 1;
+        }
+        &self.text[start..self.at]
+    }
+
+    #[inline]
+    fn literal(&mut self, expected: &str) -> Option<()> {
+        self.text.as_bytes()[self.at..].starts_with(expected.as_bytes()).then(|| self.at += expected.len())
+    }
+
+    #[inline]
+    fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
+        let next = self.peek()?;
+        bytes.iter().copied().find(|byte| *byte == next).inspect(|_| self.at += 1)
+    }
+
+    #[inline]
+    fn byte(&mut self, expected: u8) -> Option<()> {
+        (self.peek() == Some(expected)).then(|| self.at += 1)
+    }
+
+    #[inline]
+    fn peek(&self) -> Option<u8> {
+        self.text.as_bytes().get(self.at).copied()
+    }
+
+    /// True if at least this many digits follow the next byte.
+    fn has_digits_after_next(&self, count: usize) -> bool {
+        self.text.as_bytes().get(self.at + 1..=self.at + count).is_some_and(|it| it.iter().all(u8::is_ascii_digit))
+    }
+
+    /// Goes back if `read` fails.
+    #[inline]
+    fn attempt<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
+        let start = self.at;
+        let found = read(self);
+        if found.is_none() {
+            self.at = start;
+        }
+        found
+    }
+}
+
+fn is_abbreviation(name: &str) -> bool {
+    // Most words after a clock are levels.
+    matches!(name.len(), 3 | 4) && !matches!(name, "INFO" | "WARN") && zones::abbreviations().any(|known| known == name)
+}

@@ -1,0 +1,398 @@
+//! Reads times: by the user's format, or else by the `grammar`. Supplies the year and the zone where they are missing.
+mod grammar;
+mod order;
+#[cfg(test)]
+mod tests;
+
+pub use grammar::OFFSET_HOURS_MAX;
+pub use order::{Order, Unordered};
+
+use chrono::format::{Fixed, Item, Numeric, Parsed, StrftimeItems, parse_and_remainder};
+use chrono::{
+    DateTime, Datelike, FixedOffset, MappedLocalTime, NaiveDate, NaiveDateTime, Offset, TimeDelta, TimeZone, Utc,
+};
+use chrono_tz::{OffsetName, Tz};
+use grammar::{Date, WrittenZone};
+use metlog_formats::syslog::{self, zones};
+use std::str::FromStr;
+
+const SECOND_MICROSECONDS: i64 = 1_000_000;
+/// How far in the future a date without a year may be before it is assigned to the previous year.
+const AHEAD_MICROSECONDS: i64 = 24 * 3_600 * SECOND_MICROSECONDS;
+/// How far a line's time may be behind that of the previous line without the clocks having been set back.
+const DISORDER_MICROSECONDS: i64 = 300 * SECOND_MICROSECONDS;
+/// Maximum number of years between leap days.
+const YEARS_BACK: i32 = 8;
+/// September 2001, since when a number of seconds has had ten digits.
+const TEN_DIGITS_SINCE: i64 = 1_000_000_000 * SECOND_MICROSECONDS;
+/// The end of the year 9999, in µs since 1970: the latest time a listener accepts.
+const LATEST: i64 = 253_402_300_799_999_999;
+
+/// A time zone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Zone {
+    /// A constant offset.
+    Fixed(FixedOffset),
+    /// A zone of the IANA database, with its daylight saving time.
+    Named(Tz),
+}
+
+impl Default for Zone {
+    fn default() -> Zone {
+        Zone::Fixed(Utc.fix())
+    }
+}
+
+/// The text is not a [`Zone`].
+#[derive(Debug, thiserror::Error)]
+#[error("expected utc, an offset such as +02:00, or a name such as Europe/Berlin")]
+pub struct UnknownZone;
+
+impl FromStr for Zone {
+    type Err = UnknownZone;
+
+    fn from_str(text: &str) -> Result<Zone, UnknownZone> {
+        let fixed = offset(text).or_else(|| text.eq_ignore_ascii_case("utc").then(|| Utc.fix()));
+        fixed.map(Zone::Fixed).or_else(|| text.parse().ok().map(Zone::Named)).ok_or(UnknownZone)
+    }
+}
+
+/// The time that a line states.
+#[derive(Debug, Clone, Copy)]
+pub struct Time {
+    /// Since 1970 UTC.
+    pub micros: i64,
+    /// It has no zone, so the reader's own was assumed.
+    pub is_local: bool,
+}
+
+/// A [`Time`], and what else was assumed for it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Stamp {
+    pub micros: i64,
+    pub is_local: bool,
+    pub lacks_year: bool,
+    /// Its date and its µs since midnight, if the date's numbers have no order of their own.
+    pub unordered: Option<(Unordered, i64)>,
+}
+
+impl Stamp {
+    pub fn new(micros: i64) -> Stamp {
+        Stamp { micros, ..Stamp::default() }
+    }
+}
+
+/// What helps to read a time that is incomplete.
+#[derive(Debug, Clone, Copy)]
+pub struct Moment {
+    pub now: i64,
+    /// The time of the line before, which decides in the hour that repeats when clocks are set back.
+    pub previous: Option<i64>,
+    /// What a time without a zone yields instead.
+    pub better: Option<i64>,
+    pub order: Option<Order>,
+    /// The log's times are in UTC, wherever it was written.
+    pub is_utc: bool,
+}
+
+impl Moment {
+    pub fn new(now: i64) -> Moment {
+        Moment { now, previous: None, better: None, order: None, is_utc: false }
+    }
+}
+
+/// Where a time is in a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Span {
+    pub start: usize,
+    pub end: usize,
+    /// False for a mere time of day.
+    pub has_date: bool,
+}
+
+/// Reads timestamps of one format, or of the usual ones.
+#[derive(Debug, Clone)]
+pub struct TimeReader {
+    pub(super) format: Option<Vec<Item<'static>>>,
+    /// For timestamps without a zone.
+    pub(super) zone: Zone,
+    /// When the file was last written, if the lines are a file's.
+    pub(crate) written_at: Option<i64>,
+}
+
+impl TimeReader {
+    /// `format` is in strftime syntax. An invalid one matches nothing.
+    pub fn new(format: Option<&str>, zone: Zone) -> TimeReader {
+        let compile = |format: &str| StrftimeItems::new(format).parse_to_owned().unwrap_or_else(|_| vec![Item::Error]);
+        TimeReader { format: format.map(compile), zone, written_at: None }
+    }
+
+    /// When the last line was written. Some archives and images date all their files 1970 or 1980.
+    pub(super) fn last_written(&self, now: i64) -> i64 {
+        self.written_at.filter(|at| (TEN_DIGITS_SINCE..now).contains(at)).unwrap_or(now)
+    }
+
+    /// The latest that a date without a year can be.
+    pub(super) fn latest(&self, now: i64) -> i64 {
+        self.last_written(now).saturating_add(AHEAD_MICROSECONDS)
+    }
+
+    /// Parses a time; `None` if the text is invalid or a listener would refuse it. `now` supplies a
+    /// missing year, and the `previous` line's time decides in the hour that repeats when clocks are set back.
+    pub fn read(&self, text: &str, now: i64, previous: Option<i64>) -> Option<Time> {
+        self.read_or(text, now, previous, None)
+    }
+
+    /// Like [`TimeReader::read`], but a time without a zone yields `better`, if there is one.
+    pub fn read_or(&self, text: &str, now: i64, previous: Option<i64>, better: Option<i64>) -> Option<Time> {
+        let Stamp { micros, is_local, .. } = self.stamp(text, Moment { previous, better, ..Moment::new(now) })?;
+        Some(Time { micros, is_local })
+    }
+
+    /// Reads a text that is a time and nothing else.
+    pub(super) fn stamp(&self, text: &str, moment: Moment) -> Option<Stamp> {
+        let text = text.trim();
+        let stamp = match &self.format {
+            Some(format) => self.in_format(format, text, moment),
+            None => as_number(text, moment.now).map(Stamp::new).or_else(|| self.by_grammar(text, moment)),
+        };
+        stamp.filter(|it| storable(it.micros).is_some())
+    }
+
+    /// The time that begins at an offset of a text.
+    pub(super) fn find_at(&self, text: &str, start: usize) -> Option<Span> {
+        let rest = &text[start..];
+        let span = |length: usize, has_date: bool| Span { start, end: start + length, has_date };
+        let own = self.length_of_own(rest).map(|length| {
+            let is_clock = grammar::scan(rest).is_some_and(|it| it.date.is_none() && it.length >= length);
+            span(length, !is_clock)
+        });
+        own.or_else(|| grammar::scan(rest).map(|it| span(it.length, it.date.is_some())))
+            .or_else(|| grammar::epoch_length(rest).map(|length| span(length, true)))
+    }
+
+    fn by_grammar(&self, text: &str, moment: Moment) -> Option<Stamp> {
+        let written = grammar::scan(text)?;
+        let clock = written.clock?;
+        let zone = match &text[written.length..] {
+            "" => written.zone,
+            rest => Some(zone_with_rest(written.zone, rest)?),
+        };
+        let (reading, unordered) = match written.date? {
+            Date::Ordered { year, month, day } => ((year, month, day), None),
+            Date::Unordered(date) => {
+                let planned = moment.order.and_then(|order| date.read(order).or_else(|| date.readings().next()));
+                (planned.or_else(|| date.certain())?, Some((date, clock)))
+            }
+        };
+        let stamp = self.resolve(local_time(reading, clock, self.latest(moment.now))?, zone, moment)?;
+        Some(Stamp { lacks_year: reading.0.is_none(), unordered, ..stamp })
+    }
+
+    #[inline]
+    fn resolve(&self, local: NaiveDateTime, zone: Option<WrittenZone<'_>>, moment: Moment) -> Option<Stamp> {
+        let micros = match (zone.or(moment.is_utc.then_some(WrittenZone::Offset(0))), moment.better) {
+            (Some(WrittenZone::Offset(east)), _) => {
+                local.and_utc().timestamp_micros() - i64::from(east) * SECOND_MICROSECONDS
+            }
+            (Some(WrittenZone::Name(name)), _) => self.in_zone_named(local, name, moment.previous)?,
+            (None, Some(better)) => better,
+            (None, None) => {
+                return Some(Stamp { is_local: true, ..Stamp::new(in_zone(local, self.zone, moment.previous)?) });
+            }
+        };
+        Some(Stamp::new(micros))
+    }
+
+    /// The time of a syslog line, by the rules of [`TimeReader::read`]. Those of a socket assume that it was just sent.
+    pub fn read_syslog(&self, time: syslog::Time, now: i64, previous: Option<i64>) -> Option<Time> {
+        let Some(local) = time.local(self.latest(now)) else {
+            return Some(Time { micros: time.resolve(&Utc, self.last_written(now))?, is_local: false });
+        };
+        // The first line of a request has none before it, but may have been written just now.
+        let is_fresh = |found: &i64| previous.is_some() || (now - *found).abs() <= DISORDER_MICROSECONDS;
+        let near = |previous| in_zone(local, self.zone, previous);
+        let micros = match (near(previous.or(Some(now))).filter(is_fresh).or_else(|| near(None)), self.zone) {
+            // The clocks skipped it.
+            (None, Zone::Named(zone)) => time.resolve(&zone, self.last_written(now)),
+            (found, _) => found,
+        }?;
+        Some(Time { micros, is_local: true })
+    }
+
+    /// The length of a time in the given format at the start of the text; `None` if no format was given.
+    pub fn length_of_own(&self, text: &str) -> Option<usize> {
+        let format = self.format.as_ref()?;
+        Some(text.len() - fields(format, text)?.2.len()).filter(|length| *length > 0)
+    }
+
+    fn in_format(&self, format: &[Item<'static>], text: &str, moment: Moment) -> Option<Stamp> {
+        let (parsed, name, _) = fields(format, text).filter(|(.., rest)| rest.is_empty())?;
+        if parsed.timestamp().is_some() {
+            return Some(Stamp::new(parsed.to_naive_datetime_with_offset(0).ok()?.and_utc().timestamp_micros()));
+        }
+        let now = moment.now;
+        let zone = parsed.offset().map(WrittenZone::Offset).or(name.map(WrittenZone::Name));
+        let resolve = |parsed: &Parsed| self.resolve(parsed.to_naive_datetime_with_offset(0).ok()?, zone, moment);
+        if parsed.year().or(parsed.year_mod_100()).or(parsed.isoyear()).is_some() {
+            return resolve(&parsed);
+        }
+        let latest_year = DateTime::from_timestamp_micros(self.latest(now))?.year();
+        (0..=YEARS_BACK).find_map(|back| {
+            let mut parsed = parsed.clone();
+            parsed.set_year(i64::from(latest_year - back)).ok()?;
+            resolve(&parsed).filter(|it| it.micros <= self.latest(now)).map(|it| Stamp { lacks_year: true, ..it })
+        })
+    }
+
+    fn in_zone_named(&self, local: NaiveDateTime, name: &str, previous: Option<i64>) -> Option<i64> {
+        if let Zone::Named(zone) = self.zone {
+            let times = zone.from_local_datetime(&local);
+            let mut times = [times.earliest(), times.latest()].into_iter().flatten();
+            if let Some(time) = times.find(|time| time.offset().abbreviation() == Some(name)) {
+                return Some(time.timestamp_micros());
+            }
+        }
+        let zone = match zones::offset_of(name) {
+            Some(east) => Zone::Fixed(FixedOffset::east_opt(east)?),
+            None => name.parse().ok()?,
+        };
+        in_zone(local, zone, previous)
+    }
+}
+
+/// A date with a clock in µs. A missing year is the last that does not put it after `latest`.
+#[inline]
+pub fn local_time((year, month, day): order::Reading, clock: i64, latest: i64) -> Option<NaiveDateTime> {
+    let in_year = |year: i32| {
+        let midnight = NaiveDateTime::from(NaiveDate::from_ymd_opt(year, month, day)?);
+        midnight.checked_add_signed(TimeDelta::microseconds(clock))
+    };
+    if let Some(year) = year {
+        return in_year(year.cast_signed());
+    }
+    let latest = DateTime::from_timestamp_micros(latest)?.naive_utc();
+    (0..=YEARS_BACK).filter_map(|back| in_year(latest.year() - back)).find(|time| *time <= latest)
+}
+
+/// The zone of a value that goes on after its time. Unlike a line, it has no message that the rest could belong to.
+fn zone_with_rest<'t>(zone: Option<WrittenZone<'t>>, rest: &'t str) -> Option<WrittenZone<'t>> {
+    let mut words = rest.split_whitespace();
+    let zone = zone.or_else(|| words.next().map(WrittenZone::Name))?;
+    // Go, JavaScript and Java follow an offset with a name, and Go with its monotonic clock.
+    let is_remark = |word: &str| {
+        word.bytes().all(|byte| byte.is_ascii_uppercase()) || word.starts_with("m=") || offset(word).is_some()
+    };
+    let has_offset = match zone {
+        WrittenZone::Offset(_) => true,
+        WrittenZone::Name(name) => offset(name).is_some(),
+    };
+    let is_enclosed = rest.trim_start().starts_with(['(', '[']) && rest.ends_with([')', ']']);
+    words.all(|word| has_offset && (is_enclosed || is_remark(word))).then_some(zone)
+}
+
+/// Like [`since_1970`], unless the digits are rather a date: as a number, `202503040506` is in 1976.
+fn as_number(text: &str, now: i64) -> Option<i64> {
+    let likely = TEN_DIGITS_SINCE..=now.saturating_add(AHEAD_MICROSECONDS);
+    since_1970(text).filter(|time| likely.contains(time) || !is_like_calendar(text))
+}
+
+/// True for digits that could be a year, a month, a day, an hour and perhaps more, without separators.
+fn is_like_calendar(text: &str) -> bool {
+    let digits = &text.as_bytes()[..text.bytes().take_while(u8::is_ascii_digit).count()];
+    let (pairs, odd) = digits.as_chunks::<2>();
+    let numbers = Vec::from_iter(pairs.iter().map(|[tens, ones]| (tens - b'0') * 10 + (ones - b'0')));
+    let has_century =
+        matches!(numbers[..], [19 | 20, _, 1..=12, 1..=31, 0..=23] | [19 | 20, _, 1..=12, 1..=31, 0..=23, 0..=59, ..]);
+    odd.is_empty() && (has_century || matches!(numbers[..], [_, 1..=12, 1..=31, 0..=23, 0..=59, ..]))
+}
+
+/// `None` for a time that a listener would reject.
+pub(super) fn storable(time: i64) -> Option<i64> {
+    (0..=LATEST).contains(&time).then_some(time)
+}
+
+/// Returns the fields of a timestamp, its zone, and the text after it. Fractions and zones are read here: chrono takes
+/// `%f` for a number of nanoseconds, and skips `%Z`.
+fn fields<'t>(format: &[Item<'static>], mut text: &'t str) -> Option<(Parsed, Option<&'t str>, &'t str)> {
+    let mut parsed = Parsed::new();
+    let mut zone = None;
+    for item in format {
+        text = match item {
+            Item::Numeric(Numeric::Nanosecond, _) => fraction(text, &mut parsed)?,
+            Item::Fixed(Fixed::Nanosecond) if text.starts_with(',') || has_milliseconds_after_colon(text) => {
+                fraction(&text[1..], &mut parsed).unwrap_or(text)
+            }
+            Item::Fixed(Fixed::TimezoneName) => zone_name(text, &mut zone)?,
+            Item::Fixed(Fixed::TimezoneOffset | Fixed::TimezoneOffsetColon) => {
+                parse_and_remainder(&mut parsed, text, [item].into_iter())
+                    .ok()
+                    .or_else(|| zone_name(text, &mut zone))?
+            }
+            _ => parse_and_remainder(&mut parsed, text, [item].into_iter()).ok()?,
+        };
+    }
+    Some((parsed, zone, text))
+}
+
+/// True for the end of `05:06:07:123`. Two digits there could be anything, such as the frames of a video.
+fn has_milliseconds_after_colon(text: &str) -> bool {
+    text.strip_prefix(':').is_some_and(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() >= 3)
+}
+
+fn fraction<'t>(text: &'t str, parsed: &mut Parsed) -> Option<&'t str> {
+    let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let nine = digits.bytes().chain(std::iter::repeat(b'0')).take(9);
+    let nanoseconds = (!digits.is_empty()).then(|| nine.fold(0, |all, digit| all * 10 + i64::from(digit - b'0')))?;
+    parsed.set_nanosecond(nanoseconds).ok().map(|()| rest)
+}
+
+fn zone_name<'t>(text: &'t str, zone: &mut Option<&'t str>) -> Option<&'t str> {
+    let length = text.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-:/_".contains(byte)).count();
+    *zone = Some(text[..length].trim_end_matches(':')).filter(|name| !name.is_empty());
+    zone.map(|name| &text[name.len()..])
+}
+
+/// Reads `+02`, `+0200` or `+02:00`, also after `UTC` or `GMT`.
+fn offset(text: &str) -> Option<FixedOffset> {
+    let text = text.strip_prefix("UTC").or_else(|| text.strip_prefix("GMT")).unwrap_or(text);
+    let digits = text.strip_prefix(['+', '-'])?.replacen(':', "", 1);
+    let number: i32 = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
+    let (hours, minutes) = if digits.len() <= 2 { (number, 0) } else { (number / 100, number % 100) };
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    (digits.len() <= 4 && minutes < 60).then(|| FixedOffset::east_opt(sign * (hours * 3_600 + minutes * 60)))?
+}
+
+fn in_zone(local: NaiveDateTime, zone: Zone, previous: Option<i64>) -> Option<i64> {
+    let times = match zone {
+        Zone::Fixed(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
+        Zone::Named(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
+    };
+    match times {
+        MappedLocalTime::Ambiguous(first, second) if previous > Some(first + DISORDER_MICROSECONDS) => Some(second),
+        times => times.earliest(),
+    }
+}
+
+/// Reads seconds, milliseconds, microseconds or nanoseconds since 1970 as µs. The number of digits tells the unit, so
+/// only times from 1973 to 2286 can be read.
+pub fn since_1970(text: &str) -> Option<i64> {
+    // Tools that rewrite JSON may give a number an exponent.
+    if text.as_bytes().get(1) == Some(&b'.') && text.contains(['e', 'E']) {
+        return since_1970(&format!("{:.6}", text.parse::<f64>().ok()?));
+    }
+    let (whole, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let fraction = if rest.is_empty() { rest } else { rest.strip_prefix(['.', ','])? };
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let microsecond_digits = match whole.len() {
+        9 | 10 => whole.len() + 6,
+        12 | 13 => whole.len() + 3,
+        15 | 16 => whole.len(),
+        18 | 19 => whole.len() - 3,
+        _ => return None,
+    };
+    let digits = whole.bytes().chain(fraction.bytes()).chain(std::iter::repeat(b'0')).take(microsecond_digits);
+    Some(digits.fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
+}

@@ -1,0 +1,76 @@
+//! Dates such as `03/04/25`, whose numbers can be read in several orders.
+use chrono::NaiveDate;
+use serde::{Deserialize, Serialize};
+
+/// A year that has every date.
+const LEAP_YEAR: u32 = 2000;
+
+/// What a date begins with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Order {
+    Month,
+    Day,
+    Year,
+}
+
+/// The year if there is one, the month and the day.
+pub type Reading = (Option<u32>, u32, u32);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Unordered {
+    pub first: u32,
+    pub second: u32,
+    pub third: Option<u32>,
+    pub separator: u8,
+}
+
+impl Order {
+    pub const ALL: [Order; 3] = [Order::Month, Order::Day, Order::Year];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Order::Month => "month/day/year",
+            Order::Day => "day/month/year",
+            Order::Year => "year/month/day",
+        }
+    }
+}
+
+impl Unordered {
+    /// `None` if there is no such day.
+    pub fn read(self, order: Order) -> Option<Reading> {
+        let year = self.third.map(|year| if year < 100 { with_century(year) } else { year });
+        let (year, month, day) = match order {
+            Order::Month => (year, self.first, self.second),
+            Order::Day => (year, self.second, self.first),
+            Order::Year => (Some(with_century(self.first)), self.second, self.third?),
+        };
+        NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR).cast_signed(), month, day).map(|_| (year, month, day))
+    }
+
+    pub fn readings(self) -> impl Iterator<Item = Reading> {
+        Order::ALL.into_iter().filter_map(move |order| self.read(order))
+    }
+
+    /// The day that it is in any file: its only reading, or that of `04.03.2025`.
+    pub fn certain(self) -> Option<Reading> {
+        let only = self.readings().next().filter(|first| self.readings().all(|other| other == *first));
+        only.or_else(|| self.read(Order::Day).filter(|_| self.is_european()))
+    }
+
+    /// Hardly anybody who writes dots and a whole year begins with the month.
+    pub fn is_european(self) -> bool {
+        self.separator == b'.' && self.third >= Some(100)
+    }
+
+    /// The order in which most programs mean such a date.
+    pub fn usual_order(self) -> Order {
+        if self.separator == b'/' || self.third.is_none() { Order::Month } else { Order::Day }
+    }
+}
+
+/// The year that two digits stand for.
+pub fn with_century(year: u32) -> u32 {
+    year + if year < 70 { 2000 } else { 1900 }
+}
