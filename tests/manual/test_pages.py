@@ -23,8 +23,8 @@ def test_output_must_match_whole_except_for_ellipses():
 
 def test_every_page_is_in_the_index():
     docs = ROOT / "docs"
-    pages = {str(page.relative_to(docs)) for page in docs.rglob("*.md")} - {"README.md"}
-    assert pages - set(re.findall(r"\]\(([^)#]+)", (docs / "README.md").read_text())) == set()
+    pages = {str(page.relative_to(docs)) for page in docs.rglob("*.md")} - {"SUMMARY.md"}
+    assert pages - set(re.findall(r"\]\(([^)#]+)", (docs / "SUMMARY.md").read_text())) == set()
 
 
 def test_every_guide_is_followed():

@@ -40,6 +40,8 @@ cargo xtask mesh [--binary FILE] [--write FILE] cost | simulation | compare [TOO
                                              measurements of the mesh
 cargo xtask tidy                             the house rules that are tests
 cargo xtask reference [configuration]        rewrite the manual's generated pages, or only configuration.md
+cargo xtask site                             build the manual into target/site, and check its links
+cargo xtask tour [--binary FILE]             take the manual's screenshots from the demo
 cargo xtask kafka [--binary FILE] [CHECK…]   the Kafka sink against a real broker; `tls` and `cost` run only if named
 cargo xtask deploy [--binary FILE] [CHECK…]  everything in docker/, as root: lint, chart, image, archives, wheel, deb, pipeline, compose, cluster
 cargo xtask package [--binary FILE] [NAME…]  build packages into dist/: deb, wheel
@@ -54,6 +56,8 @@ cargo xtask bench [--binary FILE] [--against FILE] [--turns N] [SHAPE…]
 cargo xtask bench [--binary FILE] [--minutes N] [--rate N] [--logs DIR] [--victoria-logs FILE] live
                                              a cluster's logs, searched while they arrive, beside VictoriaLogs; needs faketime
 cargo xtask bench [--binary FILE] aged       queries and merging on a week of five hosts, also on a slow store, beside DuckDB
+cargo xtask bench [--binary FILE] bucket     the requests of a server on a mock of S3
+cargo xtask bench [--binary FILE] large      large sorts, groups and joins, beside DuckDB
 cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million messages, beside DuckDB
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
 cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listeners, and what they add to a query
@@ -113,6 +117,8 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> TaskResult {
             Ok(())
         }
         "tidy" => tidy::check(),
+        "site" => tools::install(stages::site::NEEDS).and_then(|()| stages::site::build()),
+        "tour" => stages::site::tour(&optimised(parse(&["--binary"])?)?.binary),
         "reference" => reference(&parse(&[])?),
         "clients" | "deploy" | "kafka" | "otlp" => suite::run_one(command, parse(&["--binary"])?),
         "pytest" => {

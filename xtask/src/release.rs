@@ -18,7 +18,7 @@ pub fn build(arguments: &Arguments) -> TaskResult {
     if let Some(name) = arguments.names.first() {
         return Err(format!("unexpected `{name}`: a release has all files; `cargo xtask package` builds single ones"));
     }
-    // First, since compiling takes an hour.
+    // First, since compiling takes far longer.
     check_versions(VERSION, arguments.option("--tag"))?;
     deploy::release(&arguments.binary_or(packaged_binaries)?, &root().join("dist").join(VERSION))
 }

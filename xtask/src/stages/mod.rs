@@ -12,6 +12,7 @@ pub mod page;
 mod prometheus;
 mod promql;
 pub mod pytest;
+pub mod site;
 mod tracing;
 
 use crate::TaskResult;
@@ -129,7 +130,7 @@ const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&C
 
 #[rustfmt::skip]
 pub const STAGES: &[Stage] = &[
-    ci("tidy", Static, &[], |_| crate::tidy::check().and_then(|()| formatting())),
+    ci("tidy", Static, site::NEEDS, |_| crate::tidy::check().and_then(|()| formatting()).and_then(|()| site::build())),
     ci("dependencies", Static, &[lint::CARGO_DENY], |_| lint::dependencies()),
     ci("lint", Static, lint::NEEDS, |_| lint::check()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),

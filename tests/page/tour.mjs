@@ -1,0 +1,64 @@
+// Takes the pictures of the manual's tour from the demo: `cargo xtask tour`.
+// Arguments: the binary, the node_modules with Playwright, and the directory for the pictures.
+import { execFileSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { Browser, check } from "./browser.mjs";
+import { Server } from "./server.mjs";
+
+const QUERY = `select time_bucket(:bucket, timestamp) as time, service, count(*) as spans
+from spans where timestamp >= :from and timestamp < :to
+group by 1, 2 order by 1`;
+
+/** Each picture's name, with the path of its view. */
+async function views(server, page) {
+  const link = async (path, name) => {
+    await page.goto(server.base + path);
+    return page.getByRole("link", { name }).first().getAttribute("href");
+  };
+  const [{ id }] = await server.sql("select fields['trace_id'] as id from messages where exception_of(payload, fields) like '%PoolTimeout%' and fields['trace_id'] in (select trace_id from spans) order by timestamp desc limit 1");
+  return {
+    overview: "/",
+    service: "/services?service=shop.payments",
+    exceptions: await link("/exceptions", "PoolTimeout"),
+    logs: `/messages?filter=${encodeURIComponent("severity<=warning")}`,
+    traces: "/traces",
+    trace: `/traces/${id}`,
+    map: "/traces/map",
+    metrics: `/series?stat=p95&name=${await busiestTimer(server)}`,
+    explore: `/explore?sql=${encodeURIComponent(QUERY)}`,
+    reports: "/reports",
+    dashboard: await link("/dashboards", "Demo shop"),
+    alerts: "/alerts",
+    mesh: "/mesh",
+    pipeline: "/overview/pipeline",
+  };
+}
+
+async function busiestTimer(server) {
+  const [{ name }] = await server.sql("select name from metrics where kind = 'timer' group by name order by sum(count) desc limit 1");
+  return name;
+}
+
+/** A PNG with a palette, which is a fraction of the size. */
+async function picture(page, url) {
+  const response = await page.goto(url, { waitUntil: "networkidle" });
+  const faults = await page.locator(".fault:visible").allInnerTexts();
+  check(response.ok() && faults.length === 0, `${url}: status ${response.status()} ${faults}`);
+  return execFileSync("pngquant", ["--nofs", "--strip", "128", "-"], { input: await page.screenshot() });
+}
+
+const [binary, modules, directory] = process.argv.slice(2);
+const server = await Server.startDemo(resolve(binary));
+let browser;
+try {
+  await server.until("the demo's alert fires", async () => (await (await fetch(server.base)).text()).includes("Payment errors"));
+  browser = await Browser.start(modules, server);
+  const page = await browser.context.newPage();
+  for (const [name, path] of Object.entries(await views(server, page))) {
+    writeFileSync(join(directory, `${name}.png`), await picture(page, server.base + path));
+  }
+} finally {
+  await browser?.stop();
+  await server.stop();
+}
