@@ -2,17 +2,41 @@
 //!
 //! A file that was missed would count as lost, and later as new. So what a scan concluded is discarded for each file that
 //! moved, and for all files that could be mistaken for it. It stands for the others.
+//!
+//! Files and entries can be mistaken for each other if they share a [`Key`], directly or through others. So each
+//! links its keys in a graph, and all that can be reached from a file that moved has to wait.
 use super::entry::Entry;
 use super::identify::Identified;
 use super::listing::{Candidate, FileId, Log, family_of};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 /// What files and entries can have in common.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Key {
     Inode(FileId),
     Name(PathBuf),
+}
+
+/// For each key, those that are linked to it.
+#[derive(Default)]
+struct Graph(HashMap<Key, Vec<Key>>);
+
+impl Graph {
+    fn link(&mut self, one: Key, other: Key) {
+        self.0.entry(one.clone()).or_default().push(other.clone());
+        self.0.entry(other).or_default().push(one);
+    }
+
+    /// These keys, and all that links lead to from them.
+    fn reachable_from(mut self, mut unvisited: Vec<Key>) -> HashSet<Key> {
+        let mut reached = HashSet::new();
+        while let Some(key) = unvisited.pop() {
+            unvisited.extend(self.0.remove(&key).unwrap_or_default());
+            reached.insert(key);
+        }
+        reached
+    }
 }
 
 /// The files that have to wait for another scan.
@@ -27,27 +51,24 @@ impl Unsettled {
     /// Compares the listings from before and after the `old` entries were identified.
     pub fn find(logs: &[Log], listings: [&[Candidate]; 2], old: &[Entry], new: &Identified) -> Unsettled {
         let [before, after] = listings;
-        let files = || before.iter().chain(after);
-        let families = files().filter(|file| file.is_archive()).map(|file| family_of(&file.path)).collect();
-        let this = Unsettled { keys: HashSet::new(), families };
-        let of_file = |file: &Candidate| -> Vec<Key> {
-            let of_logs = file.named.into_iter().chain(file.rotation_of).flat_map(|log| logs[log].paths());
-            of_logs.chain([&file.path]).map(|path| this.name(path)).chain([Key::Inode(file.id)]).collect()
-        };
-        let earlier = places(before);
-        let later = places(after);
-        let has_moved = |file: &&Candidate| !(earlier.contains(&place(file)) && later.contains(&place(file)));
-        let mut keys: HashSet<Key> = files().filter(has_moved).chain(&new.truncated).flat_map(of_file).collect();
-        let of_entries = old.iter().chain(&new.tracked.files).map(|entry| this.of_entry(entry));
-        let mut groups: Vec<Vec<Key>> = files().map(of_file).chain(of_entries).collect();
-        loop {
-            let is_linked = |group: &mut Vec<Key>| group.iter().any(|key| keys.contains(key));
-            let linked: Vec<Key> = groups.extract_if(.., is_linked).flatten().collect();
-            if linked.is_empty() {
-                return Unsettled { keys, families: this.families };
+        let files = Vec::from_iter(before.iter().chain(after).chain(&new.truncated));
+        let families = files.iter().filter(|file| file.is_archive()).map(|file| family_of(&file.path)).collect();
+        let mut unsettled = Unsettled { keys: HashSet::new(), families };
+        let mut graph = Graph::default();
+        for file in files {
+            let log_paths = file.named.into_iter().chain(file.rotation_of).flat_map(|log| logs[log].paths());
+            for path in log_paths.chain([&file.path]) {
+                graph.link(Key::Inode(file.id), unsettled.name(path));
             }
-            keys.extend(linked);
         }
+        for entry in old.iter().chain(&new.tracked.files) {
+            for path in entry.log.paths() {
+                graph.link(Key::Inode(entry.id), unsettled.name(path));
+            }
+        }
+        let changed = moved(before, after).into_iter().chain(new.truncated.iter().map(|file| file.id));
+        unsettled.keys = graph.reachable_from(changed.map(Key::Inode).collect());
+        unsettled
     }
 
     /// True if the file or log at this path has to wait.
@@ -63,20 +84,17 @@ impl Unsettled {
         new.tracked.files.extend(waiting.map(|entry| Entry { is_unsettled: true, ..entry.clone() }));
     }
 
-    fn of_entry(&self, entry: &Entry) -> Vec<Key> {
-        vec![Key::Inode(entry.id), self.name(&entry.log.name), self.name(&entry.log.target)]
-    }
-
     fn name(&self, path: &Path) -> Key {
         let family = family_of(path);
         Key::Name(if self.families.contains(&family) { family } else { path.to_owned() })
     }
 }
 
-fn place(file: &Candidate) -> (FileId, &Path) {
-    (file.id, file.path.as_path())
+/// The files that are at some path in only one of the listings.
+fn moved(before: &[Candidate], after: &[Candidate]) -> Vec<FileId> {
+    places(before).symmetric_difference(&places(after)).map(|(id, _)| *id).collect()
 }
 
 fn places(files: &[Candidate]) -> HashSet<(FileId, &Path)> {
-    files.iter().map(place).collect()
+    files.iter().map(|file| (file.id, file.path.as_path())).collect()
 }
