@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 /// A record is closed at this size, or at this fraction of the journal's budget.
 const RECORD_BYTES: usize = 512 << 10;
 const RECORD_FRACTION: u64 = 16;
+/// Lines are read in runs of this fraction of a record, since a short one grows many times over as a message.
+const RUN_FRACTION: usize = 64;
 /// Files that stay open may use this fraction of the descriptors.
 const DESCRIPTOR_FRACTION: usize = 4;
 /// How often a waiting thread checks whether it can go on, or should stop.
@@ -225,10 +227,13 @@ impl Files {
         let mut published_at = Instant::now();
         let mut has_more = true;
         while has_more {
+            // After another scan, a compressed file would have to be decompressed from its start.
+            while self.reads_once && !self.has_ended() && !self.pipeline.ingest.has_room_for_files(0) {
+                std::thread::sleep(POLL);
+            }
             if self.has_ended() || !self.pipeline.ingest.has_room_for_files(0) {
                 return false;
             }
-            // Lines without a time of their own keep their order.
             let mut now = clock::wall();
             let input = self.follower.next_input();
             while has_more && self.bulk.bytes() < bytes_max {
@@ -237,11 +242,10 @@ impl Files {
                 if next != input && self.fields_of(next) != self.fields_of(input) {
                     break;
                 }
-                has_more = self.follower.step(now, &mut |parsed| match parsed {
+                has_more = self.follower.step_over(bytes_max / RUN_FRACTION, &mut now, &mut |parsed| match parsed {
                     Parsed::Text(record) | Parsed::Json(record, _) => self.bulk.push(record),
                     Parsed::Statistic(text) => self.bulk.push_datagram(text.as_bytes()),
                 });
-                now += 1;
             }
             if !self.journal(input) {
                 return false;

@@ -125,7 +125,7 @@ impl Encoding {
 }
 
 /// One line, without its terminator or a byte order mark.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Line {
     /// Its text.
     pub text: String,
@@ -180,6 +180,21 @@ impl Lines {
     /// True if the next read will not block.
     pub(crate) fn has_buffered_line(&self) -> bool {
         self.reader.buffer().contains(&if self.framing.is_array() { b'}' } else { b'\n' })
+    }
+
+    /// Appends the next whole lines as they are, within this many bytes. It stops at one that needs [`Lines::read`].
+    pub(crate) fn read_run(&mut self, bytes_max: usize, run: &mut String) {
+        if self.encoding != Encoding::Utf8 || self.framing != Framing::Newlines {
+            return;
+        }
+        let bytes = self.reader.buffer();
+        let bytes = &bytes[..bytes.len().min(bytes_max)];
+        let whole_lines = |end: usize| &bytes[..memchr::memrchr(b'\n', &bytes[..end]).map_or(0, |at| at + 1)];
+        let text = str::from_utf8(whole_lines(bytes.len()));
+        let text = text.or_else(|error| str::from_utf8(whole_lines(error.valid_up_to()))).unwrap_or_default();
+        run.push_str(text);
+        let taken = text.len();
+        self.reader.consume(taken);
     }
 
     /// The next line, or `None` at the end. All bytes that are consumed are passed to `consumed`.

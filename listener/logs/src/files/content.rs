@@ -1,9 +1,10 @@
 //! Recognises a file by its content, and reads it from a position without mixing old and new content.
+use super::run::Run;
 use crate::framing::Framing;
 use crate::lines::{Encoding, Line, Lines, Source, decompress, is_compressed, peek_framing, refuse_archive};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, IoSliceMut, Read};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,6 +41,13 @@ pub struct Position {
     first_line: Mark,
 }
 
+impl Position {
+    /// One that recognises nothing, until [`Sample::position_within`] replaces it.
+    pub fn unmarked(offset: u64) -> Position {
+        Position { offset, ..Position::default() }
+    }
+}
+
 /// The start of a file, and the bytes before an offset.
 #[derive(Debug, Clone, Default)]
 pub struct Sample {
@@ -62,6 +70,13 @@ impl Sample {
 
     pub fn position(&self) -> Position {
         self.position_after(Position::default())
+    }
+
+    /// The position at an offset in the run that follows this sample.
+    pub(super) fn position_within(&self, run: &Run, offset: u64) -> Position {
+        let mut sample = self.clone();
+        sample.advance(&run.text.as_bytes()[..(offset - run.start) as usize]);
+        sample.position()
     }
 
     /// Like [`Sample::position`], but reuses what is the same as at an `earlier` position in this file.
@@ -175,6 +190,22 @@ impl Reader {
         self.sample.is_compressed
     }
 
+    /// The next lines within this many bytes, which `take` sees first, together with the sample before them.
+    /// `None` if the next line needs [`Reader::read`].
+    pub(super) fn read_run(&mut self, bytes_max: usize, take: impl FnOnce(&Run, &Sample)) -> Option<Run> {
+        let mut run = Run { text: String::new(), start: self.sample.offset };
+        if self.has_ended_line() {
+            self.lines.read_run(bytes_max, &mut run.text);
+        }
+        if run.text.is_empty() {
+            return None;
+        }
+        take(&run, &self.sample);
+        self.sample.advance(run.text.as_bytes());
+        self.position = self.sample.position_after(self.position);
+        Some(run)
+    }
+
     /// The next line. An unterminated one counts only if `takes` says so; `None` ends the reading.
     pub fn read(&mut self, takes: impl FnOnce(Unterminated) -> bool) -> io::Result<Option<Line>> {
         let (line, ended_line) = loop {
@@ -286,10 +317,14 @@ struct Verified {
 
 impl Read for Verified {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut bytes = vec![0; self.recent.len() + buffer.len()];
-        let length = self.file.read_at(&mut bytes, self.offset - self.recent.len() as u64)?;
-        let new = bytes[..length].strip_prefix(&self.recent[..]).ok_or_else(|| io::Error::other(Changed))?;
-        buffer[..new.len()].copy_from_slice(new);
+        let mut overlap = [0; MARK_BYTES];
+        let overlap = &mut overlap[..self.recent.len()];
+        let from = self.offset - overlap.len() as u64;
+        let length = rustix::io::preadv(&*self.file, &mut [IoSliceMut::new(overlap), IoSliceMut::new(buffer)], from)?;
+        if length < overlap.len() || *overlap != *self.recent {
+            return Err(io::Error::other(Changed));
+        }
+        let new = &buffer[..length - overlap.len()];
         extend_tail(&mut self.recent, new);
         self.offset += new.len() as u64;
         self.fetched.store(self.offset, Ordering::Relaxed);

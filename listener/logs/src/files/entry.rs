@@ -146,6 +146,11 @@ impl Entry {
         self.found.as_ref().map_or(&self.log.name, |found| &found.path)
     }
 
+    /// Sorts the files of a log as they were written: its rotations by their last write, and then the current one.
+    pub fn place_in_log(&self) -> impl Ord + use<> {
+        (self.is_current, self.stamp.modified)
+    }
+
     pub fn is_missing(&self) -> bool {
         self.found.is_none() && self.file.is_none()
     }

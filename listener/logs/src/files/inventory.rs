@@ -46,6 +46,9 @@ pub enum Outdated {
     /// It does not begin with what was read.
     #[error("{0} was changed or replaced")]
     Changed(String),
+    /// Its time has moved so far that dates without a year may be read differently.
+    #[error("{0} has another date")]
+    Redated(String),
     /// What was appended cannot be read by itself.
     #[error("what was appended to {0} depends on the lines before it")]
     Continued(String),
@@ -88,12 +91,25 @@ impl Inventory {
             let Some(name) = found.named.map(|log| text(&logs[log].name)) else { continue };
             if let Ok((content, change)) = self.examine(&name, &found, input, keys) {
                 now.files.insert(name, content);
-                outdated = outdated.or(change);
+                if outdated.is_none() || matches!(change, Some(Outdated::Changed(_))) {
+                    outdated = change;
+                }
             }
         }
         let gone = self.files.keys().find(|name| !now.files.contains_key(*name)).cloned().map(Outdated::Gone);
         let rotated = (now.rotations != self.rotations).then_some(Outdated::Rotated);
-        Ok((now, gone.or(outdated).or(rotated)))
+        Ok((now, outdated.or(gone).or(rotated)))
+    }
+
+    /// A file whose lines would be there twice if the rows of this inventory were kept, given what
+    /// [`Inventory::update`] has returned: one that was edited or unpacked. A follower recognises rotations by itself.
+    pub fn repeated_file(&self, now: &Inventory, outdated: Option<&Outdated>) -> Option<String> {
+        if let Some(Outdated::Changed(name)) = outdated.filter(|_| now.rotations == self.rotations) {
+            return Some(name.clone());
+        }
+        let gone = self.files.keys().filter(|name| !now.files.contains_key(*name));
+        let mut unpacked = gone.filter_map(|name| listing::uncompressed(Path::new(name))).map(|path| text(&path));
+        unpacked.find(|name| now.files.contains_key(name) && !self.files.contains_key(name))
     }
 
     fn examine(
@@ -110,8 +126,10 @@ impl Inventory {
         if let Some(before) = self.files.get(name) {
             content.extend(&file, before.bytes.min(size))?;
             let is_redated = !(0..PAUSE_SECONDS_MAX).contains(&content.modified.saturating_sub(before.modified));
-            if is_redated || (content.id, content.bytes, content.crc) != (before.id, before.bytes, before.crc) {
+            if (content.id, content.bytes, content.crc) != (before.id, before.bytes, before.crc) {
                 outdated = Some(Outdated::Changed(name.to_owned()));
+            } else if is_redated {
+                outdated = Some(Outdated::Redated(name.to_owned()));
             } else if size > before.bytes && !seam::is_clean(&file, Path::new(name), before.bytes, input, keys)? {
                 outdated = Some(Outdated::Continued(name.to_owned()));
             }

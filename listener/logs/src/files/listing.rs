@@ -214,7 +214,7 @@ pub fn directory_of(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-fn uncompressed(path: &Path) -> Option<PathBuf> {
+pub fn uncompressed(path: &Path) -> Option<PathBuf> {
     path.extension().filter(|found| COMPRESSED.iter().any(|known| found == known)).map(|_| path.with_extension(""))
 }
 

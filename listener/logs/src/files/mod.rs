@@ -1,8 +1,10 @@
 //! Follows log files through rotations, and yields each message once.
 //!
-//! A scan expands the patterns (`inputs`), lists the files that may belong to the logs (`listing`) and matches them with
-//! what is known (`identify`). Then the files with unread lines are read in turn (`read`). It makes no difference whether the
-//! process restarted in between: a position never passes a line whose message has not been yielded.
+//! A scan expands the patterns (`inputs`), lists the files that may belong to the logs (`listing`) and matches them
+//! with what is known (`identify`). Then the files with unread lines take turns (`queue`, `read`). A restart in between
+//! makes no difference: a position never passes a line whose message has not been yielded.
+//!
+//! `table` reads the same files for a query, without positions.
 mod catch_up;
 mod changes;
 mod content;
@@ -13,10 +15,13 @@ mod inventory;
 mod listing;
 mod planning;
 mod pods;
+mod queue;
 mod read;
+mod run;
 mod seam;
 mod start;
 mod summary;
+mod table;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -31,6 +36,7 @@ pub use inventory::{Inventory, Outdated};
 pub use pods::{Container, ContainerName};
 pub use start::Start;
 pub use summary::Summary;
+pub use table::{FileTable, Findings};
 pub use text::require_text;
 
 use crate::docker;
@@ -40,9 +46,9 @@ use identify::{Cache, Identification, Scope};
 use inputs::{Problems, Watched};
 use listing::{Candidate, Log, directory_of};
 use pods::{Describe, Treatment};
+use queue::Turn;
 use read::Reading;
 use serde::{Deserialize, Serialize};
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -50,13 +56,6 @@ use std::time::{Duration, Instant};
 use unsettled::Unsettled;
 use writers::Writers;
 
-/// A record is complete once nothing has continued it for this long, and so is the last line of a rotated file.
-const QUIET: Duration = Duration::from_secs(1);
-/// A last line without a newline is complete after this long, and so is a container's partial line: a program may have
-/// died in the middle of it.
-const ABANDONED_AFTER: Duration = Duration::from_secs(5);
-/// A rotated file stays open for this long after its last write.
-const KEEP_OPEN: Duration = Duration::from_secs(5);
 /// The position in a pattern's file is forgotten this long after the file is gone. Its volume may be remounted.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 /// How often a scan starts over because files were renamed or truncated during it, before it goes on without them.
@@ -106,8 +105,8 @@ pub struct Follower {
     /// The entries that were read since [`Changes::take`]; `None` if a scan may have changed any of them.
     touched: Option<BTreeSet<usize>>,
     cache: Cache,
-    /// The entries still to be read before the next scan, each with [`Reading::is_final`].
-    queue: VecDeque<(usize, bool)>,
+    /// The entries still to be read before the next scan.
+    queue: VecDeque<Turn>,
     reading: Option<Reading>,
     describe: Option<Describe>,
     docker: docker::Containers,
@@ -354,47 +353,6 @@ impl Follower {
             }
             now.duration_since(*entry.missing_since.get_or_insert(now)) < FORGET_AFTER
         });
-    }
-
-    fn enqueue(&mut self, now: Instant) {
-        let scope = Scope::new(&self.watched.logs);
-        let mut queue = Vec::new();
-        let mut openable = Vec::new();
-        for (at, entry) in self.tracked.files.iter_mut().enumerate() {
-            // What an earlier scan found has that scan's indexes of logs.
-            let found = entry.found.as_ref().filter(|_| !entry.is_unsettled);
-            let log = scope.log_of(entry).or(found.and_then(|found| found.named.or(found.rotation_of)));
-            let log = log.filter(|_| entry.role == Role::Read && !entry.is_missing());
-            entry.input = log.map(|log| self.watched.reasons[log].input);
-            entry.stays_open = false;
-            if log.is_none() {
-                continue;
-            }
-            let active_at = entry.active_at.filter(|_| !entry.is_current).unwrap_or(now);
-            entry.active_at = Some(active_at);
-            entry.settled.advance(entry.stamp.size, now, QUIET);
-            entry.abandoned.advance(entry.stamp.size, now, ABANDONED_AFTER);
-            entry.is_quiet = now.duration_since(*entry.unchanged_since.get_or_insert(now)) >= ABANDONED_AFTER;
-            let idle = now.duration_since(active_at);
-            if self.options.follow && !entry.is_compressed && (entry.has_unread() || idle < KEEP_OPEN) {
-                openable.push((entry.found.is_some() && !entry.is_unsettled, Reverse(entry.stamp.modified), at));
-            }
-            if let Some((_, problem)) = entry.failed.as_ref().filter(|(stamp, _)| *stamp == entry.stamp) {
-                self.problems.fail(problem.clone());
-            } else if entry.has_unread() && !entry.is_unsettled {
-                let is_final = !self.options.follow || idle >= QUIET;
-                queue.push((log, entry.is_current, entry.stamp.modified, at, is_final));
-            }
-        }
-        // Deleted files cannot be opened again. Of the others, those written last are the likeliest to grow.
-        openable.sort_unstable();
-        openable.iter().take(self.options.open_max).for_each(|(.., at)| self.tracked.files[*at].stays_open = true);
-        self.tracked.files.iter_mut().filter(|entry| !entry.stays_open).for_each(|entry| entry.file = None);
-        for entry in self.tracked.files.iter_mut().filter(|it| it.stays_open && it.is_current && it.file.is_none()) {
-            entry.file = entry.found.as_ref().and_then(|found| found.open().ok());
-        }
-        queue.sort_unstable();
-        self.queue = queue.into_iter().map(|(.., at, is_final)| (at, is_final)).collect();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads the files that a scan has queued, one line at a time, and moves their positions.
+//! Reads the files that a scan has queued, a line or a run of lines at a time, and moves their positions.
 use super::Follower;
 use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
@@ -20,8 +20,8 @@ const CONTINUATION_BYTES: u64 = 4 * LINE_BYTES_MAX as u64;
 pub(super) struct Reading {
     entry: usize,
     input: usize,
-    reader: Reader,
-    joiner: Joiner<Position>,
+    pub reader: Reader,
+    pub joiner: Joiner<Position>,
     /// No more lines are expected after those that it has now.
     is_final: bool,
     /// The offset at which its turn ends.
@@ -41,19 +41,30 @@ impl Follower {
     /// Reads a line, and passes on the messages that are complete then. False once everything that the last scan found
     /// has been read. `now` is in µs since 1970 UTC.
     pub fn step(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
+        let mut now = now;
+        self.step_over(0, &mut now, each)
+    }
+
+    /// Like [`Follower::step`], but cheaper: it reads as many lines as it can within this many bytes, or else one.
+    /// `now` advances by 1 µs for each, so that lines without a time keep their order.
+    pub fn step_over(&mut self, bytes: usize, now: &mut i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         if self.reading.is_none() {
-            let Some((at, is_final)) = self.queue.pop_front() else { return false };
-            self.open(at, u64::MAX, is_final);
+            let Some(turn) = self.queue.pop_front() else { return false };
+            self.open(turn.entry, u64::MAX, turn.is_final);
         }
         let mut treatment = std::mem::take(&mut self.treatment);
-        self.read(now, &mut |parsed| treatment.apply(parsed, each));
+        let mut treat = |parsed: Parsed<'_>| treatment.apply(parsed, each);
+        if !self.read_run(bytes, now, &mut treat) {
+            self.read(*now, &mut treat);
+            *now += 1;
+        }
         self.treatment = treatment;
         true
     }
 
     /// The index of the input that the next step reads from.
     pub fn next_input(&self) -> Option<usize> {
-        let queued = || self.tracked.files[self.queue.front()?.0].input;
+        let queued = || self.tracked.files[self.queue.front()?.entry].input;
         self.reading.as_ref().map(|reading| reading.input).or_else(queued)
     }
 
@@ -75,7 +86,7 @@ impl Follower {
         true
     }
 
-    fn open(&mut self, at: usize, end: u64, is_final: bool) {
+    pub(super) fn open(&mut self, at: usize, end: u64, is_final: bool) {
         let entry = &mut self.tracked.files[at];
         let (Some(input), Some(file)) = (entry.input, entry.open()) else { return };
         if self.skips_binary_files
@@ -123,10 +134,35 @@ impl Follower {
         }
     }
 
+    /// Reads a run of the open file's lines within this many bytes. False if there is none.
+    fn read_run(&mut self, bytes: usize, now: &mut i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
+        let Some(Reading { entry, input, reader, joiner, last_start, .. }) = &mut self.reading else { return false };
+        let entry = &mut self.tracked.files[*entry];
+        let parser = &mut self.parsers[*input];
+        let due = if entry.is_compressed { u64::MAX } else { entry.stamp.size.saturating_sub(reader.position.offset) };
+        let run = reader.read_run(due.min(bytes as u64) as usize, |run, before| {
+            let tally = parser.tally();
+            std::mem::swap(&mut parser.seen, &mut entry.seen);
+            run.parse(joiner, Position::unmarked, parser, &mut entry.previous, now, each);
+            std::mem::swap(&mut parser.seen, &mut entry.seen);
+            entry.tally.add_between(tally, parser.tally());
+            entry.lines += run.lines_after(entry.counted_until);
+            *last_start = run.last_start();
+            // Only a line that is still held can become the file's position, and so needs checksums.
+            for start in joiner.starts_mut().filter(|start| start.offset >= run.start) {
+                *start = before.position_within(run, start.offset);
+            }
+        });
+        if run.is_some() {
+            entry.counted_until = entry.counted_until.max(reader.position.offset);
+            self.move_position();
+        }
+        run.is_some()
+    }
+
     /// Reads a line of the open file, which is closed if there is none.
     fn read(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
-        let Some(Reading { entry: at, input, reader, joiner, is_final, turn_end, last_start }) = &mut self.reading
-        else {
+        let Some(Reading { entry: at, input, reader, joiner, is_final, last_start, .. }) = &mut self.reading else {
             return;
         };
         let at = *at;
@@ -207,6 +243,22 @@ impl Follower {
             entry.counted_until = reader.position.offset;
             entry.lines += 1;
         }
+        self.move_position();
+        if let Some(reason) = waits_because {
+            self.note_waiting_line(at, reason);
+        }
+        if !matches!(has_line, Ok(true)) {
+            self.reading = None;
+        }
+        if let Err(error) = has_line {
+            self.fail(at, &error);
+        }
+    }
+
+    /// Moves the open file's position past what has been passed on, and closes the file if its turn is over.
+    fn move_position(&mut self) {
+        let Some(Reading { entry: at, reader, joiner, turn_end, .. }) = &mut self.reading else { return };
+        let entry = &mut self.tracked.files[*at];
         if entry.header.as_deref() != joiner.header() {
             entry.header = joiner.header().map(str::to_owned);
         }
@@ -218,26 +270,26 @@ impl Follower {
             let notice = "a last line was read without its newline: what was appended to it is a message of its own";
             self.notices.push(format!("{}: {notice}", entry.log.name.display()));
         }
-        if let Some(reason) = waits_because {
-            let problem = format!("{}: the last line waits for its end, because {reason}", entry.path().display());
-            if self.options.follow {
-                self.problems.note(problem);
-            } else if !std::mem::replace(&mut entry.has_noted_last_line, true) {
-                self.notices.push(problem);
-            }
-        }
         let shortcut = start::shortcut(entry);
         entry.position = shortcut.unwrap_or(entry.position);
         let is_turn_over = shortcut.is_some() || entry.position.offset >= *turn_end;
         self.has_more |= is_turn_over;
-        if is_turn_over || !matches!(has_line, Ok(true)) {
+        if let Some(touched) = &mut self.touched {
+            touched.insert(*at);
+        }
+        if is_turn_over {
             self.reading = None;
         }
-        if let Some(touched) = &mut self.touched {
-            touched.insert(at);
-        }
-        if let Err(error) = has_line {
-            self.fail(at, &error);
+    }
+
+    /// Says why the last line of a file is not read yet.
+    pub(super) fn note_waiting_line(&mut self, at: usize, reason: &str) {
+        let entry = &mut self.tracked.files[at];
+        let problem = format!("{}: the last line waits for its end, because {reason}", entry.path().display());
+        if self.options.follow {
+            self.problems.note(problem);
+        } else if !std::mem::replace(&mut entry.has_noted_last_line, true) {
+            self.notices.push(problem);
         }
     }
 
@@ -258,7 +310,7 @@ impl Follower {
 /// The file of the same log that was written after this one.
 fn successor(files: &[Entry], at: usize) -> Option<usize> {
     let own = &files[at];
-    let order = |entry: &Entry| (entry.is_current, entry.stamp.modified);
+    let order = Entry::place_in_log;
     let is_later = |entry: &Entry| {
         entry.input.is_some() && !entry.is_unsettled && order(entry) > order(own) && entry.log.name == own.log.name
     };

@@ -165,6 +165,14 @@ impl<P: Copy> Joiner<P> {
         Prefix::strip(line, evidence).inspect(|_| previous.has_prefixes = true)
     }
 
+    /// The position before each line that can still become [`Joiner::held_from`].
+    pub fn starts_mut(&mut self) -> impl Iterator<Item = &mut P> {
+        let in_channels = self.channels.iter_mut().flat_map(|Channel { record, partial, .. }| {
+            record.iter_mut().map(|(held, _)| held).chain(partial.iter_mut().map(|(held, _)| held))
+        });
+        in_channels.chain(&mut self.titles).map(|held| &mut held.start)
+    }
+
     /// The channels whose last line is partial.
     pub fn unfinished(&self) -> Vec<usize> {
         (0..self.channels.len()).filter(|at| self.channels[*at].partial.is_some()).collect()

@@ -3,6 +3,7 @@ mod plans;
 mod starts;
 mod tables;
 
+use super::queue::ABANDONED_AFTER;
 use super::*;
 use crate::parse::{self, Format, Parsed};
 use crate::record::Record;

@@ -1,0 +1,91 @@
+//! After a scan, decides which files are read and in what order, and which stay open.
+use super::Follower;
+use super::entry::{Entry, Role};
+use super::identify::Scope;
+use std::cmp::Reverse;
+use std::time::{Duration, Instant};
+
+/// A record is complete once nothing has continued it for this long, and so is the last line of a rotated file.
+const QUIET: Duration = Duration::from_secs(1);
+/// A last line without a newline is complete after this long, and so is a container's partial line: a program may have
+/// died in the middle of it.
+pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(5);
+/// A rotated file stays open for this long after its last write.
+const KEEP_OPEN: Duration = Duration::from_secs(5);
+
+/// A file that waits to be read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Turn {
+    pub entry: usize,
+    log: usize,
+    /// No more lines are expected after those that it has now.
+    pub is_final: bool,
+}
+
+impl Follower {
+    /// Queues the files with unread lines: log by log, and those of a log in the order in which they were written.
+    pub(super) fn enqueue(&mut self, now: Instant) {
+        let scope = Scope::new(&self.watched.logs);
+        let mut turns = Vec::new();
+        let mut active = Vec::new();
+        for (at, entry) in self.tracked.files.iter_mut().enumerate() {
+            let log = log_to_read(entry, &scope);
+            entry.input = log.map(|log| self.watched.reasons[log].input);
+            let Some(log) = log else { continue };
+            let idle = advance_clocks(entry, now);
+            if self.options.follow && !entry.is_compressed && (entry.has_unread() || idle < KEEP_OPEN) {
+                active.push(at);
+            }
+            if let Some((_, problem)) = entry.failed.as_ref().filter(|(stamp, _)| *stamp == entry.stamp) {
+                self.problems.fail(problem.clone());
+            } else if entry.has_unread() && !entry.is_unsettled {
+                turns.push(Turn { entry: at, log, is_final: !self.options.follow || idle >= QUIET });
+            }
+        }
+        turns.sort_by_key(|turn| (turn.log, self.tracked.files[turn.entry].place_in_log()));
+        self.queue = turns.into();
+        self.keep_open(active);
+    }
+
+    /// Keeps as many of these entries' files open as it may, and closes all others.
+    fn keep_open(&mut self, mut active: Vec<usize>) {
+        let files = &mut self.tracked.files;
+        // Deleted files come first. Of the others, those written last are the likeliest to grow.
+        active.sort_by_key(|at| {
+            let entry = &files[*at];
+            let can_be_reopened = entry.found.is_some() && !entry.is_unsettled;
+            (can_be_reopened, Reverse(entry.stamp.modified))
+        });
+        active.truncate(self.options.open_max);
+        active.sort_unstable();
+        for (at, entry) in files.iter_mut().enumerate() {
+            entry.stays_open = active.binary_search(&at).is_ok();
+            if !entry.stays_open {
+                entry.file = None;
+            }
+        }
+        for entry in files.iter_mut().filter(|it| it.stays_open && it.is_current && it.file.is_none()) {
+            entry.file = entry.found.as_ref().and_then(|found| found.open().ok());
+        }
+    }
+}
+
+/// The index of the entry's log, if its file is to be read.
+fn log_to_read(entry: &Entry, scope: &Scope<'_>) -> Option<usize> {
+    if entry.role != Role::Read || entry.is_missing() {
+        return None;
+    }
+    // What an earlier scan found has that scan's indexes of logs.
+    let found = entry.found.as_ref().filter(|_| !entry.is_unsettled);
+    scope.log_of(entry).or(found.and_then(|found| found.named.or(found.rotation_of)))
+}
+
+/// Notes what has had time to be completed. Returns how long a rotated file has been idle; a current one never is.
+fn advance_clocks(entry: &mut Entry, now: Instant) -> Duration {
+    let active_at = entry.active_at.filter(|_| !entry.is_current).unwrap_or(now);
+    entry.active_at = Some(active_at);
+    entry.settled.advance(entry.stamp.size, now, QUIET);
+    entry.abandoned.advance(entry.stamp.size, now, ABANDONED_AFTER);
+    entry.is_quiet = now.duration_since(*entry.unchanged_since.get_or_insert(now)) >= ABANDONED_AFTER;
+    now.duration_since(active_at)
+}

@@ -1,0 +1,51 @@
+//! Runs of ordinary lines, which are parsed without an allocation or a checksum for each.
+use crate::parse::{Joiner, Parsed, Parser, Previous};
+
+/// Whole lines of valid text, each with its newline.
+#[derive(Debug)]
+pub struct Run {
+    pub text: String,
+    /// Its offset in the file.
+    pub start: u64,
+}
+
+impl Run {
+    /// How many of its lines end after this offset.
+    pub fn lines_after(&self, offset: u64) -> u64 {
+        let rest = self.text.as_bytes().get(offset.saturating_sub(self.start) as usize..);
+        memchr::memchr_iter(b'\n', rest.unwrap_or_default()).count() as u64
+    }
+
+    /// The offset of its last line.
+    pub fn last_start(&self) -> u64 {
+        self.start + memchr::memrchr_iter(b'\n', self.text.as_bytes()).nth(1).map_or(0, |at| at as u64 + 1)
+    }
+
+    /// Gives its lines to a joiner, each with the `position` of its offset. `now` advances by 1 µs for each, so that
+    /// lines without a time keep their order.
+    pub fn parse<P: Copy>(
+        &self,
+        joiner: &mut Joiner<P>,
+        position: impl Fn(u64) -> P,
+        parser: &mut Parser,
+        previous: &mut Previous,
+        now: &mut i64,
+        each: &mut dyn FnMut(Parsed<'_>),
+    ) {
+        let mut from = 0;
+        for newline in memchr::memchr_iter(b'\n', self.text.as_bytes()) {
+            let line = trimmed(&self.text[from..newline]);
+            let start = position(self.start + from as u64);
+            from = newline + 1;
+            joiner.push_str(line, start, self.start + from as u64, &mut parser.output(previous, *now, each));
+            *now += 1;
+        }
+    }
+}
+
+/// A line without what [`crate::lines::Lines::read`] leaves out.
+fn trimmed(line: &str) -> &str {
+    let line = line.trim_start_matches('\0');
+    let line = line.strip_prefix('\u{feff}').unwrap_or(line);
+    line.strip_suffix('\r').unwrap_or(line)
+}

@@ -1,0 +1,199 @@
+//! One scan: hands blocks to workers, and returns their rows in order once their guesses have proved right.
+use super::block::{Block, Outcome, State};
+use super::columns::Selection;
+use super::cutter::{Cutter, RUN_BYTES};
+use super::files::{Counted, Files};
+use arrow::array::{RecordBatch, TimestampMicrosecondArray};
+use arrow::error::ArrowError;
+use metlog_model::rows::MessageRows;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender};
+
+/// One thread cannot read for more workers.
+const WORKERS_MAX: usize = 16;
+/// So many blocks are under way for each worker.
+const BLOCKS_PER_WORKER: usize = 3;
+/// After so many wrong guesses in a row, only every such block is guessed at, so that few are parsed twice.
+const MISSES_MAX: usize = 16;
+
+/// A block for a worker.
+struct Job {
+    block: Arc<Block>,
+    earlier: State,
+    reply: Sender<Guess>,
+}
+
+/// What a block gives if it starts in a certain state.
+struct Guess {
+    start: State,
+    outcome: Outcome,
+}
+
+/// How far a block has come.
+enum Progress {
+    /// The first of a file is parsed at once, since guesses build on it.
+    Parsed(Box<Outcome>),
+    Guessed(Receiver<Guess>),
+    Unparsed,
+}
+
+/// The rows of a scan. Its workers end when it is dropped.
+pub struct Batches {
+    files: Arc<Files>,
+    selection: Arc<Selection>,
+    block_bytes: usize,
+    unopened: std::vec::IntoIter<usize>,
+    /// The file that is being cut, and the latest true state in it.
+    open: Option<(Cutter, State)>,
+    /// The time of reading of the next line.
+    now: i64,
+    /// On the disk, of the files before the open one.
+    bytes_done: u64,
+    workers: Vec<Sender<Job>>,
+    workers_max: usize,
+    blocks_cut: usize,
+    pending: VecDeque<(Arc<Block>, Progress)>,
+    /// How many blocks may be pending. It starts low, for a query that wants only the first rows.
+    window: usize,
+    misses: usize,
+    /// After the last block that was returned, and the counts of its file.
+    state: Option<State>,
+    counted: Counted,
+    received_at: i64,
+    rows: MessageRows,
+}
+
+impl Batches {
+    pub fn new(files: Arc<Files>, selection: Selection, block_bytes: usize) -> Batches {
+        Batches {
+            selection: Arc::new(selection),
+            block_bytes,
+            unopened: files.entries.clone().into_iter(),
+            open: None,
+            now: files.started_at,
+            bytes_done: 0,
+            workers: Vec::new(),
+            workers_max: std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX),
+            blocks_cut: 0,
+            pending: VecDeque::new(),
+            window: 1,
+            misses: 0,
+            state: None,
+            counted: Counted::default(),
+            received_at: files.started_at,
+            rows: MessageRows::default(),
+            files,
+        }
+    }
+
+    /// Adds a block to those that are pending; `None` after the last.
+    fn cut(&mut self) -> Option<()> {
+        let is_first = self.open.is_none();
+        let open_next = || self.unopened.find_map(|entry| Cutter::open(&self.files, entry));
+        let (mut cutter, mut latest) = self.open.take().or_else(open_next)?;
+        let bytes = if is_first { RUN_BYTES.min(self.block_bytes) } else { self.block_bytes };
+        let mut block = cutter.cut(&self.files, bytes, &mut self.now);
+        // If all blocks before it are parsed, the latest state is the very one at its start.
+        if matches!(self.pending.back(), None | Some((_, Progress::Parsed(_)))) {
+            block.lead_in.clear();
+        }
+        let block = Arc::new(block);
+        self.blocks_cut += 1;
+        let progress = if is_first {
+            let outcome = block.parse(latest, &self.files, &self.selection, &mut self.rows);
+            latest = outcome.end.clone();
+            Progress::Parsed(Box::new(outcome))
+        } else if self.misses < MISSES_MAX || self.blocks_cut.is_multiple_of(MISSES_MAX) {
+            Progress::Guessed(self.hand_out(Arc::clone(&block), latest.clone()))
+        } else {
+            Progress::Unparsed
+        };
+        self.files.lock().bytes_read = self.bytes_done + cutter.fetched_bytes();
+        if block.is_last() {
+            self.bytes_done += cutter.fetched_bytes();
+        } else {
+            self.open = Some((cutter, latest));
+        }
+        self.pending.push_back((block, progress));
+        Some(())
+    }
+
+    /// Gives a block to the next worker in turn. If there is no such thread, no guess comes back.
+    fn hand_out(&mut self, block: Arc<Block>, earlier: State) -> Receiver<Guess> {
+        if self.workers.len() < self.workers_max {
+            let (worker, jobs) = mpsc::channel();
+            let files = Arc::clone(&self.files);
+            let selection = Arc::clone(&self.selection);
+            let _ = std::thread::Builder::new().name("parser".into()).spawn(move || work(jobs, &files, &selection));
+            self.workers.push(worker);
+        }
+        self.workers.rotate_right(1);
+        let (reply, guess) = mpsc::channel();
+        let _ = self.workers[0].send(Job { block, earlier, reply });
+        guess
+    }
+
+    /// The true outcome of the block that comes next.
+    fn settle(&mut self, block: &Block, progress: Progress) -> Outcome {
+        let guess = match progress {
+            Progress::Parsed(outcome) => return *outcome,
+            Progress::Guessed(guess) => guess.recv().ok(),
+            Progress::Unparsed => None,
+        };
+        let start = self.state.take().expect("the first block of a file is parsed, and leaves a state");
+        if let Some(guess) = guess.filter(|guess| guess.start == start) {
+            self.misses = 0;
+            return guess.outcome;
+        }
+        self.misses += 1;
+        block.parse(start, &self.files, &self.selection, &mut self.rows)
+    }
+
+    /// Gives each row a later `received_at` than the one before, so that queries can sort lines as they were written.
+    fn in_order(&mut self, rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
+        let schema = rows.schema();
+        let Some((at, field)) = schema.column_with_name("received_at") else { return Ok(rows) };
+        let first = self.received_at;
+        self.received_at += rows.num_rows() as i64;
+        let times = TimestampMicrosecondArray::from_iter_values(first..self.received_at);
+        let mut columns = rows.columns().to_vec();
+        columns[at] = Arc::new(times.with_data_type(field.data_type().clone()));
+        RecordBatch::try_new(schema, columns)
+    }
+}
+
+impl Iterator for Batches {
+    type Item = Result<RecordBatch, ArrowError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while self.pending.len() < self.window && self.cut().is_some() {}
+        self.window = (self.window + 1).min(self.workers_max * BLOCKS_PER_WORKER);
+        let Some((block, progress)) = self.pending.pop_front() else {
+            self.files.lock().is_complete = true;
+            return None;
+        };
+        let Outcome { rows, counted, end } = self.settle(&block, progress);
+        self.counted.add(counted);
+        self.files.record(block.entry, &self.counted, block.is_last());
+        if block.is_last() {
+            self.counted = Counted::default();
+        }
+        if let Some((_, latest)) = self.open.as_mut().filter(|(cutter, _)| cutter.entry == block.entry) {
+            latest.clone_from(&end);
+        }
+        self.state = Some(end);
+        Some(rows.and_then(|rows| self.in_order(rows)))
+    }
+}
+
+fn work(jobs: Receiver<Job>, files: &Files, selection: &Selection) {
+    let mut rows = MessageRows::default();
+    for Job { block, earlier, reply } in jobs {
+        let start = block.guess_start(earlier, files);
+        let outcome = block.parse(start.clone(), files, selection, &mut rows);
+        if reply.send(Guess { start, outcome }).is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Parses one block of a file, from a state that is known or guessed.
+use super::columns::Selection;
+use super::files::{Counted, Files};
+use crate::files::content::Position;
+use crate::files::run::Run;
+use crate::lines::Line;
+use crate::parse::{Joiner, Parsed, Parser, Previous, Settled};
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use metlog_model::rows::MessageRows;
+use std::sync::Arc;
+
+/// All that lines leave for those after them.
+#[derive(Clone, PartialEq)]
+pub struct State {
+    pub joiner: Joiner<Position>,
+    pub previous: Previous,
+}
+
+/// Lines that were read at once.
+pub struct Piece {
+    pub content: Content,
+    /// The time of reading of its first line.
+    pub now: i64,
+}
+
+/// The lines of a piece.
+pub enum Content {
+    Run(Run),
+    /// A line that is no part of a run, and the offset of its end.
+    Line(Line, u64),
+    /// The file ends here.
+    End,
+}
+
+impl Piece {
+    pub fn bytes(&self) -> usize {
+        match &self.content {
+            Content::Run(run) => run.text.len(),
+            Content::Line(line, _) => line.text.len() + 1,
+            Content::End => 0,
+        }
+    }
+
+    pub fn parse(&self, state: &mut State, parser: &mut Parser, each: &mut dyn FnMut(Parsed<'_>)) {
+        let State { joiner, previous } = state;
+        let mut now = self.now;
+        // Nothing resumes a scan, so it needs no positions.
+        let start = Position::default();
+        match &self.content {
+            Content::Run(run) => run.parse(joiner, |_| start, parser, previous, &mut now, each),
+            Content::Line(line, end) => joiner.push(line.clone(), start, *end, &mut parser.output(previous, now, each)),
+            Content::End => joiner.flush(Settled::ALL, &mut parser.output(previous, now, each)),
+        }
+    }
+}
+
+/// Consecutive lines of one file.
+pub struct Block {
+    /// The follower's entry for the file, and when that was last written.
+    pub entry: usize,
+    pub written_at: Option<i64>,
+    /// The last pieces of the block before.
+    pub lead_in: Vec<Arc<Piece>>,
+    pub pieces: Vec<Arc<Piece>>,
+    pub lines: u64,
+}
+
+/// The messages that a block completes.
+pub struct Outcome {
+    pub rows: Result<RecordBatch, ArrowError>,
+    pub counted: Counted,
+    pub end: State,
+}
+
+impl Block {
+    pub fn is_last(&self) -> bool {
+        self.pieces.last().is_some_and(|piece| matches!(piece.content, Content::End))
+    }
+
+    /// The likely state at its start, given that at any earlier place, which knows such things as a table's header.
+    pub fn guess_start(&self, mut earlier: State, files: &Files) -> State {
+        let mut parser = files.parser(self.written_at);
+        self.lead_in.iter().for_each(|piece| piece.parse(&mut earlier, &mut parser, &mut |_| ()));
+        earlier
+    }
+
+    /// `rows` is empty before and after, and only lends its buffers.
+    pub fn parse(&self, mut state: State, files: &Files, selection: &Selection, rows: &mut MessageRows) -> Outcome {
+        let mut parser = files.parser(self.written_at);
+        let mut rejected = 0;
+        for piece in &self.pieces {
+            piece.parse(&mut state, &mut parser, &mut |parsed| rejected += u64::from(!selection.push(parsed, rows)));
+        }
+        let counted = Counted { lines: self.lines, tally: parser.tally(), seen: parser.seen, rejected };
+        Outcome { rows: selection.finish(rows), counted, end: state }
+    }
+}

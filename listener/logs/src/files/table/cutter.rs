@@ -1,0 +1,144 @@
+//! Reads one file from its start, and cuts it into blocks.
+use super::block::{Block, Content, Piece, State};
+use super::files::Files;
+use crate::files::content::{Changed, Reader, Sample};
+use crate::parse::Previous;
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// The most that a run has, and the least that a block's lead-in has.
+pub const RUN_BYTES: usize = 8 << 10;
+/// Short lines take much more room as rows than in their file.
+const BLOCK_LINES: u64 = 8_000;
+
+/// A file that is being read.
+pub struct Cutter {
+    pub entry: usize,
+    reader: Reader,
+    /// On the disk, when the table was made. Lines that begin later are left out.
+    size: u64,
+    written_at: Option<i64>,
+    lead_in: Vec<Arc<Piece>>,
+}
+
+impl Cutter {
+    /// Also returns the state before the first line. `None` if the file cannot be read, which is recorded.
+    pub fn open(files: &Files, entry: usize) -> Option<(Cutter, State)> {
+        let follower = &mut files.lock().follower;
+        follower.open(entry, u64::MAX, true);
+        if std::mem::take(&mut follower.has_more) {
+            follower.problems.fail(format!("{}: {Changed}", follower.tracked.files[entry].path().display()));
+        }
+        let reading = follower.reading.take()?;
+        let size = follower.tracked.files[entry].stamp.size;
+        let written_at = follower.parsers[0].times.written_at;
+        let cutter = Cutter { entry, reader: reading.reader, size, written_at, lead_in: Vec::new() };
+        Some((cutter, State { joiner: reading.joiner, previous: Previous::default() }))
+    }
+
+    /// How much it has taken from the disk.
+    pub fn fetched_bytes(&self) -> u64 {
+        self.reader.fetched_bytes()
+    }
+
+    /// The next block, of about this size. An error ends the file, and is recorded. `now` advances with each line.
+    pub fn cut(&mut self, files: &Files, bytes_min: usize, now: &mut i64) -> Block {
+        let lead_in = std::mem::take(&mut self.lead_in);
+        let mut block = Block { entry: self.entry, written_at: self.written_at, lead_in, pieces: Vec::new(), lines: 0 };
+        let run_bytes = RUN_BYTES.min(bytes_min);
+        let mut bytes = 0;
+        while bytes < bytes_min && block.lines < BLOCK_LINES && !block.is_last() {
+            let content = self.read(files, run_bytes).unwrap_or_else(|error| {
+                let follower = &mut files.lock().follower;
+                follower.problems.fail(format!("{}: {error}", follower.tracked.files[self.entry].path().display()));
+                Content::End
+            });
+            let lines = match &content {
+                Content::Run(run) => run.lines_after(0),
+                Content::Line(..) => 1,
+                Content::End => 0,
+            };
+            let piece = Piece { content, now: *now };
+            *now += lines as i64;
+            bytes += piece.bytes();
+            block.lines += lines;
+            block.pieces.push(Arc::new(piece));
+        }
+        self.lead_in = last_pieces(&block.pieces, run_bytes).to_vec();
+        block
+    }
+
+    fn read(&mut self, files: &Files, run_bytes: usize) -> io::Result<Content> {
+        let is_compressed = self.reader.is_compressed();
+        let left = if is_compressed { u64::MAX } else { self.size.saturating_sub(self.reader.position.offset) };
+        if left == 0 {
+            return Ok(Content::End);
+        }
+        if let Some(run) = self.reader.read_run(left.min(run_bytes as u64) as usize, |_, _| ()) {
+            return Ok(Content::Run(run));
+        }
+        match self.reader.read(|_| is_compressed || takes_last_line(files, self.entry))? {
+            Some(line) => Ok(Content::Line(line, self.reader.position.offset)),
+            None if !is_compressed && self.fetched_bytes() < self.size => Err(io::Error::other(Changed)),
+            None => Ok(Content::End),
+        }
+    }
+
+    /// Goes on at a line near the end of the file.
+    fn skip_to_end(&mut self, files: &Files) -> Option<()> {
+        let follower = &files.lock().follower;
+        let file = follower.tracked.files[self.entry].open()?.ok()?;
+        let offset = self.size.saturating_sub(8 * RUN_BYTES as u64);
+        if offset > self.reader.position.offset {
+            let position = Sample::take(&file, offset).ok()?.position();
+            self.reader = Reader::open(&file, &position, u64::MAX, follower.options.inputs[0].encoding, false).ok()?;
+            self.reader.read(|_| true).ok()?;
+        }
+        Some(())
+    }
+}
+
+/// As few as have this many bytes.
+fn last_pieces(pieces: &[Arc<Piece>], bytes_min: usize) -> &[Arc<Piece>] {
+    let mut first = pieces.len();
+    let mut bytes = 0;
+    while first > 0 && bytes < bytes_min {
+        first -= 1;
+        bytes += pieces[first].bytes();
+    }
+    &pieces[first..]
+}
+
+/// False, with a notice, if a last line without a newline is still being written.
+fn takes_last_line(files: &Files, entry: usize) -> bool {
+    let follower = &mut files.lock().follower;
+    let reason = follower.writers.reason_to_wait(&follower.tracked.files[entry]);
+    if let Some(reason) = reason {
+        follower.note_waiting_line(entry, reason);
+    }
+    reason.is_none()
+}
+
+/// The times of a file's first and last lines. Its last write stands in for an end that cannot be read by itself.
+pub fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64>> {
+    let (mut cutter, mut state) = Cutter::open(files, entry)?;
+    let mut now = files.started_at;
+    let mut times_of_next = |cutter: &mut Cutter, bytes: usize| {
+        let mut parser = files.parser(cutter.written_at);
+        for piece in cutter.cut(files, bytes, &mut now).pieces {
+            piece.parse(&mut state, &mut parser, &mut |_| ());
+        }
+        Piece { content: Content::End, now }.parse(&mut state, &mut parser, &mut |_| ());
+        parser.seen.times
+    };
+    // Lines without a time get that of reading, which is yet to come.
+    let Some(first) = times_of_next(&mut cutter, RUN_BYTES) else { return Some(files.started_at..=i64::MAX) };
+    let has_end = cutter.reader.has_plain_lines() && cutter.skip_to_end(files).is_some();
+    if has_end && cutter.reader.position.offset >= cutter.size && cutter.reader.start == 0 {
+        return Some(first);
+    }
+    let last = has_end.then(|| times_of_next(&mut cutter, usize::MAX)).flatten();
+    let last = last.unwrap_or(*first.start()..=cutter.written_at.unwrap_or(i64::MAX));
+    Some(*first.start().min(last.start())..=*first.end().max(last.end()))
+}

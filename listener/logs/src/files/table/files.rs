@@ -1,0 +1,108 @@
+//! What all scans of a table share: its files, and what has been found in them.
+use crate::files::Follower;
+use crate::parse::{Keys, Options, Parser, Seen, Tally};
+use metlog_model::time::SECOND;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// This many of the newest files are kept open, so that a rotation during a query does not take them away.
+const OPEN_FILES: usize = 64;
+/// Few files have shorter lines on average.
+const SHORT_LINE_BYTES: u64 = 16;
+
+/// The files of a table.
+pub struct Files {
+    /// The follower's entries, in the order of reading.
+    pub entries: Vec<usize>,
+    /// The time of reading of the first line. Each further line is 1 µs later.
+    pub started_at: i64,
+    options: Options,
+    keys: Keys,
+    known: Mutex<Known>,
+}
+
+/// What changes with each scan.
+pub struct Known {
+    /// It only opens the files and keeps their counts: its positions never move.
+    pub follower: Follower,
+    pub bytes_read: u64,
+    pub is_complete: bool,
+}
+
+/// What became of some lines.
+#[derive(Default)]
+pub struct Counted {
+    pub lines: u64,
+    pub tally: Tally,
+    pub seen: Seen,
+    /// The messages with a time that the table cannot hold.
+    pub rejected: u64,
+}
+
+impl Counted {
+    pub fn add(&mut self, more: Counted) {
+        self.lines += more.lines;
+        self.rejected += more.rejected;
+        self.tally.add_between(Tally::default(), more.tally);
+        for (format, messages) in more.seen.formats {
+            match self.seen.formats.iter_mut().find(|(name, _)| *name == format) {
+                Some((_, total)) => *total += messages,
+                None => self.seen.formats.push((format, messages)),
+            }
+        }
+        let times = self.seen.times.take().into_iter().chain(more.seen.times);
+        self.seen.times = times.reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()));
+    }
+}
+
+impl Files {
+    /// Those that a follower has queued.
+    pub fn new(follower: Follower, options: Options, keys: Keys, now: i64) -> Files {
+        let entries = Vec::from_iter(follower.queue.iter().map(|turn| turn.entry));
+        // Lines without a time would otherwise fail `timestamp < now()`.
+        let bytes: u64 = entries.iter().map(|at| follower.tracked.files[*at].stamp.size).sum();
+        let started_at = now - ((bytes / SHORT_LINE_BYTES) as i64).min(60 * SECOND);
+        let known = Mutex::new(Known { follower, bytes_read: 0, is_complete: false });
+        let files = Files { entries, started_at, options, keys, known };
+        for at in files.oldest_first().into_iter().rev().take(OPEN_FILES) {
+            let entry = &mut files.lock().follower.tracked.files[at];
+            entry.stays_open = true;
+            entry.file = entry.open().and_then(Result::ok);
+        }
+        files
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The entries, by the time of their last write.
+    pub fn oldest_first(&self) -> Vec<usize> {
+        let known = self.lock();
+        let mut entries = self.entries.clone();
+        entries.sort_by_key(|at| known.follower.tracked.files[*at].stamp.modified);
+        entries
+    }
+
+    /// A parser that has counted nothing, for a file that was last written at this time.
+    pub fn parser(&self, written_at: Option<i64>) -> Parser {
+        let mut parser = Parser::new(self.options.clone());
+        parser.set_keys(self.keys.clone());
+        parser.times.written_at = written_at;
+        parser
+    }
+
+    /// Keeps what a scan has counted in a file so far, unless another has come further.
+    pub fn record(&self, entry: usize, counted: &Counted, is_at_end: bool) {
+        let follower = &mut self.lock().follower;
+        let entry = &mut follower.tracked.files[entry];
+        if is_at_end || counted.lines > entry.lines {
+            entry.lines = counted.lines;
+            entry.tally = counted.tally;
+            entry.seen.clone_from(&counted.seen);
+        }
+        if is_at_end && counted.rejected > 0 {
+            let path = entry.path().display();
+            follower.problems.fail(format!("{path}: {} rejected: timestamp_out_of_range", counted.rejected));
+        }
+    }
+}

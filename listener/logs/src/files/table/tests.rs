@@ -1,0 +1,150 @@
+//! A scan gives the rows and counts of a follower that reads line by line, wherever blocks and runs are cut.
+use super::*;
+use crate::lines::tests::gzip;
+use crate::parse::{self, Format, Parsed};
+use arrow::array::AsArray;
+use arrow::compute::concat_batches;
+use metlog_model::rows::MessageRows;
+use metlog_model::table::Table;
+use rand::prelude::*;
+use std::fs;
+use std::path::Path;
+
+const NOW: i64 = 1_750_000_000_000_000;
+const FIELDS: usize = 9;
+
+/// For each kind of file, its start and the events that it is made of. `@` stands for a second.
+const KINDS: [(&str, &[&str]); 6] = [
+    (
+        "starting up\n",
+        &[
+            "2025-03-04 05:06:@ INFO saved é\r\n",
+            "2025-03-04 05:06:@ ERROR failed\njava.lang.Error: no\n\tat shop.Cart.save(Cart.java:7)\n",
+            "Traceback (most recent call last):\n  File \"a.py\", line 1, in <module>\nKeyError: @\n",
+            "\0\0\u{feff}no time\n\n",
+            "Mar  4 05:06:@ web1 shop[12]: invalid ~\n",
+            "10.0.0.1 - - [04/Mar/2025:05:06:@ +0000] \"GET / HTTP/1.1\" 200 12\n",
+        ],
+    ),
+    (
+        "time,level,message\n",
+        &[
+            "2025-03-04T05:06:@Z,error,refused\n",
+            "2025-03-04T05:06:@Z,info,\"one\ntwo\nthree\"\n",
+            "time,level,message,user\n",
+        ],
+    ),
+    (
+        "",
+        &[
+            "2025-03-04T05:06:@Z stdout F ERROR failed\n",
+            "2025-03-04T05:06:@Z stdout P a part \n",
+            "2025-03-04T05:06:@Z stderr F \tat shop.Cart.save(Cart.java:7)\n",
+            "2025-03-04T05:06:@Z stderr F panic: no\n",
+        ],
+    ),
+    (
+        "",
+        &[
+            "{\"time\":\"2025-03-04T05:06:@Z\",\"msg\":\"a\",\"k\":1,\"k\":2}\n",
+            "{\n  \"level\": \"warn\",\n  \"msg\": \"@\"\n}\n",
+            "{\"type\":\"t\",\"payload\":\"@\",\"logger\":\"l\",\"tokens\":[\"a\"]}\n",
+        ],
+    ),
+    ("[\n", &["{\"time\":\"2025-03-04T05:06:@Z\",\n\"msg\":\"a\"},"]),
+    ("", &["web-1  | no time @\n", "db-1   | ready\n", "web-1  |   indented\n"]),
+];
+
+fn input(path: &Path) -> Input {
+    let parse = parse::Options { format: Format::Auto, ..parse::Options::default() };
+    Input { paths: vec![path.to_owned()], parse, ..Input::default() }
+}
+
+fn table(path: &Path, block_bytes: usize) -> FileTable {
+    FileTable { block_bytes, ..FileTable::new(input(path), Keys::default(), "", NOW).unwrap() }
+}
+
+fn scanned(table: &FileTable, columns: &[usize], keys: Option<&BTreeSet<String>>) -> RecordBatch {
+    let batches = Vec::from_iter(table.scan(columns, keys).map(Result::unwrap));
+    concat_batches(batches[0].schema_ref(), &batches).unwrap()
+}
+
+/// With runs of this size. If it `restarts`, it goes back to its stored position after every few steps.
+fn followed(path: &Path, run_bytes: usize, restarts: bool) -> (RecordBatch, Vec<Summary>) {
+    let started_at = table(path, 1).files.started_at;
+    let mut follower = Follower::new(Options { inputs: vec![input(path)], ..Options::default() }, Tracked::default());
+    follower.scan(Instant::now()).unwrap();
+    let mut rows = MessageRows::default();
+    let mut push = |parsed: Parsed<'_>| {
+        let (Parsed::Text(record) | Parsed::Json(record, _)) = parsed else { panic!("{parsed:?}") };
+        rows.push_message(&record.to_message(), started_at + rows.len() as i64);
+    };
+    let mut now = started_at;
+    let mut steps = 0_u32;
+    while follower.step_over(run_bytes, &mut now, &mut push) {
+        steps += 1;
+        if restarts && steps.is_power_of_two() {
+            follower.scan(Instant::now()).unwrap();
+        }
+    }
+    (rows.finish().unwrap(), follower.summaries())
+}
+
+#[test]
+fn rows_do_not_depend_on_the_cuts() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("app.log");
+    let all = Vec::from_iter(0..Table::Messages.schema().fields().len());
+    for seed in 0..3 * KINDS.len() {
+        let mut random = StdRng::seed_from_u64(seed as u64);
+        let (start, events) = KINDS[seed % KINDS.len()];
+        let mut text = start.to_owned();
+        for _ in 0..100 {
+            text += &events.choose(&mut random).unwrap().replace('@', &random.random_range(10..60).to_string());
+        }
+        let bytes = Vec::from_iter(text.bytes().map(|byte| if byte == b'~' { 0xff } else { byte }));
+        let bytes = match seed / KINDS.len() {
+            0 => bytes,
+            1 => gzip(bytes.trim_ascii_end()),
+            _ => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        };
+        fs::write(&path, bytes).unwrap();
+        let expected = followed(&path, 0, false);
+        assert!(expected.0.num_rows() > 20, "seed {seed}");
+        for bytes in [1, random.random_range(50..200), random.random_range(200..1_500), BLOCK_BYTES] {
+            let table = table(&path, bytes);
+            assert_eq!((scanned(&table, &all, None), table.findings().summaries), expected, "seed {seed}, {bytes}");
+            assert_eq!(followed(&path, bytes, false), expected, "seed {seed}, runs of {bytes}");
+        }
+        // Lines that are read again get a later time of reading.
+        assert_eq!(followed(&path, 300, true).0.columns()[1..], expected.0.columns()[1..], "seed {seed}");
+    }
+}
+
+#[test]
+fn only_the_wanted_fields_are_made() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "msg=a k=1 other=2 k=3\n").unwrap();
+    let values = |key: &str| {
+        let rows = scanned(&table(file.path(), 1), &[FIELDS], Some(&BTreeSet::from([key.to_owned()])));
+        Vec::from_iter(rows.column(0).as_map().values().as_string::<i32>().iter().flatten().map(str::to_owned))
+    };
+    assert_eq!(values("k"), ["1"]);
+    assert_eq!(values("k#2")[..3], ["1", "2", "3"]);
+}
+
+#[test]
+fn later_scans_see_the_same_rows_or_fail() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("app.log");
+    let rotated = directory.path().join("app.log.1");
+    fs::write(&path, "msg=a\nmsg=b\n").unwrap();
+    let table = table(&path, BLOCK_BYTES);
+    let first = scanned(&table, &[0, 1], None);
+    fs::rename(&path, &rotated).unwrap();
+    fs::write(&rotated, "msg=a\nmsg=b\nmsg=c\n").unwrap();
+    assert_eq!((scanned(&table, &[0, 1], None), table.findings().failures), (first, Vec::new()));
+    fs::write(&rotated, "msg=a\n").unwrap();
+    scanned(&table, &[0], None);
+    assert!(table.findings().failures[0].ends_with("the file changed while it was read"));
+}
