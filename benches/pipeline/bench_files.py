@@ -1,16 +1,20 @@
 #!/usr/bin/env python3
-"""The time and memory from an access log to the first answer: `metlog query --from-files` beside lnav."""
+"""The time and memory from a log to the first answer: `metlog query --from-files` and `open`, lnav and DuckDB."""
 
 import argparse
 import collections
 import contextlib
 import csv
+import json
 import os
 import random
+import resource
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 from typing import NamedTuple
 
@@ -33,6 +37,17 @@ AGENTS = [
 ]
 METLOG_SQL = "select fields['status'], count(*), sum(fields['bytes']::bigint) from messages group by 1"
 LNAV_SQL = "select sc_status, count(*), sum(sc_bytes) from access_log group by 1"
+# What DuckDB reads of each file: the status and the bytes.
+DUCKDB_ROWS = {
+    "access.log": "select #7, #8 from read_csv(?, delim = ' ', quote = '\"', header = false)",
+    "json.log": "select status, bytes from read_ndjson(?)",
+}
+DUCKDB = """
+import csv, duckdb, sys
+duckdb.execute("set enable_progress_bar = false")
+rows = duckdb.execute(f"select #1, count(*), sum(#2) from ({sys.argv[1]}) group by 1".replace("?", repr(sys.argv[2])))
+csv.writer(sys.stdout).writerows([["header"], *rows.fetchall()])
+"""
 
 # For each status, the number of requests and the sum of their bytes.
 Answer = dict[int, tuple[int, int]]
@@ -48,31 +63,39 @@ class Request(NamedTuple):
 
 class Cost(NamedTuple):
     seconds: float
+    cpu_seconds: float
     peak_mib: float
 
 
-def request(draw: random.Random) -> Request:
+def request(draw: random.Random, is_json: bool) -> Request:
     status = draw.choice(STATUSES)
     size = draw.randrange(100, 60_000)
     method = "POST" if draw.random() < 0.1 else "GET"
     path = f"/api/{draw.choice(NOUNS)}/{draw.getrandbits(20)}?page={draw.getrandbits(4)}"
     referer = f"https://shop.example.org/{draw.choice(NOUNS)}"
     agent = draw.choice(AGENTS).format(draw.randrange(110, 135))
+    if is_json:
+        members = {"level": "info", "msg": f"{method} {path}", "status": status, "bytes": size}
+        members |= {"referer": referer, "user_agent": agent}
+        return Request(json.dumps(members, separators=(",", ":"))[1:] + "\n", status, size)
     return Request(f'"{method} {path} HTTP/1.1" {status} {size} "{referer}" "{agent}"\n', status, size)
 
 
 def generate(path: Path, size: int) -> Answer:
-    """Writes a log in the combined format of about this many bytes, and returns the right answer."""
+    """Writes about this many bytes in the format that the name says, and returns the right answer."""
     draw = random.Random(1)
-    clients = [f"10.{draw.getrandbits(8)}.{draw.getrandbits(8)}.{draw.getrandbits(8)} - - " for _ in range(POOL)]
-    requests = [request(draw) for _ in range(POOL)]
+    is_json = path.stem == "json"
+    start = '{{"client":"10.{}.{}.{}",' if is_json else "10.{}.{}.{} - - "
+    layout = '"time":"%Y-%m-%dT%H:%M:%SZ",' if is_json else "[%d/%b/%Y:%H:%M:%S +0000] "
+    clients = [start.format(*draw.randbytes(3)) for _ in range(POOL)]
+    requests = [request(draw, is_json) for _ in range(POOL)]
     texts = [it.text for it in requests]
     uses: collections.Counter[int] = collections.Counter()
     written = 0
     with path.open("w") as file:
         while written < size:
             # A hundred lines share a time, which follows from how much of the file is written.
-            stamp = time.strftime("[%d/%b/%Y:%H:%M:%S +0000] ", time.gmtime(START + DAY * written // size))
+            stamp = time.strftime(layout, time.gmtime(START + DAY * written // size))
             chosen = draw.choices(range(POOL), k=100)
             uses.update(chosen)
             lines = zip(draw.choices(clients, k=100), chosen, strict=True)
@@ -87,11 +110,30 @@ def generate(path: Path, size: int) -> Answer:
     return answer
 
 
+def cpu_of_children() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def first_page_seconds(binary: str, log: Path) -> float:
+    """The time until `metlog open` has served a whole page with rows."""
+    began = time.monotonic()
+    with subprocess.Popen([binary, "open", str(log)], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout
+            with urllib.request.urlopen(process.stdout.readline().split()[1]) as page:
+                assert b"GET /api/" in page.read()
+            return time.monotonic() - began
+        finally:
+            process.terminate()
+
+
 def run(command: list[str], expected: Answer) -> Cost:
     """Runs a program that prints the answer as CSV, in a home directory without any cache of an earlier turn."""
     with tempfile.TemporaryDirectory() as home, tempfile.TemporaryFile("w+") as output:
         environment = os.environ | {"HOME": home, "XDG_CONFIG_HOME": home, "TMPDIR": home}
         peak_mib = 0.0
+        cpu_before = cpu_of_children()
         began = time.monotonic()
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, env=environment) as process:
             while process.returncode is None:
@@ -104,36 +146,34 @@ def run(command: list[str], expected: Answer) -> Cost:
         _header, *rows = csv.reader(output)
     answer = {int(status): (int(count), int(total)) for status, count, total in rows}
     assert answer == expected, f"{command[0]} answered {answer}, not {expected}"
-    return Cost(seconds, peak_mib)
+    return Cost(seconds, cpu_of_children() - cpu_before, peak_mib)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
-    parser.add_argument("--megabytes", type=int, default=1_000, help="the file's size; a tenth of it is measured too")
+    parser.add_argument("--megabytes", type=int, default=1_000, help="the size of each file")
     parser.add_argument("--turns", type=int, default=1)
     options = parser.parse_args()
     rows = []
-    for size in (options.megabytes * 10**5, options.megabytes * 10**6):
+    for name, duckdb_rows in DUCKDB_ROWS.items():
         with tempfile.TemporaryDirectory() as directory:
-            log = Path(directory) / "access.log"
-            expected = generate(log, size)
-            commands = [
-                [options.binary, "query", "--format", "csv", "--from-files", str(log), METLOG_SQL],
-                ["lnav", "-n", "-c", f";{LNAV_SQL}", "-c", ":write-csv-to -", str(log)],
-            ]
-            turns = [[run(command, expected) for command in commands] for _ in range(options.turns)]
-        ours, theirs = (
-            Cost(statistics.median(it.seconds for it in costs), max(it.peak_mib for it in costs))
-            for costs in zip(*turns, strict=True)
-        )
-        rows.append(
-            f"| {size / 10**6:,g} | {sum(count for count, _ in expected.values()):,} "
-            f"| {ours.seconds:.1f} | {theirs.seconds:.1f} | {ours.seconds / theirs.seconds:.2f} "
-            f"| {ours.peak_mib:.0f} | {theirs.peak_mib:.0f} |"
-        )
-    print("| MB | lines | metlog, s | lnav, s | ratio | metlog, peak MiB | lnav, peak MiB |")
-    print("|---|---|---|---|---|---|---|", *rows, sep="\n")
+            log = Path(directory) / name
+            expected = generate(log, options.megabytes * 10**6)
+            commands = {
+                "metlog query": [options.binary, "query", "--format", "csv", "--from-files", str(log), METLOG_SQL],
+                "DuckDB": [sys.executable, "-c", DUCKDB, duckdb_rows, str(log)],
+            }
+            if name == "access.log":
+                commands["lnav"] = ["lnav", "-n", "-c", f";{LNAV_SQL}", "-c", ":write-csv-to -", str(log)]
+            for program, command in commands.items():
+                costs = [run(command, expected) for _ in range(options.turns)]
+                cost = Cost(*(statistics.median(values) for values in zip(*costs, strict=True)))
+                rows.append(
+                    f"| {name} | {program} | {cost.seconds:.1f} | {cost.cpu_seconds:.1f} | {cost.peak_mib:.0f} |"
+                )
+            rows.append(f"| {name} | metlog open, first page | {first_page_seconds(options.binary, log):.1f} | | |")
+    print("| file | program | s | CPU s | peak MiB |", "|---|---|---|---|---|", *rows, sep="\n")
 
 
 if __name__ == "__main__":

@@ -254,6 +254,8 @@ def test_small_disk_is_enough_or_fails_once(binary, here, tmp_path, size, fits):
             print("2025-03-04 05:06:07 INFO", "order " * 160 if fits else noise.randbytes(500).hex(), file=file)
     mount = ["unshare", "-rm", "sh", "-c", f'mount -t tmpfs -o size={size} none "$TMPDIR" && exec "$@"', "sh"]
     command = [*mount, binary, "query", "--format", "csv", "--from-files", "a.log", COUNT]
+    assert subprocess.check_output(command, timeout=300, **here).split() == ["n", "40000"], "a scan needs no room"
+    command += ["--data", ".temporary/kept"]
     done = subprocess.run(command, capture_output=True, timeout=300, check=False, **here)
     assert (done.returncode, done.stdout.split()) == ((0, ["n", "40000"]) if fits else (1, [])), done.stderr
     assert fits or ("to a directory with room" in done.stderr and len(done.stderr.splitlines()) < 20)

@@ -10,10 +10,10 @@ import pytest
 ROWS = "select timestamp, severity, logger, payload, fields from messages order by 1, 2, 3, 4"
 
 
-def query(binary, folder, *options):
+def query(binary, folder, *options, code=0):
     command = [binary, "query", "--format", "ndjson", *options, "--from-files", "logs", ROWS]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=300, check=False)
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == code, done.stderr
     return [json.loads(line) for line in done.stdout.splitlines()], done.stderr
 
 
@@ -113,13 +113,24 @@ def test_only_what_is_new_is_read_and_saved_reports_outlast_the_rows(binary, tmp
     assert (tmp_path / "kept/warehouse/saved").exists()
 
 
-def test_rows_of_unknown_origin_are_left_alone(binary, tmp_path):
+def test_rows_of_unknown_origin_are_only_added_to(binary, tmp_path):
     logs = Logs(tmp_path)
+    logs.add_or_remove_a_log()
     query(binary, tmp_path, "--data", "kept")
     (tmp_path / "kept/sources.json").unlink()
-    objects = {path: path.read_bytes() for path in tmp_path.glob("kept/warehouse/**/*.parquet")}
+    logs.add_or_remove_a_log()
+    for change, count in [(logs.append, 300), (logs.rotate_by_renaming, 400)]:
+        change()
+        rows, said = query(binary, tmp_path, "--data", "kept")
+        assert len(rows) == count and "results include all rows that were stored there before" in said
+    assert (tmp_path / "kept/warehouse").stat().st_mode & 0o777 == 0o700
+    assert "the options differ" in query(binary, tmp_path, "--data", "kept", "--time-zone", "+01:00", code=1)[1]
     logs.delete_a_line()
-    rows, said = query(binary, tmp_path, "--data", "kept")
-    assert len(rows) == 99 and "its other rows are left as they are" in said
-    assert objects and all(path.read_bytes() == content for path, content in objects.items())
-    assert (tmp_path / "kept/metlog-rows").stat().st_mode & 0o777 == 0o700
+    assert "app.log was rewritten" in query(binary, tmp_path, "--data", "kept", code=1)[1]
+
+
+def test_directory_with_other_files_keeps_its_mode(binary, tmp_path):
+    Logs(tmp_path)
+    tmp_path.chmod(0o755)
+    assert len(query(binary, tmp_path, "--data", ".")[0]) == 100
+    assert [path.stat().st_mode & 0o777 for path in [tmp_path, tmp_path / "metlog-rows"]] == [0o755, 0o700]

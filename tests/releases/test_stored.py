@@ -138,15 +138,13 @@ def test_alerts_silences_dashboards_and_decisions_are_kept(binary, recorded, tmp
         assert [row.split()[0] for row in rows(card(metlog, resolved, "in-this-time-range"))] == ["KeyError"]
 
 
-def test_rows_that_open_has_kept_are_neither_lost_nor_doubled(binary, recorded, tmp_path, clock):
+def test_rows_that_open_has_kept_are_joined_by_new_ones(binary, recorded, tmp_path, clock):
     directory = tmp_path / "opened"
-
-    def severities(*source):
-        arguments = ["query", "--format", "csv", *source, "select severity from messages order by timestamp"]
-        return run(binary, *arguments, environment=clock.environment, cwd=directory).split()[1:]
-
-    (directory / "app.log").rename(directory / "app.log.1")
-    assert severities("--from-files", "app.log.1", "--data", "kept") == ["6", "3"]
-    assert severities("--warehouse", "kept/warehouse") == ["6", "3"]
-    (directory / "app.log").write_text("2025-03-04T05:06:09Z WARN three\n")
-    assert severities("--from-files", "app.log.1", "app.log", "--data", "kept") == ["6", "3", "4"]
+    (directory / "app.log").unlink()
+    query = "select logger, severity from messages order by timestamp"
+    expected = ["app.log,6", "app.log,3"]
+    for second, name in enumerate(["new.log", "other.log"], 10):
+        (directory / name).write_text(f"2025-03-04T05:06:{second}Z WARN three\n")
+        expected.append(f"{name},4")
+        arguments = ["query", "--format", "csv", "--from-files", name, "--data", "kept", query]
+        assert run(binary, *arguments, environment=clock.environment, cwd=directory).split()[1:] == expected

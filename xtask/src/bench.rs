@@ -28,7 +28,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("host", NOTEBOOK, "benches/pipeline/bench_host.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
-    ("files", PYTHON, "benches/pipeline/bench_files.py", &[]),
+    ("files", NOTEBOOK, "benches/pipeline/bench_files.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
     ("patterns", PYTHON, "benches/query/bench_patterns.py", &["--binary"]),
     ("otlp", PYTHON, "benches/pipeline/otlp_bench.py", &["--binary"]),

@@ -76,7 +76,7 @@ cargo xtask bench [--binary FILE] [--rate N] [--rotel FILE] otlp
                                              spans by OTLP/HTTP into Parquet, beside rotel
 cargo xtask bench [--binary FILE] logs       a JSON log file into Parquet, beside the same messages by UDP
 cargo xtask bench [--binary FILE] [--megabytes N] files
-                                             from an access log to the first answer, beside lnav
+                                             from a log to the first answer, beside lnav and DuckDB
 cargo xtask bench [--binary FILE] [--million N] rules
                                              each input with five rules, and with constant fields, beside none
 cargo xtask bench [--binary FILE] shippers   log lines through Loki's and Elasticsearch's APIs, beside /api/messages

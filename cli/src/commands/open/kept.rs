@@ -1,13 +1,12 @@
 //! The directory of `--data`: a private cache, whose rows are replaced unless a fresh run would read the same.
 //!
-//! **Invariant.** It deletes only rows that its own record accounts for. In a directory with any others, such as a
-//! server's, it keeps to a subdirectory.
+//! **Invariant.** It deletes only rows that its own record accounts for. A directory with any others, such as one
+//! that has no record, is an *archive*: its files may be gone, so rows are only ever added to it.
+use super::recipe::Recipe;
 use super::sources::Sources;
-use crate::arguments::TemplateOptions;
 use crate::failure::Failure;
 use crate::output::logs;
-use metlog_logs::files::{Input, Inventory, Lag};
-use metlog_logs::parse::Format;
+use metlog_logs::files::{Inventory, Lag};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Write};
@@ -19,6 +18,8 @@ const RECEIPTS: &str = "receipts.json";
 const SUBDIRECTORY: &str = "metlog-rows";
 /// What a listener remembers beside its warehouse.
 const LISTENER_FILES: [&str; 6] = ["journal", "set_aside", RECEIPTS, "owner.json", "stored_keys", "checkpoint.key"];
+/// The directories that have rows.
+const ROW_DIRECTORIES: [&str; 3] = ["journal", "set_aside", "warehouse"];
 /// The part of the warehouse that users make in the web UI.
 const SAVED: &str = "saved";
 const PRIVATE: u32 = 0o700;
@@ -28,8 +29,12 @@ const STICKY: u32 = 0o1000;
 /// What the rows were read from.
 #[derive(Default, Serialize, Deserialize)]
 struct Record {
-    /// The release and the options.
+    #[serde(default)]
+    release: String,
+    /// The [`Recipe::fingerprint`].
     settings: String,
+    #[serde(default)]
+    is_archive: bool,
     files: Inventory,
     coverage: Coverage,
     /// The listener's receipts when the last run ended. They change if anything else stores rows here.
@@ -59,10 +64,10 @@ impl Kept {
     /// Makes a directory ready for the user with this ID to read these files into.
     ///
     /// # Errors
-    /// If it is in use, or cannot be made private.
-    pub fn open(named: &Path, user: u32, sources: &Sources, template: &TemplateOptions) -> Result<Kept, Failure> {
+    /// If it is in use, cannot be made private, or is an archive whose rows would have to be replaced.
+    pub fn open(named: &Path, user: u32, sources: &Sources, recipe: &Recipe) -> Result<Kept, Failure> {
         let mut kept = Kept::lock(named, user).map_err(|error| unusable(named, &error))?;
-        kept.prepare(sources, template).map_err(|error| unusable(named, &error))?;
+        kept.prepare(sources, recipe).map_err(|error| unusable(named, &error))?;
         Ok(kept)
     }
 
@@ -73,34 +78,53 @@ impl Kept {
 
     fn lock(named: &Path, user: u32) -> io::Result<Kept> {
         let mut path = named.to_owned();
-        if !is_ours(&path, user)? {
+        let mut found = claim(&path, user)?;
+        if found.is_none() {
             path.push(SUBDIRECTORY);
-            if named.join("journal").is_dir() && named.join("warehouse").is_dir() {
-                logs::say(&format!("{}: its other rows are left as they are, and not queried", named.display()));
-            }
-            if !is_ours(&path, user)? {
-                return Err(io::Error::other(format!("{} belongs to another user or program", path.display())));
-            }
+            found = claim(&path, user)?;
         }
-        fs::set_permissions(&path, Permissions::from_mode(PRIVATE))?;
+        let Some(record) = found else {
+            return Err(io::Error::other(format!("{} belongs to another user or program", path.display())));
+        };
         let lock = File::open(&path)?;
         require_unused(&lock)?;
         // A server locks this file instead.
         File::open(path.join("lock")).map_or(Ok(()), |file| require_unused(&file))?;
-        Ok(Kept { record: read_record(&path).unwrap_or_default(), path, _lock: lock })
+        // An archive may lie among other files, which must stay as readable as they are.
+        let private = if record.is_archive { ROW_DIRECTORIES.as_slice() } else { &["."] };
+        for directory in private.iter().map(|name| path.join(name)).filter(|directory| directory.is_dir()) {
+            fs::set_permissions(directory, Permissions::from_mode(PRIVATE))?;
+        }
+        Ok(Kept { path, record, _lock: lock })
     }
 
-    fn prepare(&mut self, sources: &Sources, template: &TemplateOptions) -> io::Result<()> {
-        let settings = format!("{} {template:?}", env!("CARGO_PKG_VERSION"));
-        let input = Input { paths: sources.files.clone(), ..template.input(Format::Auto) };
-        let (files, outdated) = self.record.files.update(&input, &template.keys())?;
+    fn prepare(&mut self, sources: &Sources, recipe: &Recipe) -> io::Result<()> {
+        let release = env!("CARGO_PKG_VERSION").to_owned();
+        let settings = recipe.fingerprint();
+        let (files, outdated) = self.record.files.update(&recipe.input(sources), &recipe.keys())?;
+        let is_archive = self.record.is_archive;
+        if is_archive {
+            if let Some(file) = self.record.files.repeated_file(&files, outdated.as_ref()) {
+                return Err(irreplaceable(&format!("{file} was rewritten, and its lines would be there twice")));
+            }
+            if release == self.record.release && settings != self.record.settings {
+                return Err(irreplaceable("the options differ from those of the last run"));
+            }
+            logs::say(&format!(
+                "{}: results include all rows that were stored there before, as they were read then: \
+                 for the rows of only these files, name a new directory",
+                self.path.display()
+            ));
+        }
         let reason = match self.record.coverage {
+            _ if is_archive => None,
             Coverage::Unknown => Some("the files changed during the last run".to_owned()),
-            _ if settings != self.record.settings => Some("the options or the release have changed".to_owned()),
+            _ if settings != self.record.settings => Some("the options have changed".to_owned()),
+            _ if release != self.record.release => Some("the release has changed".to_owned()),
             Coverage::Part if files != self.record.files => Some("the last run was interrupted".to_owned()),
             Coverage::Part | Coverage::All => outdated.map(|reason| reason.to_string()),
         };
-        self.record = Record { settings, files, coverage: Coverage::Unknown, receipts: None };
+        self.record = Record { release, settings, is_archive, files, coverage: Coverage::Unknown, receipts: None };
         if let Some(reason) = reason {
             if self.path.join(RECORD).exists() {
                 logs::say(&format!("{}: its rows are replaced, because {reason}", self.path.display()));
@@ -158,17 +182,25 @@ impl Kept {
     }
 }
 
-/// Creates a directory if need be. True if it is the user's, and is empty or as the last run left it.
-fn is_ours(path: &Path, user: u32) -> io::Result<bool> {
+/// Creates a directory if need be, and returns the record to go on with. `None` if it serves something else.
+fn claim(path: &Path, user: u32) -> io::Result<Option<Record>> {
     fs::create_dir_all(path)?;
     let metadata = path.metadata()?;
-    if metadata.uid() != user || metadata.mode() & STICKY != 0 {
-        return Ok(false);
-    }
-    Ok(match read_record(path) {
-        Some(record) => record.receipts.is_none_or(|last| last == receipts(path)),
-        None => path.read_dir()?.next().is_none(),
+    let is_exclusive = metadata.uid() == user && metadata.mode() & STICKY == 0;
+    let is_own = |name: &str| path.join(name).symlink_metadata().is_ok_and(|metadata| metadata.uid() == user);
+    let has_rows = is_own("journal") && is_own("warehouse");
+    let is_current = |record: &Record| record.receipts.as_ref().is_none_or(|last| *last == receipts(path));
+    Ok(match read_record(path).filter(is_current) {
+        Some(record) if is_exclusive || (has_rows && record.is_archive) => Some(record),
+        _ if has_rows => Some(Record { is_archive: true, ..Record::default() }),
+        _ => (is_exclusive && path.read_dir()?.next().is_none()).then(Record::default),
     })
+}
+
+fn irreplaceable(reason: &str) -> io::Error {
+    io::Error::other(format!(
+        "{reason}, but its rows cannot be replaced, since their files may be gone: name a new directory"
+    ))
 }
 
 fn read_record(directory: &Path) -> Option<Record> {

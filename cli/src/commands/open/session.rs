@@ -1,8 +1,9 @@
 //! A listener that has files as its only input.
+use super::recipe::Recipe;
 use super::report;
 use super::scratch::Scratch;
 use super::sources::Sources;
-use crate::arguments::{AddressOptions, TemplateOptions};
+use crate::arguments::AddressOptions;
 use crate::commands::replay::{progress_bar, show_progress};
 use crate::config::{self, Config, Context, LoadError};
 use crate::failure::Failure;
@@ -10,8 +11,7 @@ use crate::output::logs;
 use crate::output::plural::counted;
 use crate::startup::sinks;
 use metlog_listener::Listener;
-use metlog_logs::files::{Input, Lag};
-use metlog_logs::parse::Format;
+use metlog_logs::files::Lag;
 use metlog_runtime::error::with_causes;
 use metlog_store::Store;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -23,14 +23,14 @@ use tokio::runtime::Runtime;
 pub const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// How often the reading is checked.
 const POLL: Duration = Duration::from_millis(20);
-/// Small segments bound the memory, and one is encoded on another core while the next is read.
-const SEGMENT_MIB_MAX: u64 = 32;
 /// The journal takes this fraction of the free space, so that the store has room to empty it.
 const JOURNAL_FRACTION: u64 = 8;
 /// The least has room for the longest line.
 const JOURNAL_MIB_MIN: u64 = 8;
-const JOURNAL_MIB_MAX: u64 = 8 << 10;
-const SEGMENTS_MIN: u64 = 8;
+/// Queries have to decode what waits in the journal, so the reading must not get far ahead of the store.
+const JOURNAL_MIB_MAX: u64 = 128;
+/// Small segments bound the memory, and one is encoded on another core while the next is read.
+const SEGMENTS: u64 = 8;
 /// For data that is thrown away, time counts for more than space.
 const TEMPORARY_SETTINGS: &str = "sink.parquet.compression = 'lz4'\n";
 /// How long the store may go without taking a row. It has failed by then.
@@ -45,7 +45,7 @@ pub fn config(
     scratch: &Scratch,
     http: SocketAddr,
     sources: &Sources,
-    template: &TemplateOptions,
+    recipe: &Recipe,
 ) -> Result<Config, Failure> {
     let is_temporary = data.is_none();
     let context = Context::of_this_process(Some(data.unwrap_or(&scratch.data())))?;
@@ -55,8 +55,9 @@ pub fn config(
     config.listener.sockets.clear();
     config.listener.servers.clear();
     config.warehouse.compactor.take_if(|_| is_temporary);
-    config.intake.files = vec![Input { paths: sources.files.clone(), ..template.input(Format::Auto) }];
-    config.intake.file_keys = vec![template.keys()];
+    config.intake.files = vec![recipe.input(sources)];
+    config.intake.file_keys = vec![recipe.keys()];
+    config.listener.privacy.clone_from(&recipe.privacy);
     config.intake.reads_files_once = true;
     config.intake.is_temporary = is_temporary;
     Ok(config)
@@ -66,7 +67,7 @@ pub fn config(
 fn sizes(directory: &Path) -> String {
     let free = nix::sys::statvfs::statvfs(directory).map_or(u64::MAX, |it| it.blocks_available() * it.fragment_size());
     let journal = ((free >> 20) / JOURNAL_FRACTION).clamp(JOURNAL_MIB_MIN, JOURNAL_MIB_MAX);
-    let segment = (journal / SEGMENTS_MIN).min(SEGMENT_MIB_MAX);
+    let segment = journal / SEGMENTS;
     format!("listener.memory = '64MiB'\njournal.budget = '{journal}MiB'\nsink.parquet.roll_bytes = '{segment}MiB'\n")
 }
 
@@ -103,10 +104,28 @@ impl Session {
         Ok(Session { config, listener, warehouse })
     }
 
+    /// Waits for the first new rows. False if the reading has ended or failed by then.
+    pub async fn has_rows_before_the_end(&self) -> bool {
+        let earlier = self.listener.ledger().received;
+        let reading = async {
+            while self.listener.files().finished.is_none() {
+                if self.listener.ledger().received > earlier {
+                    return true;
+                }
+                tokio::time::sleep(POLL).await;
+            }
+            false
+        };
+        tokio::select! {
+            has_rows = reading => has_rows,
+            _ = self.failure(POLL) => false,
+        }
+    }
+
     /// Shows the progress until all files have been read, and then what became of each.
     ///
     /// # Errors
-    /// If the rows cannot be stored. The listener has then stopped.
+    /// If the rows cannot be stored.
     pub async fn read(&self, sources: &Sources) -> Result<Read, Failure> {
         let bar = progress_bar();
         let reading = async {
@@ -123,7 +142,6 @@ impl Session {
             read = reading => read,
             failure = self.failure(POLL) => {
                 bar.finish_and_clear();
-                self.discard().await;
                 return Err(failure);
             }
         };

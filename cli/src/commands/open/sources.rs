@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// How long a pipe that is followed may deliver what it has already, which sets the web UI's time range.
 const HEAD_START: Duration = Duration::from_secs(1);
+/// Files of this size in all are read in a moment.
+const SMALL_BYTES: u64 = 4 << 20;
 
 /// What to read.
 #[derive(Debug, Default)]
@@ -61,6 +63,16 @@ impl Sources {
             return Err(Failure::failed(format!("{}: no log file is there", names.join(", "))));
         }
         Ok(sources)
+    }
+
+    /// The size of all files on the disk.
+    pub fn bytes(&self) -> u64 {
+        self.files.iter().filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+    }
+
+    /// True if nobody minds waiting until all are read.
+    pub fn are_small(&self) -> bool {
+        self.bytes() <= SMALL_BYTES
     }
 
     /// What the user calls one of the files.

@@ -13,24 +13,29 @@ use crate::output::logs;
 use crate::output::terminal::Escaping;
 use crate::startup::server::{engine_config, spill};
 use crate::startup::sinks::open_url;
-use arrow::array::RecordBatch;
+use arrow::array::{AsArray, RecordBatch};
 use arrow::buffer::Buffer;
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamDecoder;
 use console::Term;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use metlog_engine::Engine;
 use metlog_engine::output::{Format, Options as Layout, Writer};
+use metlog_engine::{Engine, MessageSource};
 use reqwest::Response;
 use serde_json::json;
 use statements::{Statement, statements};
 use std::io::{BufWriter, IsTerminal, Write, stdin, stdout};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Runtime;
 
 /// The header with which the server marks a result that omits unreadable data.
 const PARTIAL: &str = "metlog-partial";
+
+/// Reading files takes as long as they are large, and keeps nobody else waiting.
+const FILES_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
 
 /// How often progress is drawn.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -44,24 +49,51 @@ const ERROR_BYTES_MAX: usize = 8 << 10;
 /// # Errors
 /// If a query fails; includes the position of the error in the SQL.
 pub fn run(options: &QueryOptions) -> Result<(), Failure> {
+    require_readable_output(options)?;
+    run_with(options, &runtime()?, &Source::of(options)?, &|| printer(options))
+}
+
+/// Like [`run`], on these messages and no other rows. The bar of their `reading` is removed before a row is printed.
+///
+/// # Errors
+/// If a query fails.
+pub fn run_on(
+    options: &QueryOptions,
+    empty_directory: &Path,
+    messages: Arc<dyn MessageSource>,
+    reading: &ProgressBar,
+) -> Result<(), Failure> {
+    let source = Source::Warehouse(Box::new(without_rows(empty_directory, options)?.with_messages(messages)));
+    let runtime = Runtime::new().map_err(Failure::failed)?;
+    run_with(options, &runtime, &source, &|| Printer { reading: reading.clone(), ..printer(options) })
+}
+
+fn require_readable_output(options: &QueryOptions) -> Result<(), Failure> {
     if !options.format.is_text() && stdout().is_terminal() {
         let name = options.format.name();
         return Err(Failure::usage(format!("{name} is a binary format: redirect stdout to a file")));
     }
-    let runtime = runtime()?;
-    let source = Source::of(options)?;
+    Ok(())
+}
+
+fn run_with(
+    options: &QueryOptions,
+    runtime: &Runtime,
+    source: &Source,
+    printer: &dyn Fn() -> Printer,
+) -> Result<(), Failure> {
     let text = match (&options.sql, &options.file) {
         (Some(sql), _) if sql != "-" => sql.clone(),
         (None, Some(file)) => text_of(file)?,
         (None, None) if stdin().is_terminal() && options.promql.is_promql => {
             return Err(Failure::usage("no expression given: pass PromQL, -f FILE, or `-` for stdin"));
         }
-        (None, None) if stdin().is_terminal() => return prompt::run(&runtime, &source, &|| printer(options)),
+        (None, None) if stdin().is_terminal() => return prompt::run(runtime, source, printer),
         _ => text_of(Path::new("-"))?,
     };
     if options.promql.is_promql {
-        let mut printer = printer(options);
-        promql::run(&source, &text, &options.promql, &mut printer)?;
+        let mut printer = printer();
+        promql::run(source, &text, &options.promql, &mut printer)?;
         return printer.finish();
     }
     let queries = statements(&text);
@@ -69,7 +101,7 @@ pub fn run(options: &QueryOptions) -> Result<(), Failure> {
         return Err(Failure::usage("no query given: pass SQL, -f FILE, or `-` for stdin"));
     }
     for query in &queries {
-        let mut printer = printer(options);
+        let mut printer = printer();
         runtime.block_on(source.run(query, &mut printer))?;
         printer.finish()?;
     }
@@ -77,36 +109,61 @@ pub fn run(options: &QueryOptions) -> Result<(), Failure> {
 }
 
 /// Plans the queries on an empty warehouse, so that a mistake need not wait for files to be read. Queries from a file
-/// or a pipe are moved into the options, since they may be readable only once.
+/// or a pipe are moved into the options, since they may be readable only once. True if they are known not to
+/// read metrics.
 ///
 /// # Errors
 /// Those that running them would give.
-pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<(), Failure> {
+pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool, Failure> {
+    require_readable_output(options)?;
     let text = match (&options.sql, &options.file) {
-        _ if options.promql.is_promql => return Ok(()),
+        _ if options.promql.is_promql => return Ok(false),
         (Some(sql), _) if sql != "-" => sql.clone(),
         (None, Some(file)) => text_of(file)?,
-        (None, None) if stdin().is_terminal() => return Ok(()),
+        (None, None) if stdin().is_terminal() => return Ok(false),
         _ => text_of(Path::new("-"))?,
     };
-    if let Ok(url) = reqwest::Url::from_directory_path(empty_directory) {
-        let runtime = runtime()?;
-        let engine = warehouse(url.as_str(), options)?;
-        let error_of = |sql: &str| runtime.block_on(async { engine.query(sql).await.err() });
-        for query in statements(&text) {
-            // Running a valid query could fail for the lack of rows. An invalid one is run for its error's position.
-            if let Some(error) = error_of(&format!("explain {}", query.text)).and_then(|_| error_of(query.text)) {
-                return Err(refused(&error, query.place));
+    let runtime = runtime()?;
+    let engine = without_rows(empty_directory, options)?;
+    let mut reads_metrics = false;
+    for query in statements(&text) {
+        // Running a valid query could fail for the lack of rows. An invalid one is run for its error's position.
+        let explained = format!("explain format indent {}", query.text);
+        match runtime.block_on(async { engine.query(&explained).await?.collect().await }) {
+            Ok(plans) => reads_metrics |= plans.iter().any(scans_metrics),
+            Err(_) => {
+                let started = runtime.block_on(async { engine.query(query.text).await.map(drop) });
+                started.map_err(|error| refused(&error, query.place))?;
             }
         }
     }
     options.sql = Some(text);
-    Ok(())
+    Ok(!reads_metrics)
+}
+
+/// True if a result of `explain` has a scan of `metrics`, or of its series.
+fn scans_metrics(plans: &RecordBatch) -> bool {
+    let texts = plans.columns().iter().filter_map(|column| column.as_string_opt::<i32>()).flatten().flatten();
+    let mut tables = texts.flat_map(|text| text.split("TableScan: ").skip(1)).filter_map(|it| it.split(' ').next());
+    tables.any(|table| table.contains("metric"))
+}
+
+/// An engine for files.
+fn without_rows(empty_directory: &Path, options: &QueryOptions) -> Result<Engine, Failure> {
+    let url = reqwest::Url::from_directory_path(empty_directory);
+    let url = url.map_err(|()| Failure::failed(format!("{} is no absolute path", empty_directory.display())))?;
+    warehouse(url.as_str(), options, Some(FILES_TIME_MAX))
 }
 
 /// Creates the printer for one result.
 fn printer(options: &QueryOptions) -> Printer {
-    Printer { format: options.format, layout: layout(options), writer: None, progress: progress() }
+    Printer {
+        format: options.format,
+        layout: layout(options),
+        writer: None,
+        progress: progress(),
+        reading: ProgressBar::hidden(),
+    }
 }
 
 /// Shows on a terminal how many rows have been written, unless they go to the terminal themselves.
@@ -160,7 +217,7 @@ pub enum Source {
 impl Source {
     fn of(options: &QueryOptions) -> Result<Source, Failure> {
         match &options.warehouse {
-            Some(url) => Ok(Source::Warehouse(Box::new(warehouse(url, options)?))),
+            Some(url) => Ok(Source::Warehouse(Box::new(warehouse(url, options, None)?))),
             None => Ok(Source::ApiClient(ApiClient::new(&options.server)?, options.strict)),
         }
     }
@@ -273,7 +330,7 @@ impl Decoding {
     }
 }
 
-fn warehouse(url: &str, options: &QueryOptions) -> Result<Engine, Failure> {
+fn warehouse(url: &str, options: &QueryOptions, time_max: Option<Duration>) -> Result<Engine, Failure> {
     let config = config::look_into(options.server.config.as_deref())?;
     if let Some(folder) = reqwest::Url::parse(url).ok().and_then(|url| url.to_file_path().ok())
         && !folder.is_dir()
@@ -281,7 +338,8 @@ fn warehouse(url: &str, options: &QueryOptions) -> Result<Engine, Failure> {
         return Err(Failure::failed(format!("--warehouse: no such directory: {}", folder.display())));
     }
     super::query_worker::promql_settings(&config).install();
-    let limits = engine_config(&config);
+    let mut limits = engine_config(&config);
+    limits.time_max = time_max.unwrap_or(limits.time_max);
     let spill = spill(&config);
     // Options for one kind of store do not apply to another.
     let parquet = config.sinks.parquet;
@@ -305,6 +363,8 @@ pub struct Printer {
     layout: Layout,
     writer: Option<Writer<BufWriter<Box<dyn Write>>>>,
     progress: ProgressBar,
+    /// The progress of the query's input, which must not be drawn over its rows.
+    reading: ProgressBar,
 }
 
 impl Printer {
@@ -313,6 +373,7 @@ impl Printer {
     /// # Errors
     /// If it cannot be written.
     pub fn finish(self) -> Result<(), Failure> {
+        self.reading.finish_and_clear();
         self.progress.finish_and_clear();
         let Some(writer) = self.writer else { return Ok(()) };
         let mut out = writer.finish().map_err(unprintable)?;
@@ -333,6 +394,9 @@ impl Take for Printer {
     }
 
     fn rows(&mut self, batch: &RecordBatch) -> Result<(), Failure> {
+        if !self.reading.is_finished() {
+            self.reading.finish_and_clear();
+        }
         self.progress.inc(batch.num_rows() as u64);
         self.writer.as_mut().map_or(Ok(()), |writer| writer.write(batch)).map_err(unprintable)
     }

@@ -1,0 +1,133 @@
+//! `metlog query --from-files`: scans the files for each query, or stores them first where a scan will not do.
+use super::kept::Kept;
+use super::recipe::Recipe;
+use super::report;
+use super::scratch::Scratch;
+use super::session::{self, Read, Session};
+use super::sources::Sources;
+use crate::arguments::QueryOptions;
+use crate::commands::replay::progress_bar;
+use crate::commands::{is_stdin, query};
+use crate::config::Config;
+use crate::failure::Failure;
+use crate::output::logs;
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use indicatif::ProgressBar;
+use metlog_engine::MessageSource;
+use metlog_logs::files::FileTable;
+use std::collections::BTreeSet;
+use std::io::{IsTerminal, stdin, stdout};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::SignalKind;
+
+/// Runs the queries on the files.
+///
+/// # Errors
+/// If a query fails. If a file cannot be read, the results are printed first.
+pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
+    let mut files = std::mem::take(&mut options.files.from_files);
+    // `--from-files` takes all the words that a shell makes of a pattern, and so the query after them too.
+    if options.sql.is_none() && options.file.is_none() && files.len() > 1 {
+        let is_query = |last: &mut PathBuf| last.to_string_lossy().contains(char::is_whitespace) && !last.exists();
+        options.sql = files.pop_if(is_query).map(|query| query.to_string_lossy().into_owned());
+    }
+    let asks_stdin = options.file.as_deref().or(options.sql.as_deref().map(Path::new)).is_none_or(is_stdin);
+    if asks_stdin && files.iter().any(|file| is_stdin(file)) {
+        return Err(Failure::usage("stdin cannot have both the lines and the query: pass SQL, or -f FILE"));
+    }
+    let scratch = Scratch::new()?;
+    let reads_only_messages = query::check(&mut options, scratch.path())?;
+    let data = options.files.data.as_deref();
+    let recipe = Recipe::new(&options.files.template, options.server.config.as_deref())?;
+    let sources = Sources::find(&files, &scratch, data, false)?;
+    // Only a listener applies privacy rules, and makes metrics of counters. At the prompt, its indexes pay off.
+    if reads_only_messages && data.is_none() && recipe.privacy.is_empty() {
+        return scan(&options, &sources, &recipe.table(&sources)?, &scratch);
+    }
+    let mut kept = data.map(|data| Kept::open(data, scratch.user, &sources, &recipe)).transpose()?;
+    let config = session::config(kept.as_ref().map(Kept::path), &scratch, session::ANY_PORT, &sources, &recipe)?;
+    options.warehouse = Some(config.sinks.parquet.require_url()?.to_owned());
+    let read = store(config, &sources)?;
+    if let Some(kept) = &mut kept {
+        kept.finish(Some(&read.files))?;
+    }
+    if read.messages == 0 && read.outcome.is_err() {
+        return read.outcome;
+    }
+    if asks_stdin && stdin().is_terminal() {
+        // At the prompt, Ctrl-C cancels a query.
+        scratch.leave_to_caller(&[SignalKind::interrupt()]);
+    }
+    query::run(&options).and(read.outcome)
+}
+
+/// The listener's threads and memory are free when this returns.
+fn store(config: Config, sources: &Sources) -> Result<Read, Failure> {
+    let runtime = Runtime::new().map_err(Failure::failed)?;
+    let session = Session::start(config, &runtime)?;
+    runtime.block_on(async {
+        match session.read(sources).await {
+            Ok(read) => session.store().await.map(|()| read),
+            Err(failure) => {
+                session.discard().await;
+                Err(failure)
+            }
+        }
+    })
+}
+
+/// Prints the results. What became of large files is known only afterwards.
+fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &Scratch) -> Result<(), Failure> {
+    let are_small = sources.are_small();
+    let mut batches = table.scan(&[], None).flatten();
+    let has_rows = batches.any(|rows| rows.num_rows() > 0);
+    if are_small {
+        batches.for_each(drop);
+        report_findings(sources, table);
+    } else {
+        drop(batches);
+    }
+    let mut answered = Ok(());
+    if has_rows || table.findings().failures.is_empty() {
+        // A pipe may lead to a pager, and for a file the rows are counted instead.
+        let bar = if stdout().is_terminal() { progress_bar() } else { ProgressBar::hidden() };
+        bar.set_length(sources.bytes());
+        let messages = Arc::new(Messages { table: table.clone(), bar: bar.clone() });
+        answered = query::run_on(options, scratch.path(), messages, &bar);
+        bar.finish_and_clear();
+    }
+    if !are_small {
+        report_findings(sources, table);
+    }
+    answered.and(report::outcome(table.findings().failures.into_iter()))
+}
+
+fn report_findings(sources: &Sources, table: &FileTable) {
+    let findings = table.findings();
+    report::files(sources, &findings.summaries, &findings.failures);
+    findings.warnings.iter().for_each(|warning| logs::say(warning));
+    if !findings.is_complete {
+        logs::say("the query ended before all lines were read, so these counts are of the first ones");
+    }
+}
+
+/// The files as the engine reads them.
+struct Messages {
+    table: FileTable,
+    bar: ProgressBar,
+}
+
+impl MessageSource for Messages {
+    fn read(
+        &self,
+        columns: &[usize],
+        keys: Option<&BTreeSet<String>>,
+    ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>> {
+        let bar = self.bar.clone();
+        let table = self.table.clone();
+        Box::new(self.table.scan(columns, keys).inspect(move |_| bar.set_position(table.bytes_read())))
+    }
+}

@@ -1,0 +1,207 @@
+//! `metlog open`: serves the web UI while the files are read and indexed.
+use super::kept::Kept;
+use super::recipe::Recipe;
+use super::scratch::Scratch;
+use super::session::{self, Read, Session};
+use super::sources::Sources;
+use crate::arguments::{OpenOptions, ServerOptions};
+use crate::client::ApiClient;
+use crate::commands::{print, query_worker};
+use crate::failure::Failure;
+use crate::output::logs;
+use crate::startup::server;
+use crate::startup::signals::Signals;
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use chrono::DateTime;
+use futures::future::BoxFuture;
+use metlog_daemon::startup::port_owner::account_of_client;
+use metlog_daemon::startup::reload::Reloader;
+use metlog_engine::{Hot, HotRows};
+use metlog_listener::Listener;
+use metlog_logs::files::Lag;
+use metlog_model::time::SECOND;
+use metlog_server::Server;
+use serde::Deserialize;
+use serde_json::json;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::SignalKind;
+
+const RANGE: &str = "select min(timestamp)::bigint as first, max(timestamp)::bigint as last from messages";
+/// How often the store is checked once all is read.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The row of [`RANGE`].
+#[derive(Deserialize)]
+struct RangeRow {
+    first: Option<i64>,
+    last: Option<i64>,
+}
+
+/// Reads the files, and serves the web UI until it is stopped.
+///
+/// # Errors
+/// If none of the files can be read, or the address is in use.
+pub fn run(options: &OpenOptions) -> Result<(), Failure> {
+    let scratch = Scratch::new()?;
+    let runtime = Runtime::new().map_err(Failure::failed)?;
+    let data = options.data.as_deref();
+    let recipe = Recipe::new(&options.template, options.config.as_deref())?;
+    let sources = Sources::find(&options.files, &scratch, data, options.follow)?;
+    let kept = data.map(|data| Kept::open(data, scratch.user, &sources, &recipe)).transpose()?;
+    let config = session::config(kept.as_ref().map(Kept::path), &scratch, options.http, &sources, &recipe)?;
+    let mut server = runtime.block_on(server::bind(&config))?;
+    let accounts = served_accounts(scratch.user);
+    server.ports().check_accounts(move |from, to| account_of_client(from, to).is_some_and(|it| accounts.contains(&it)));
+    let address = server.addresses().first().copied().unwrap_or(options.http);
+    let session = Session::start(config, &runtime)?;
+    let listener = session.listener.clone();
+    let rows = Arc::new(Rows { hot: metlog_server::hot_rows(&listener), listener, is_complete: false.into() });
+    let mut opened = Opened { options, address, sources, session, rows, kept, read: None };
+    runtime.block_on(async {
+        let served = opened.serve(server, &recipe, &scratch).await;
+        served.and(opened.close().await)
+    })
+}
+
+/// The user, root, who can read the files anyway, and under `sudo` the user whose browser will open the link.
+fn served_accounts(user: u32) -> Vec<u32> {
+    let behind_sudo = std::env::var("SUDO_UID").ok().and_then(|id| id.parse().ok());
+    [user, 0].into_iter().chain(behind_sudo).collect()
+}
+
+/// The files, and the listener that reads them.
+struct Opened<'o> {
+    options: &'o OpenOptions,
+    address: SocketAddr,
+    sources: Sources,
+    session: Session,
+    rows: Arc<Rows>,
+    kept: Option<Kept>,
+    /// The number of messages and the files' positions, once all is read.
+    read: Option<(u64, Vec<Lag>)>,
+}
+
+impl Opened<'_> {
+    async fn serve(&mut self, server: Server, recipe: &Recipe, scratch: &Scratch) -> Result<(), Failure> {
+        let Session { config, listener, warehouse } = &self.session;
+        let pool = query_worker::pool(config, warehouse.folder.clone(), Some(self.rows.clone()), None)?;
+        let reloader = Reloader::new(config)?;
+        let _servers = server::serve(server, config, Some(listener), Some(pool), warehouse.clone(), &reloader)?;
+        let link = if !self.sources.are_small() && self.session.has_rows_before_the_end().await {
+            self.link(recipe.table(&self.sources)?.estimated_times())
+        } else {
+            self.read_all().await?
+        };
+        let mut signals = Signals::new().map_err(Failure::failed)?;
+        scratch.leave_to_caller(&[SignalKind::interrupt(), SignalKind::terminate()]);
+        let ending = if self.kept.is_some() { "" } else { ", and leaves nothing behind" };
+        // Stdout may be closed; that is no reason to exit.
+        let _ = print(&format!(
+            "Open {link}\n\
+             or run: metlog query --server {} \"select count(*) from messages\"\n\
+             Ctrl-C stops it{ending}.\n",
+            self.address
+        ));
+        tokio::select! {
+            () = signals.next() => Ok(()),
+            failed = self.go_on() => failed,
+        }
+    }
+
+    /// Returns only if it fails.
+    async fn go_on(&mut self) -> Result<(), Failure> {
+        if self.read.is_none() {
+            logs::say("results are partial until all lines are read");
+            logs::say(&format!("all lines are read: {}", self.read_all().await?));
+        }
+        Err(self.session.failure(CHECK_INTERVAL).await)
+    }
+
+    /// Waits for the ends of the files, and returns the link to all messages, also those of an earlier run.
+    async fn read_all(&mut self) -> Result<String, Failure> {
+        let Read { messages, files, outcome } = self.session.read(&self.sources).await?;
+        self.rows.is_complete.store(true, Ordering::Release);
+        self.read = Some((messages, files));
+        if let Err(failure) = outcome {
+            if messages == 0 {
+                return Err(failure);
+            }
+            failure.report();
+        }
+        if self.options.follow {
+            self.kept.as_mut().map(Kept::follow).transpose()?;
+            self.session.follow(&self.sources);
+        }
+        let times = stored_times(self.address).await.unwrap_or_else(|failure| {
+            logs::say(&format!("the web UI starts on the last hour: {failure}"));
+            None
+        });
+        Ok(self.link(times))
+    }
+
+    /// The page with the messages of the whole seconds around these times. An end that is no date is left open.
+    fn link(&self, times: Option<RangeInclusive<i64>>) -> String {
+        let page = format!("http://{}/messages", self.address);
+        let Some(times) = times else { return page };
+        let text = |micros: i64| DateTime::from_timestamp_micros(micros).map(|time| time.format("%FT%TZ"));
+        match (text(*times.start()), text(times.end().saturating_add(SECOND))) {
+            (Some(first), Some(last)) if !self.options.follow => format!("{page}?from={first}&to={last}"),
+            (Some(first), _) => format!("{page}?from={first}"),
+            (None, _) => page,
+        }
+    }
+
+    /// Stops the listener. If the reading was interrupted, a later run with the same `--data` resumes it.
+    async fn close(self) -> Result<(), Failure> {
+        let Some((mut kept, (messages, files))) = self.kept.zip(self.read) else {
+            self.session.discard().await;
+            return Ok(());
+        };
+        self.session.store().await?;
+        let has_read_on = self.session.listener.ledger().received > messages;
+        kept.finish((!has_read_on).then_some(files.as_slice()))
+    }
+}
+
+async fn stored_times(address: SocketAddr) -> Result<Option<RangeInclusive<i64>>, Failure> {
+    let client = ApiClient::new(&ServerOptions { server: Some(address.to_string()), ..ServerOptions::default() })?;
+    let response = client.post("/api/sql", &json!({ "query": RANGE }), "application/x-ndjson").await?;
+    if !response.status().is_success() {
+        return Err(client.error(response).await);
+    }
+    let RangeRow { first, last } = response.json().await.map_err(Failure::failed)?;
+    Ok(first.zip(last).map(|(first, last)| first..=last))
+}
+
+/// The listener's rows, which make results partial until the files have been read.
+struct Rows {
+    hot: Arc<dyn Hot>,
+    listener: Listener,
+    is_complete: AtomicBool,
+}
+
+impl Hot for Rows {
+    fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>> {
+        self.hot.rows()
+    }
+
+    fn senders(&self) -> Result<RecordBatch, ArrowError> {
+        self.hot.senders()
+    }
+
+    fn backlog(&self) -> Option<String> {
+        if self.is_complete.load(Ordering::Acquire) {
+            return None;
+        }
+        let files = self.listener.files().files;
+        let bytes: u64 = files.iter().map(|file| file.bytes).sum();
+        let unread: u64 = files.iter().map(|file| file.lag_bytes).sum();
+        Some(format!("the files are still being read ({} % so far)", 100 * (bytes - unread) / bytes.max(1)))
+    }
+}

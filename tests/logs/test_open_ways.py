@@ -1,0 +1,107 @@
+"""A file gives the same rows to a scan, to `metlog open` and to a listener."""
+
+import contextlib
+import gzip
+import json
+import random
+import re
+import signal
+import subprocess
+
+import requests
+from metlog_process import until
+
+ROWS = """
+    select timestamp::bigint as time, type, logger, severity, hostname, pid, tokens, payload, fields, env_version
+    from messages order by payload, time
+"""
+# For each file, its start and the events that it is made of. `@` stands for a second, and `#` for a serial number.
+FILES = {
+    "app.log": (
+        "",
+        ["2025-03-04 05:06:@ INFO é #\r\n", "2025-03-04 05:06:@ ERROR #\n\tat shop.Cart.save(Cart.java:7)\n"],
+    ),
+    "access.log.gz": ("", ['10.0.0.1 - - [04/Mar/2025:05:06:@ +0000] "GET /# HTTP/1.1" 200 12 "-" "curl/8"\n']),
+    "export.csv": ("time,level,message\n", ["2025-03-04T05:06:@Z,error,#\n", '2025-03-04T05:06:@Z,info,"one\n#"\n']),
+    "0.log": (
+        "",
+        ["2025-03-04T05:06:@Z stdout P a\n2025-03-04T05:06:@Z stdout F #\n", "2025-03-04T05:06:@Z stderr F #\n"],
+    ),
+    "json.log": (
+        "",
+        [
+            '{"time":"2025-03-04T05:06:@Z","msg":"#","pid":7,"k":1,"k":2}\n',
+            '{"timestamp":"2025-03-04T05:06:@Z","type":"t","logger":"l","tokens":["a"],"payload":"#"}\n',
+        ],
+    ),
+}
+# Enough for a second block in each file. The tests of `metlog-logs` cut at every line.
+EVENTS = 400
+
+
+def query(binary, *arguments):
+    command = [binary, "query", "--format", "ndjson", *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    assert done.returncode == 0, done.stderr
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+@contextlib.contextmanager
+def opened(binary, *arguments):
+    """Yields its address, and the rest of its link."""
+    with subprocess.Popen([binary, "open", *arguments], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield re.fullmatch(r"Open http://(\S+?)(/\S+)\n", process.stdout.readline()).groups()
+        finally:
+            process.send_signal(signal.SIGINT)
+        assert process.wait(120) == 0
+
+
+def test_three_ways_give_the_same_rows(binary, start_metlog, tmp_path):
+    draw = random.Random(0)
+    for name, (text, events) in FILES.items():
+        for number in range(EVENTS):
+            text += draw.choice(events).replace("@", str(draw.randrange(10, 60))).replace("#", f"{name}-{number}")
+        (tmp_path / name).write_bytes(gzip.compress(text.encode()) if name.endswith(".gz") else text.encode())
+    metlog = start_metlog(extra=f'[[listener.files]]\npaths = ["{tmp_path}/*"]\n')
+    scanned = query(binary, "--from-files", tmp_path, ROWS)
+    assert len(scanned) == EVENTS * len(FILES)
+    with opened(binary, tmp_path) as (address, _):
+        assert query(binary, "--server", address, ROWS) == scanned
+    until("the listener has read all", lambda: metlog.ledger()["received"] >= len(scanned), 120)
+    assert query(binary, "--server", f"127.0.0.1:{metlog.http}", ROWS) == scanned
+
+
+def test_privacy_rules_apply(binary, tmp_path):
+    log = tmp_path / "app.log"
+    log.write_text('{"msg":"login","email":"a@example.org"}\n')
+    config = tmp_path / "metlog.toml"
+    config.write_text('[[privacy.rules]]\nfields = "email"\naction = "drop"\n')
+    sql = "select count(*) as n, count(fields['email']) as emails from messages"
+    for kept in [[], ["--data", tmp_path / "kept"]]:
+        assert query(binary, *kept, "--from-files", log, sql) == [{"n": 1, "emails": 1}]
+        assert query(binary, *kept, "--config", config, "--from-files", log, sql) == [{"n": 1, "emails": 0}]
+    with opened(binary, "--config", config, log) as (address, _):
+        assert query(binary, "--server", address, sql) == [{"n": 1, "emails": 0}]
+
+
+def test_counters_in_a_file_become_metrics(binary, tmp_path):
+    (tmp_path / "app.log").write_text('{"type":"counter","payload":"2","fields":{"name":"sold"}}\n' * 3)
+    sql = "select sum(sum) as n from metrics where name = 'sold'"
+    assert query(binary, "--from-files", tmp_path, sql) == [{"n": 6}]
+
+
+def test_large_file_is_served_while_it_is_read(binary, tmp_path):
+    line = '{{"time":"2025-03-04T05:06:{}Z","msg":"saved"}}\n'
+    (tmp_path / "a.log").write_text(line.format(10) + line.format(20) * 100_000 + line.format(30))
+    with opened(binary, tmp_path) as (address, page):
+        assert page == "/messages?from=2025-03-04T05:06:10Z&to=2025-03-04T05:06:31Z"
+
+        def is_complete():
+            sql = "select count(*) as n from messages"
+            response = requests.get(f"http://{address}/api/sql", {"query": sql}, timeout=120)
+            reason = response.headers.get("metlog-partial")
+            assert "still being read" in reason if reason else response.json() == [{"n": 100_002}]
+            return not reason
+
+        until("all is read", is_complete, 240)
