@@ -52,7 +52,7 @@ struct Channel<P> {
     record: Option<(Held<P>, Trace)>,
     /// The parts of the next line, as bytes: a runtime may split a character.
     partial: Option<(Held<P>, Vec<u8>)>,
-    /// The bytes of the other channel since the last line of this one.
+    /// The bytes of the other channel since the last line of this one, while this one holds anything.
     overtaken: usize,
 }
 
@@ -121,7 +121,8 @@ impl<P: Copy> Joiner<P> {
             self.release_titles(output);
         }
         let other = &mut self.channels[1 - at];
-        other.overtaken += line.text.len() + 1;
+        let is_holding = other.record.is_some() || other.partial.is_some();
+        other.overtaken = if is_holding { other.overtaken + line.text.len() + 1 } else { 0 };
         if other.overtaken > OVERTAKEN_BYTES_MAX {
             other.flush(Settled::ALL, &self.source, output);
         }

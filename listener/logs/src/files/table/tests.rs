@@ -122,6 +122,24 @@ fn rows_do_not_depend_on_the_cuts() {
 }
 
 #[test]
+fn guesses_are_right_in_ordinary_files() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (start, events) in KINDS {
+        fs::write(&file, start.to_owned() + &events[..events.len().min(2)].concat().replace('@', "10").repeat(200))
+            .unwrap();
+        let files = table(file.path(), 1).files;
+        let selection = Selection::new(&[], None, "");
+        let (mut cutter, first) = cutter::Cutter::open(&files, 0).unwrap();
+        let mut now = NOW;
+        let [one, two, three, four] = [(); 4].map(|()| cutter.cut(&files, 1_000, &mut now));
+        let after =
+            |block: block::Block, state| block.parse(state, &files, &selection, &mut MessageRows::default()).end;
+        let early = after(one, first);
+        assert!(four.guess_start(early.clone(), &files) == after(three, after(two, early)), "{events:?}");
+    }
+}
+
+#[test]
 fn only_the_wanted_fields_are_made() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, "msg=a k=1 other=2 k=3\n").unwrap();
