@@ -1,25 +1,28 @@
 #!/usr/bin/env python3
 """Queries that hold much, beside DuckDB on the same merged objects and with the same memory.
 
-    python3 bench_large.py --binary target/release/metlog [--messages N] [--memory 512MiB]
+    python3 bench_large.py --binary target/release/metlog [--messages N] [--memory 512MiB] [--only recipes]
 
 The data are the logs of a shop: five messages for each order, which is one trace with one span. Each query runs once,
 so no cache helps. Both engines write all rows as JSON lines, and must agree on their number.
+The manual's recipes read as many messages of their own: a week with 20 for each user.
 """
 
 import argparse
+import itertools
 import json
 import os
 import random
+import statistics
 import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
 
 import duckdb
+import recipes
 from metlog_process import Metlog, all_stored, free_port
 
 STEPS = ["opened the basket", "reserved the stock", "charged the card", "wrote the invoice", "booked the parcel"]
@@ -42,8 +45,8 @@ QUERIES = {
 }
 
 
-def requests(orders: int) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
-    """Loki's and OTLP's bodies for the orders of an hour that is old enough to be merged."""
+def requests(orders: int) -> Iterator[tuple[str, str]]:
+    """Loki's and OTLP's paths and bodies for the orders of an hour that is old enough to be merged."""
     chance = random.Random(1)
     hour = (time.time_ns() // HOUR_NANOS - 3) * HOUR_NANOS
     for first in range(0, orders, ORDERS_A_REQUEST):
@@ -63,13 +66,20 @@ def requests(orders: int) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
                 {"traceId": trace, "spanId": trace[:16], "name": f"buy {order % 7}", "status": status, **times}
             )
         logs = {"streams": [{"stream": {"app": "shop"}, "values": lines}]}
-        yield logs, {"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]}
+        yield "/loki/api/v1/push", json.dumps(logs)
+        yield "/v1/traces", json.dumps({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]})
 
 
-def post(port: int, path: str, body: dict[str, Any]) -> int:
+def visits(count: int) -> Iterator[tuple[str, str]]:
+    lines = map(json.dumps, recipes.messages(count, days=7, hours_a_day=24))
+    while body := "\n".join(itertools.islice(lines, 2_000)):
+        yield "/api/messages", body
+
+
+def post(port: int, path: str, body: str) -> int:
     """Returns the number of lines in the response."""
     headers = {"Content-Type": "application/json"}
-    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", json.dumps(body).encode(), headers)
+    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", body.encode(), headers)
     with urllib.request.urlopen(request, timeout=3_600) as response:
         return sum(piece.count(b"\n") for piece in iter(lambda: response.read(1 << 20), b""))
 
@@ -85,31 +95,33 @@ def cpu_seconds(process: int) -> float:
     return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK") + of_children
 
 
-def compare(metlog: Metlog, memory: str) -> None:
+def compare(metlog: Metlog, queries: dict[str, str], memory: str) -> None:
     duck = duckdb.connect(config={"memory_limit": memory, "temp_directory": str(metlog.folder / "duckdb")})
     for table in ("messages", "spans"):
-        duck.read_parquet(f"{metlog.folder}/warehouse/{table}/*/*/*.parquet", union_by_name=True).create_view(table)
+        if files := [str(file) for file in metlog.folder.glob(f"warehouse/{table}/*/*/*.parquet")]:
+            duck.read_parquet(files, hive_partitioning=True, union_by_name=True).create_view(table)
+    ratios = []
     print("| query | rows | metlog, CPU s | DuckDB, CPU s |\n|---|---|---|---|")
-    for title, query in QUERIES.items():
+    for title, query in queries.items():
         before = cpu_seconds(metlog.process.pid)
-        rows = post(metlog.http, "/api/sql?format=ndjson", {"query": query})
+        rows = post(metlog.http, "/api/sql?format=ndjson", json.dumps({"query": query}))
         own = cpu_seconds(metlog.process.pid) - before
         before = time.process_time()
+        export = f"copy ({recipes.for_duckdb(query)}) to '/dev/null' (format json, use_tmp_file false)"
         try:
-            [(expected,)] = duck.execute(f"copy ({query}) to '/dev/null' (format json, use_tmp_file false)").fetchall()
+            [(expected,)] = duck.execute(export).fetchall()
         except duckdb.OutOfMemoryException:
             print(f"| {title} | {rows:,} | {own:.2f} | out of memory |", flush=True)
             continue
         assert rows == expected, f"{title}: {rows} rows, but DuckDB has {expected}"
-        print(f"| {title} | {rows:,} | {own:.2f} | {time.process_time() - before:.2f} |", flush=True)
+        other = time.process_time() - before
+        # The kernel counts in hundredths of a second.
+        ratios.append(max(own, 0.01) / other)
+        print(f"| {title} | {rows:,} | {own:.2f} | {other:.2f} |", flush=True)
+    print(f"\nmetlog takes {statistics.geometric_mean(ratios):.2f} of DuckDB's CPU time, as a geometric mean.\n")
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--binary", required=True, type=os.path.abspath)
-    parser.add_argument("--messages", type=int, default=3_000_000)
-    parser.add_argument("--memory", default="512MiB")
-    options = parser.parse_args()
+def measure(options: argparse.Namespace, bodies: Iterable[tuple[str, str]], queries: dict[str, str]) -> None:
     loki = free_port()
     otlp = free_port()
     listener = f'http = "127.0.0.1:{loki}"\notlp_http = "127.0.0.1:{otlp}"\n'
@@ -117,16 +129,28 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="metlog-bench-") as folder:
         metlog = Metlog(options.binary, folder, limits, listener=listener, roll="10s")
         try:
-            for logs, spans in requests(options.messages // len(STEPS)):
-                post(loki, "/loki/api/v1/push", logs)
-                post(otlp, "/v1/traces", spans)
+            for path, body in bodies:
+                post(otlp if path == "/v1/traces" else loki, path, body)
             all_stored(metlog)
             metlog.stop()
             subprocess.run([options.binary, "compact", "--config", metlog.config], check=True, capture_output=True)
             metlog.start()
-            compare(metlog, options.memory)
+            compare(metlog, queries, options.memory)
         finally:
             metlog.kill()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--binary", required=True, type=os.path.abspath)
+    parser.add_argument("--messages", type=int, default=3_000_000)
+    parser.add_argument("--memory", default="512MiB")
+    parser.add_argument("--only", choices=["orders", "recipes"])
+    options = parser.parse_args()
+    if options.only != "recipes":
+        measure(options, requests(options.messages // len(STEPS)), QUERIES)
+    if options.only != "orders":
+        measure(options, visits(options.messages), recipes.RECIPES)
 
 
 if __name__ == "__main__":

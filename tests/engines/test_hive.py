@@ -9,7 +9,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import recipes
 from manual_reader import ROOT, Reader
+from metlog_process import until
 from path_guide import PAGE, open_guide
 from s3_server import CREDENTIALS
 from sample_warehouse import RECENT_DAY, SKETCH_JAR, SampleWarehouse, split_statements
@@ -96,6 +98,37 @@ def test_repair_adds_new_hours_once(hive, warehouse):
     for _ in range(2):
         hive("MSCK REPAIR TABLE messages")
     assert hive("select count(payload) from messages") == [["622"]]
+
+
+def comparable(value):
+    """Hive prints every value as text."""
+    with contextlib.suppress(TypeError, ValueError):
+        return round(float(value), 6)
+    return {"true": 1, "false": 0}.get(value, value)
+
+
+def test_idioms_and_recipes_give_equal_results(binary, hive, start_metlog):
+    metlog = start_metlog(roll="1h")
+    metlog.send(metlog.metlog, map(json.dumps, recipes.messages(600, days=3, hours_a_day=3)))
+    until("all is received", lambda: metlog.ledger()["received"] == 600)
+    metlog.stop()
+    metlog.start()
+    ddl = [binary, "ddl", "--dialect=hive4", f"--warehouse=file://{metlog.folder}/warehouse"]
+    idioms = split_statements(Path(__file__).with_name("hive_idioms.sql").read_text())
+    differences = []
+    hive("create database idioms")
+    hive("use idioms")
+    try:
+        for statement in split_statements(subprocess.check_output(ddl, text=True)):
+            hive(statement)
+        for sql in [*idioms, *recipes.RECIPES.values()]:
+            expected = [list(map(comparable, row)) for row in hive(sql)]
+            found = [list(map(comparable, row.values())) for row in metlog.sql(sql)]
+            if found != expected or not expected:
+                differences.append(f"{sql}\nHive:   {expected}\nmetlog: {found}")
+    finally:
+        hive("use default")
+    assert not differences, "\n\n".join(differences)
 
 
 def beeline(hive, directory, arguments):

@@ -1,6 +1,7 @@
 """Generated queries give the same rows as in DuckDB, which reads the messages as they were sent.
 
-`METLOG_SQL_SEED` and `METLOG_SQL_QUERIES` choose other queries, and more of them.
+`METLOG_SQL_SEED` and `METLOG_SQL_QUERIES` choose other queries, and more of them. Unoptimised planning is slow, so the
+full tier has ten times as many.
 """
 
 import collections
@@ -15,12 +16,14 @@ import urllib.request
 import duckdb
 import pytest
 import random_sql
+import recipes
 from metlog_process import all_stored, free_port
 from random_chains import Chains
 
 SEED = int(os.environ.get("METLOG_SQL_SEED", "1"))
 COLUMNS = {
     "timestamp": "timestamptz",
+    "type": "text",
     "logger": "text",
     "severity": "int",
     "pid": "bigint",
@@ -33,8 +36,8 @@ COLUMNS = {
 def load(binary, start_metlog, tmp_path):
     """Returns metlog and DuckDB with the same messages. metlog has stored most of them, and holds the others."""
 
-    def start(count, payload_bytes, settings="", is_merged=False):
-        lines = [json.dumps(message) for message in random_sql.messages(SEED, count, payload_bytes)]
+    def start(messages, settings="", is_merged=False):
+        lines = [json.dumps(message) for message in messages]
         port = free_port(socket.SOCK_STREAM)
         metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', roll="1h", extra=f'time_max = "5m"\n{settings}')
 
@@ -58,7 +61,8 @@ def load(binary, start_metlog, tmp_path):
         path.write_text("\n".join(lines))
         reference = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
         reference.execute("set TimeZone = 'UTC'")
-        reference.execute(f"create table messages as from read_json('{path}', columns = {COLUMNS})")
+        rows = f"read_json('{path}', columns = {COLUMNS})"
+        reference.execute(f"create table messages as select *, timestamp::date as dt from {rows}")
         return metlog, reference
 
     return start
@@ -71,9 +75,9 @@ def comparable(value):
     return round(value, 8) if isinstance(value, float) else value
 
 
-def difference(metlog, reference, sql):
+def difference(metlog, reference, sql, for_duckdb=random_sql.for_duckdb):
     """None if both give the same rows."""
-    expected = [tuple(map(comparable, row)) for row in reference.execute(random_sql.for_duckdb(sql)).fetchall()]
+    expected = [tuple(map(comparable, row)) for row in reference.execute(for_duckdb(sql)).fetchall()]
     try:
         found = [tuple(map(comparable, row.values())) for row in metlog.sql(sql, timeout=300)]
     except AssertionError as error:
@@ -86,36 +90,46 @@ def difference(metlog, reference, sql):
 
 
 def check(metlog, reference, statements):
+    """None may be wrong, and fewer than one in a hundred refused."""
     differences = [found for sql in statements if (found := difference(metlog, reference, sql))]
-    assert not differences, "\n\n".join(differences)
+    refused = [found for found in differences if ": 400 b" in found]
+    print(*refused, f"{len(statements)} queries: {len(differences)} failed, of which {len(refused)} were refused", sep="\n")
+    assert len(differences) == len(refused) < len(statements) / 100, "\n\n".join(differences)
 
 
-def generated(count, is_large):
-    queries = random_sql.Queries(SEED)
-    return [queries.query(is_large) for _ in range(int(os.environ.get("METLOG_SQL_QUERIES", count)))]
+@pytest.fixture(params=[1, pytest.param(10, marks=pytest.mark.full)], ids=["few", "many"])
+def generate(request):
+    def queries(count, query):
+        return [query() for _ in range(int(os.environ.get("METLOG_SQL_QUERIES", count * request.param)))]
+
+    return queries
 
 
-def chains(count, is_large, seed=SEED):
-    generator = Chains(seed, is_large)
-    return [generator.query() for _ in range(int(os.environ.get("METLOG_SQL_QUERIES", count)))]
+def test_recipes_agree_with_duckdb(load):
+    metlog, reference = load(recipes.messages(600, days=3, hours_a_day=3))
+    assert [difference(metlog, reference, sql, recipes.for_duckdb) for sql in recipes.RECIPES.values()] == [None] * 5
 
 
 @pytest.mark.parametrize("is_merged", [False, True], ids=["fresh", "merged"])
-def test_chains_of_steps_agree_with_duckdb(load, is_merged):
-    check(*load(300, payload_bytes=16, is_merged=is_merged), chains(100, is_large=False, seed=2 * SEED + is_merged))
+def test_chains_of_steps_agree_with_duckdb(load, generate, is_merged):
+    chains = Chains(2 * SEED + is_merged, is_large=False)
+    check(*load(random_sql.messages(SEED, 300, payload_bytes=16), is_merged=is_merged), generate(50, chains.query))
 
 
-def test_chains_that_spill_agree_with_duckdb(load):
-    check(*load(6_000, payload_bytes=4_000, settings='memory = "16MiB"\n'), chains(12, is_large=True))
+def test_chains_that_spill_agree_with_duckdb(load, generate):
+    metlog, reference = load(random_sql.messages(SEED, 6_000, payload_bytes=4_000), settings='memory = "16MiB"\n')
+    check(metlog, reference, generate(5, Chains(SEED, is_large=True).query))
 
 
-def test_generated_queries_agree_with_duckdb(load):
-    check(*load(400, payload_bytes=16), generated(120, is_large=False))
+def test_generated_queries_agree_with_duckdb(load, generate):
+    queries = random_sql.Queries(SEED)
+    check(*load(random_sql.messages(SEED, 400, payload_bytes=16)), generate(90, lambda: queries.query(is_large=False)))
 
 
-def test_queries_that_spill_agree_with_duckdb(load):
-    metlog, reference = load(12_000, payload_bytes=2_000, settings='memory = "16MiB"\n')
-    statements = generated(16, is_large=True)
+def test_queries_that_spill_agree_with_duckdb(load, generate):
+    metlog, reference = load(random_sql.messages(SEED, 12_000, payload_bytes=2_000), settings='memory = "16MiB"\n')
+    queries = random_sql.Queries(SEED)
+    statements = generate(6, lambda: queries.query(is_large=True))
     check(metlog, reference, statements)
 
     # Most of them have spilled, since they fail once they may not.

@@ -114,6 +114,19 @@ class Chains:
         columns = select("a.", k=self.pick("a.k", "b.k"), m=self.pick("a.m", "b.m", "coalesce(b.m, 0)"))
         return self.add(f"select {columns} from {sides[0]} {self.pick(*JOINS)} {sides[1]} on {condition}")
 
+    def patterns(self, rows: str) -> str:
+        """A join without an equality, to a short list whose size no statistics tell."""
+        sides = self.source.sample([rows, "(select unnest(['1%', 'a%', '%n']) as pattern)"], 2)
+        joined = f"{sides[0]} {self.pick(*JOINS)} {sides[1]} on s like pattern"
+        return self.add(f"select {select(k='pattern')} from {joined}")
+
+    def flags(self, rows: str) -> str:
+        """Sorts by a constant to which an outer join has added nulls."""
+        marked = f"(select distinct n as marked, 1 as flag from {self.few()})"
+        flag = self.pick("flag", "coalesce(flag, 0)")
+        joined = self.add(f"select {select(m=flag)} from {rows} left join {marked} on marked = n")
+        return self.add(f"select * from {joined} order by {self.order(first='m')} limit 40")
+
     def by_key(self, rows: str) -> str:
         """One row for each `k`."""
         return self.add(f"select {select(s='max(s)', n='count(*)', m='1', t='min(t)')} from {rows} group by k")
@@ -188,7 +201,7 @@ class Chains:
         self.steps = []
         rows = self.messages(self.pick("true", "pid % 5 > 0", "logger <> 'few'"))
         kinds = [self.filter, self.compute, self.times, self.distinct, self.unnest, self.page, self.subquery, self.path]
-        kinds += [self.cohorts, self.ranking]
+        kinds += [self.cohorts, self.ranking, self.flags] + [self.patterns] * (3 if self.is_large else 1)
         kinds += [self.combine, self.window, self.window, self.group, self.group, self.join, self.join, self.join]
         for step in self.source.sample(
             kinds, self.source.randint(1, 2) if self.is_large else self.source.randint(2, 4)
