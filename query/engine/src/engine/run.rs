@@ -168,6 +168,7 @@ impl Run {
         let plan = state.query_planner().create_physical_plan(&optimized, &state).await?;
         let plan = self.batch.limit_filters(plan)?;
         let plan = corrections::physical::joins::without_second_execution(plan)?;
+        let plan = corrections::physical::with_whole_ranges(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
         let plan = window_batches::apply(plan)?;

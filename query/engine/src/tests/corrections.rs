@@ -107,6 +107,7 @@ fn each_workaround_is_still_needed() {
             }
             let rows = async { session.sql(&case.sql).await?.collect().await };
             let found = match AssertUnwindSafe(rows).catch_unwind().await {
+                Ok(Err(error)) if error.to_string().to_lowercase().contains("overflow") => "an overflow".to_owned(),
                 Ok(rows) => rows.map_or_else(|error| error.to_string(), shown),
                 Err(_) => "a panic".to_owned(),
             };

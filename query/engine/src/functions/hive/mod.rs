@@ -1,5 +1,6 @@
 //! Hive's scalar functions whose names have no other meaning here. As in Hive, a text that cannot be read gives null.
 mod dates;
+pub(super) mod nulls;
 mod texts;
 
 use super::listed::Growth;

@@ -10,10 +10,19 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 /// How the names of the aggregates begin that count duplicates in spite of `DISTINCT`.
 const IGNORING_DISTINCT: [&str; 6] = ["approx_percentile_cont", "corr", "covar", "nth_value", "regr_", "sketch_merge"];
 
+/// The aggregates whose result depends on `ORDER BY`, besides the percentiles.
+const ORDERED: [&str; 5] = ["array_agg", "first_value", "last_value", "nth_value", "string_agg"];
+
 pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema) {
-    // The keys would be taken for further arguments (datafusion#24997, datafusion#25402).
-    if matches!(call.func.name(), "avg" | "bit_xor" | "corr" | "count" | "max" | "min" | "sum") {
+    // Other functions would take the keys for further arguments (datafusion#24997, datafusion#25402).
+    if !ORDERED.contains(&call.func.name()) && !call.func.supports_within_group_clause() {
         call.params.order_by.clear();
+    }
+    // A repeated key would fail the query (datafusion#25400).
+    for key in std::mem::take(&mut call.params.order_by) {
+        if call.params.order_by.iter().all(|earlier| earlier.expr != key.expr) {
+            call.params.order_by.push(key);
+        }
     }
     groups::correct(&mut call.func, &call.params.args, call.params.distinct, schema);
 }
@@ -48,9 +57,26 @@ pub(super) fn check(expr: &Expr) -> Result<()> {
         Expr::WindowFunction(call) if call.fun.name() == "bit_xor" && !call.params.window_frame.is_ever_expanding() => {
             ("bit_xor over a sliding frame", "begin the frame with UNBOUNDED PRECEDING")
         }
+        Expr::AggregateFunction(call) if call.func.name() == "any_value" && !call.params.order_by.is_empty() => {
+            ("ORDER BY in any_value", "use first_value")
+        }
+        // It would test one random value, and return another (datafusion#25561).
+        Expr::ScalarFunction(call)
+            if matches!(call.name(), "coalesce" | "nvl") && call.args.iter().rev().skip(1).any(is_null_by_chance) =>
+        {
+            ("a random value that may be null before its default", "compute it in a subquery")
+        }
         _ => return Ok(()),
     };
     Err(refused(what, instead).into())
+}
+
+fn is_null_by_chance(value: &Expr) -> bool {
+    let chooses = |it: &Expr| match it {
+        Expr::ScalarFunction(call) => matches!(call.name(), "array_element" | "get_field" | "nullif"),
+        _ => matches!(it, Expr::Case(_) | Expr::TryCast(_)),
+    };
+    value.exists(|part| Ok(chooses(part) && part.is_volatile())).unwrap_or(true)
 }
 
 /// A distinct aggregate would take on the opposite order of its neighbour (datafusion#26440).

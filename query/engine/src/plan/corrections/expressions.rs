@@ -9,8 +9,8 @@ use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr::{NullTreatment, WindowFunction};
 use datafusion::logical_expr::{
-    BinaryExpr, Case, Cast, Expr, ExprSchemable, Operator, TryCast, WindowFunctionDefinition, binary_expr, lit,
-    try_cast,
+    BinaryExpr, Case, Cast, Expr, ExprSchemable, Operator, TryCast, WindowFrameBound, WindowFunctionDefinition,
+    binary_expr, lit, try_cast,
 };
 
 /// Corrects an expression whose types are coerced, before it is simplified.
@@ -185,6 +185,12 @@ fn check_window(call: &WindowFunction) -> Result<()> {
         && !call.params.args.get(1).is_none_or(is_single_step)
     {
         return Err(refused("IGNORE NULLS with an offset other than 1", "filter out the nulls in a subquery").into());
+    }
+    // Adding it to the number of a row would wrap around (datafusion#26662).
+    if let WindowFrameBound::Following(ScalarValue::UInt64(Some(rows))) = call.params.window_frame.end_bound
+        && i64::try_from(rows).is_err()
+    {
+        return Err(refused("so long a frame", "end it with UNBOUNDED FOLLOWING").into());
     }
     Ok(())
 }

@@ -119,10 +119,22 @@ fn in_call(call: &Function, state: &SessionState) -> Option<Refusal> {
             "DISTINCT, ORDER BY, FILTER, IGNORE NULLS or OVER with a function that is no aggregate",
             "move it to the aggregate, as in round(avg(x) OVER (…))",
         ),
+        None if drops_first_argument(call) => {
+            ("a percentile of one value in the order of another", "leave out ORDER BY")
+        }
         Some(WindowType::WindowSpec(window)) if window.window_name.is_some() => BASE_WINDOW,
         Some(_) if clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_))) => {
             ("ORDER BY among the arguments of a window function", "put it inside OVER (…)")
         }
         _ => return None,
     })
+}
+
+/// `percentile_cont(x, 0.5 ORDER BY y)` would be a percentile of `y` (datafusion#24411).
+fn drops_first_argument(call: &Function) -> bool {
+    let FunctionArguments::List(list) = &call.args else { return false };
+    let [FunctionArgumentClause::OrderBy(keys)] = &list.clauses[..] else { return false };
+    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(value)), _, ..] = &list.args[..] else { return false };
+    let name = call.name.to_string().to_lowercase();
+    (name.contains("percentile_cont") || name == "quantile_cont") && keys.iter().any(|key| key.expr != *value)
 }

@@ -154,6 +154,11 @@ pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) 
         let LogicalPlan::Sort(sort) = node else { return false };
         sort.expr.iter().any(|key| key.expr.get_type(sort.input.schema()).is_ok_and(|kind| kind.is_nested()))
     });
+    // The groups that are kept for a limit lose track of a key that is NaN (datafusion#26445).
+    options.optimizer.enable_topk_aggregation &= !any_node(plan, |node| {
+        let LogicalPlan::Aggregate(aggregate) = node else { return false };
+        aggregate.group_expr.len() == 1 && aggregate.schema.field(0).data_type().is_floating()
+    });
     // The bounds that one step of a recursion has found would also filter the next (datafusion#26056,
     // datafusion#26670).
     if any_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(_))) {

@@ -7,13 +7,14 @@ use datafusion::common::JoinType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
-use datafusion::logical_expr::{ReversedUDAF, SetMonotonicity};
+use datafusion::logical_expr::{ReversedUDAF, SetMonotonicity, WindowFrameBound, WindowFrameUnits};
 use datafusion::physical_expr::AcrossPartitions;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
@@ -35,7 +36,7 @@ pub(crate) struct AddFences;
 
 impl PhysicalOptimizerRule for AddFences {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        Ok(add_fences(plan, None)?.data)
+        Ok(add_fences(plan.transform_down(offset_above_its_sort)?.data, None)?.data)
     }
 
     fn name(&self) -> &str {
@@ -45,6 +46,46 @@ impl PhysicalOptimizerRule for AddFences {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// Moves an offset below a projection that drops the keys of its sort. That sort would seem idle, and be removed
+/// (datafusion#26763).
+fn offset_above_its_sort(plan: Plan) -> Result<Transformed<Plan>> {
+    let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() else { return Ok(Transformed::no(plan)) };
+    let Some(projection) = limit.input().downcast_ref::<ProjectionExec>().filter(|it| is_above_whole_sort(it)) else {
+        return Ok(Transformed::no(plan));
+    };
+    let below: Plan = Arc::new(GlobalLimitExec::new(Arc::clone(projection.input()), limit.skip(), limit.fetch()));
+    replace_children_if_necessary(Arc::clone(limit.input()), vec![below]).map(Transformed::yes)
+}
+
+fn is_above_whole_sort(projection: &ProjectionExec) -> bool {
+    let input = projection.input();
+    (input.is::<SortExec>() && input.fetch().is_none())
+        || input.downcast_ref::<ProjectionExec>().is_some_and(is_above_whole_sort)
+}
+
+/// Makes the windows of an optimised plan wait for all rows if their `RANGE` ends before the current one. The frame of
+/// a null has all nulls, but would end with its batch (datafusion#25860).
+///
+/// # Errors
+/// Only if DataFusion rejects a rebuilt node, which would be a defect.
+pub(crate) fn with_whole_ranges(plan: Plan) -> Result<Plan> {
+    let rebuilt = plan.transform_up(|plan| {
+        let Some(bounded) = plan.downcast_ref::<BoundedWindowAggExec>() else { return Ok(Transformed::no(plan)) };
+        let ends_early = |window: &Arc<dyn WindowExpr>| {
+            let frame = window.get_window_frame();
+            frame.units == WindowFrameUnits::Range
+                && matches!(frame.end_bound, WindowFrameBound::Preceding(_))
+                && window.order_by().iter().any(|key| key.expr.nullable(&plan.schema()).unwrap_or(true))
+        };
+        if !bounded.window_expr().iter().any(ends_early) {
+            return Ok(Transformed::no(plan));
+        }
+        let whole = WindowAggExec::try_new(bounded.window_expr().to_vec(), Arc::clone(bounded.input()), true)?;
+        Ok(Transformed::yes(Arc::new(whole) as Plan))
+    });
+    Ok(rebuilt?.data)
 }
 
 /// A node that acts on what is known about the order of its input.
