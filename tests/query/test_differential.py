@@ -93,7 +93,11 @@ def check(metlog, reference, statements):
     """None may be wrong, and fewer than one in a hundred refused."""
     differences = [found for sql in statements if (found := difference(metlog, reference, sql))]
     refused = [found for found in differences if ": 400 b" in found]
-    print(*refused, f"{len(statements)} queries: {len(differences)} failed, of which {len(refused)} were refused", sep="\n")
+    print(
+        *refused,
+        f"{len(statements)} queries: {len(differences)} failed, of which {len(refused)} were refused",
+        sep="\n",
+    )
     assert len(differences) == len(refused) < len(statements) / 100, "\n\n".join(differences)
 
 

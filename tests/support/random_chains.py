@@ -66,6 +66,11 @@ class Chains:
         )
         return self.add(f"select {columns} from {rows} r")
 
+    def narrow(self, rows: str) -> str:
+        """Leaves columns unused, so that the earlier steps drop them as soon as they can."""
+        constants = {"k": "'bo'", "s": "'1'", "n": "3", "m": "1", "t": "timestamptz '2026-03-29 00:00:00+00'"}
+        return self.add(f"select {select(**dict(self.source.sample(list(constants.items()), 3)))} from {rows}")
+
     def times(self, rows: str) -> str:
         local = f"(t at time zone '{self.pick(*ZONES)}')"
         since = "t - timestamptz '2026-03-20 01:02:03.25+00'"
@@ -154,6 +159,7 @@ class Chains:
             f"{self.pick('row_number()', 'lag(r.n)', 'lead(r.n)')} over ({partition} order by {order})",
             f"{function} over ({partition} order by {order} rows between {frame})",
             f"{self.pick(function, 'rank()')} over ({partition} order by r.{self.pick('k', 'n', 't')} nulls last)",
+            f"{function} over ({partition} order by r.n nulls last range between 3 preceding and 1 preceding)",
             f"{function} over ({partition})",
         )
         return self.add(f"select {select(m=f'({number})::bigint')} from {rows} r")
@@ -207,6 +213,8 @@ class Chains:
             kinds, self.source.randint(1, 2) if self.is_large else self.source.randint(2, 4)
         ):
             rows = step(rows)
+        if self.source.random() < 0.3:
+            rows = self.narrow(rows)
         columns = "k, right(s, 12) as ending, n, m, round(extract(epoch from t))::bigint as seconds"
         order = self.order(first=self.pick("k", "m", ""))
         result = f"select {columns} from {rows} order by {order} limit {self.pick('7', '100000')}"
