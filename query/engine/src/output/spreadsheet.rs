@@ -39,8 +39,16 @@ fn texts(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
 }
 
 fn text(value: &str) -> Cow<'_, str> {
-    match value.starts_with(['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠']) {
-        true => Cow::Owned(format!("'{value}")),
-        false => Cow::Borrowed(value),
+    // Where the comma is the decimal sign, a spreadsheet begins a new cell after each semicolon.
+    if !value.split(';').any(is_formula) {
+        return Cow::Borrowed(value);
     }
+    let cells = value.split(';').map(|cell| if is_formula(cell) { format!("'{cell}") } else { cell.to_owned() });
+    Cow::Owned(Vec::from_iter(cells).join(";"))
+}
+
+fn is_formula(cell: &str) -> bool {
+    // Fields are text, even those that hold numbers.
+    let is_negative_number = cell.starts_with('-') && cell.parse().is_ok_and(f64::is_finite);
+    cell.starts_with(['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠']) && !is_negative_number
 }

@@ -155,12 +155,12 @@ async fn a_link_has_its_query_in_the_address() {
 #[tokio::test]
 async fn a_spreadsheet_gets_text() {
     let hostile =
-        "select '=1+1' as \"=a\", '+1' as b, '-1' as c, '@x' as d, ' =x' as e, -1 as f, ['=x'] as g, null as h";
+        "select '=1+1' as \"=a\", '+1' as b, '-1' as c, '@x;=y' as d, ' =x' as e, -1 as f, ['=x'] as g, null as h";
     let query: String = hostile.bytes().map(|byte| format!("%{byte:02x}")).collect();
     let address = format!("/api/sql?format=spreadsheet&query={query}");
     let (_, kind, body) = get(&address).await;
     assert!(kind.starts_with("text/csv"), "{kind}");
-    assert_eq!(body, "'=a,b,c,d,e,f,g,h\n'=1+1,'+1,'-1,'@x, =x,-1,\"[\"\"=x\"\"]\",\n");
+    assert_eq!(body, "'=a,b,c,d,e,f,g,h\n'=1+1,'+1,-1,'@x;'=y, =x,-1,\"[\"\"=x\"\"]\",\n");
 }
 
 fn frames(body: &str) -> Vec<Value> {

@@ -11,19 +11,24 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 
-/// The available formats: names as in `metlog query --format`, and titles.
+/// CSV with a byte order mark, without which Excel misreads UTF-8. Programs that ask for `csv` get none.
+const SPREADSHEET: &str = "spreadsheet";
+
+/// The offered formats: names as in `metlog query --format`, and titles.
 pub(super) const FORMATS: [(&str, &str); 5] =
-    [("csv", "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
+    [(SPREADSHEET, "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
 
 /// `GET /explore/export?format=csv&sql=…`, or `promql=…`.
 pub(super) async fn download(request: RequestContext) -> Response {
     let refused = |status: StatusCode, why: String| {
         (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], why).into_response()
     };
-    let format = request.get("format").unwrap_or("csv");
-    let known = FORMATS.iter().find(|(name, _)| *name == format);
-    let Some((name, format)) = known.and_then(|(name, _)| Some((*name, format_of(name)?))) else {
-        return refused(StatusCode::BAD_REQUEST, "format must be csv, json, ndjson, arrow or parquet\n".to_owned());
+    let name = request.get("format").unwrap_or("csv");
+    let Some(format) = format_of(name) else {
+        return refused(
+            StatusCode::BAD_REQUEST,
+            "format must be csv, spreadsheet, json, ndjson, arrow or parquet\n".to_owned(),
+        );
     };
     match file(&request, name, format).await {
         Ok(response) => response,
@@ -33,7 +38,8 @@ pub(super) async fn download(request: RequestContext) -> Response {
 
 /// Looks up a format by its name in URLs.
 fn format_of(name: &str) -> Option<Format> {
-    if name == "csv" { Some(Format::Spreadsheet) } else { name.parse().ok() }
+    let name = if name == "csv" { SPREADSHEET } else { name };
+    name.parse().ok().filter(|_| FORMATS.iter().any(|(offered, _)| *offered == name))
 }
 
 async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Response, ViewError> {
@@ -42,7 +48,8 @@ async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Re
     let streamed = pool.query_stream(query, watch::Sender::default());
     // A file has no place to say that rows are missing.
     let streamed = streamed.await?.complete()?;
-    let out = Shared::default();
+    let (start, extension) = if name == SPREADSHEET { ("\u{feff}", "csv") } else { ("", name) };
+    let out = Shared(Arc::new(Mutex::new(start.into())));
     let writer =
         Writer::new(format, &streamed.schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
     let state = Some(State { streamed, writer, out, format });
@@ -55,7 +62,7 @@ async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Re
             Err(error) => Some((Err(error), None)),
         }
     });
-    let name = format!("attachment; filename=\"metlog.{name}\"");
+    let name = format!("attachment; filename=\"metlog.{extension}\"");
     let headers = [
         (header::CONTENT_TYPE, format.media_type().to_owned()),
         (header::CONTENT_DISPOSITION, name),
