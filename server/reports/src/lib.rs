@@ -6,6 +6,7 @@
 pub mod alert;
 pub mod bucket;
 pub mod calendar;
+pub mod chart;
 pub mod exceptions;
 pub mod incidents;
 pub mod lists;

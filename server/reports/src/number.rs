@@ -92,6 +92,13 @@ pub fn span(seconds: f64) -> String {
     }
 }
 
+/// Seconds as they would be typed, without rounding: `90s`, `5m`, `36h`, `7d`.
+pub fn length(seconds: i64) -> String {
+    let units = [(86_400, "d"), (3_600, "h"), (60, "m")];
+    let (size, unit) = units.into_iter().find(|(size, _)| seconds % size == 0).unwrap_or((1, "s"));
+    format!("{}{unit}", seconds / size)
+}
+
 /// µs since 1970 as RFC 3339 in UTC, with as many digits as needed.
 pub fn iso(micros: i64) -> String {
     DateTime::<Utc>::from_timestamp_micros(micros)

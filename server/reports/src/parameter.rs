@@ -51,7 +51,7 @@ impl Value {
     }
 
     /// As a literal in PromQL, or as part of a string there.
-    fn promql(&self, is_in_string: bool) -> String {
+    pub(crate) fn promql(&self, is_in_string: bool) -> String {
         match self {
             Value::Text(text) if is_in_string => {
                 let escape = |(at, c): (usize, char)| match c {

@@ -1,8 +1,9 @@
-// The search boxes: offers the names of fields, and their values, for the term that is being typed.
+// The search boxes: offers the names of fields, and their values, for the term that is being typed. A chart's boxes
+// for one field get only names.
 
 /** How long typing must pause before the server is asked. */
 const PAUSE_MS = 150;
-const BOXES = "form:has([name=typed]) input:is([name=filter], [name=find], [name=base])";
+const BOXES = "form:has([name=typed]) input:is([name=filter], [name=find], [name=base], [data-search], [data-field])";
 const NAME = String.raw`[A-Za-z_@][\w@.-]*`;
 /** A field, and the start of its value: alone, or the last of an open list. */
 const VALUE = new RegExp(String.raw`(?:^|[\s(!-])(${NAME})(?::|!?=)(?:\((?:[^()]*[\s,])?)?("[^"]*|[^\s()"]*)$`);
@@ -18,15 +19,18 @@ let pending = new AbortController();
  * @returns {Promise<void>} */
 async function offer(box, signal) {
   const text = box.value;
-  const value = text.match(VALUE);
-  const typed = value?.[2] ?? text.match(WORD)?.[1];
+  const isField = box.hasAttribute("data-field");
+  const value = isField ? null : text.match(VALUE);
+  const typed = isField ? text : value?.[2] ?? text.match(WORD)?.[1];
   if (signal.aborted || typed === undefined) return;
   const here = new URLSearchParams(location.search);
   const parameters = new URLSearchParams({
     table: box.form?.querySelector("[name=typed]")?.getAttribute("value") ?? "",
     field: value?.[1] ?? "",
     prefix: typed.replace(/^"/, ""),
-    from: here.get("from") ?? "",
+    // A page may have a default range of its own.
+    from: here.get("from") ?? document.querySelector(".picker [name=from]")?.getAttribute("value") ?? "",
+    zone: here.get("zone") ?? "",
     to: here.get("to") ?? "",
   });
   const response = await fetch(`/explore/completions?${parameters}`, { signal });
@@ -36,14 +40,15 @@ async function offer(box, signal) {
   const before = text.slice(0, text.length - typed.length);
   list.replaceChildren(...offered.map((word) => {
     const option = document.createElement("option");
-    option.value = `${before}${word}${value ? "" : ":"}`;
+    option.value = `${before}${word}${value || isField ? "" : ":"}`;
     // A browser lists only the options whose value or label contains the box's text.
     if (!option.value.toLowerCase().includes(text.toLowerCase())) option.label = text;
     return option;
   }));
 }
 
-document.addEventListener("input", ({ target: box }) => {
+/** @param {Event} event */
+function complete({ target: box }) {
   if (!(box instanceof window.HTMLInputElement) || !box.matches(BOXES)) return;
   if (!list.isConnected) document.body.append(list);
   if (!box.list) box.setAttribute("list", list.id);
@@ -52,6 +57,12 @@ document.addEventListener("input", ({ target: box }) => {
   const { signal } = pending;
   // Without completions the box works all the same.
   setTimeout(() => offer(box, signal).catch(() => undefined), PAUSE_MS);
+}
+
+document.addEventListener("input", complete);
+document.addEventListener("focusin", (event) => {
+  list.replaceChildren();
+  if (event.target instanceof window.HTMLInputElement && event.target.hasAttribute("data-field")) complete(event);
 });
 
 export {};

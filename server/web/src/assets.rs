@@ -44,6 +44,7 @@ assets! {
     "page.css",
     "parts.css",
     "exceptions.css",
+    "charts.css",
     "page.js",
     "time.js",
     "calendar.js",

@@ -35,6 +35,12 @@ impl From<metlog_reports::alert::EvaluationError> for ViewError {
     }
 }
 
+impl From<metlog_reports::chart::InvalidChart> for ViewError {
+    fn from(error: metlog_reports::chart::InvalidChart) -> ViewError {
+        ViewError::new(error.to_string())
+    }
+}
+
 impl From<metlog_incidents::Error> for ViewError {
     fn from(error: metlog_incidents::Error) -> ViewError {
         ViewError { message: error.message, position: None, is_temporary: error.is_temporary }

@@ -10,7 +10,7 @@ use metlog_engine::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::incidents::Reader;
 use metlog_reports::range::{Micros, Range, Zone};
-use metlog_reports::statement::Prepared;
+use metlog_reports::statement::{Language, Prepared, Statement};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub use metlog_read::Session;
@@ -170,6 +170,11 @@ impl RequestContext {
     /// Runs a query in SQL or PromQL, and returns its rows.
     pub(crate) async fn run(&self, prepared: &Prepared) -> Result<ResultSet, ViewError> {
         Ok(self.rows(self.query_of(prepared, Query::batches).await?).await?)
+    }
+
+    /// Runs SQL that has a time range and the reader's zone as parameters.
+    pub(crate) async fn query_over(&self, sql: String, range: &Range) -> Result<ResultSet, ViewError> {
+        self.run(&Statement { language: Language::Sql, text: sql }.over(range)).await
     }
 
     /// What a worker is sent for a user's query. `make` is [`Query::batches`] or [`Query::streamed`].

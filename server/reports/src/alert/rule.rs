@@ -2,6 +2,7 @@
 use super::defaults::{self, length};
 use super::details::Details;
 use super::instances::label_name;
+use crate::chart::Description;
 use crate::number::rounded;
 use crate::parameter::{INTERVAL, RATE_INTERVAL, Value as Literal, bucket_seconds};
 use crate::range::{Micros, Range, moment};
@@ -159,6 +160,14 @@ impl Rule {
         let filled = |language, text| crate::lists::fill(&Statement { language, text }, &lists).text;
         let promql = promql.map(|promql| format!("{PROMQL_MARK}{}", filled(Language::Promql, promql)));
         let sql = sql.map(|sql| filled(Language::Sql, sql)).or(promql);
+        let chart = Description::from_report(&report).map_err(|error| wrong(error.to_string()))?;
+        let is_zero_a_breach = comparison != Comparison::Any && comparison.holds(0.0, threshold);
+        let sql = match chart.map(|chart| chart.alert_statement(is_zero_a_breach)) {
+            Some(Ok(Statement { language: Language::Sql, text })) => Some(text),
+            Some(Ok(Statement { language: Language::Promql, text })) => Some(format!("{PROMQL_MARK}{text}")),
+            Some(Err(error)) => return Err(wrong(error.to_string())),
+            None => sql,
+        };
         let time = |key: &str, default: Duration| duration(alert, key, default).map_err(invalid);
         // The window defaults to the report's time range.
         let shown =

@@ -134,6 +134,17 @@ impl Measure {
     }
 }
 
+/// How a value differs from that of the previous period, in words.
+pub(crate) fn change(values: Periods<Option<f64>>, is_percentage: bool) -> Option<String> {
+    Measure { unit: if is_percentage { Unit::Percent } else { Unit::Count }, values, links: Periods::default() }
+        .change()
+}
+
+/// A part of a whole in per cent; 0 of nothing.
+pub(crate) fn percent(part: u64, of: u64) -> String {
+    Unit::Percent.format(if of == 0 { 0.0 } else { part as f64 / of as f64 * 100.0 })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,4 +1,7 @@
 //! What a report says about the look of its values: their unit, the names of its series, and thresholds.
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_reports::number::{grouped, with_unit};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
@@ -24,6 +27,33 @@ pub(crate) struct Style {
 pub(crate) type Level = (f64, &'static str, &'static str);
 
 impl Style {
+    /// The same with a unit, unless it has one.
+    pub(crate) fn or_unit(&self, unit: &str) -> Style {
+        Style { unit: if self.unit.is_empty() { unit } else { self.unit.as_str() }.to_owned(), ..self.clone() }
+    }
+
+    /// A value with its unit. A count has all its digits, if they fit.
+    pub(crate) fn format(&self, value: Option<f64>) -> String {
+        let Some(value) = value else { return "–".to_owned() };
+        let is_count = self.unit.is_empty() && value.fract() == 0.0 && (0.0..1e9).contains(&value);
+        if is_count { grouped(value as u64) } else { with_unit(value, &self.unit) }
+    }
+
+    /// A big number.
+    pub(crate) fn tile(&self, name: &str, value: Option<f64>, below: Markup) -> Markup {
+        let level = value.and_then(|value| self.level_of(value));
+        // That is PromQL's name for a series without labels.
+        let name = if name == "{}" { "value" } else { name };
+        html! { div.measure.big {
+            span.note {
+                (visible(name))
+                @if let Some((_, class, word)) = level { " " span class={ "badge " (class) } { (word) } }
+            }
+            strong class=[level.map(|(_, class, _)| class)] title=[value] { (self.format(value)) }
+            (below)
+        } }
+    }
+
     /// Its thresholds, the worse first.
     pub(crate) fn levels(&self) -> Vec<Level> {
         let all = [(self.critical, "bad", "critical"), (self.warning, "warn", "warning")];

@@ -28,7 +28,9 @@ pub(crate) fn head(
             title { (visible_plain(title)) " · metlog" }
             link rel="icon" type="image/svg+xml" href=(asset("icon.svg"));
             link rel="stylesheet" href=(asset("vendor/uplot.css"));
-            @for sheet in ["page.css", "parts.css", "exceptions.css"] { link rel="stylesheet" href=(asset(sheet)); }
+            @for sheet in ["page.css", "parts.css", "exceptions.css", "charts.css"] {
+                link rel="stylesheet" href=(asset(sheet));
+            }
             script src=(asset("vendor/uplot.js")) defer {}
             script type="module" src=(asset("page.js")) {}
             @for script in scripts { script type="module" src=(asset(script)) {} }

@@ -1,5 +1,6 @@
 //! The view registry: one folder and one entry per view, and the frame that they share.
 mod alerts;
+mod charts;
 mod dashboards;
 mod exceptions;
 mod explore;

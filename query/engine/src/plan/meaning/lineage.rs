@@ -16,7 +16,7 @@ use metlog_model::sql;
 use std::collections::BTreeSet;
 
 /// The aggregates that count or sum.
-const ADDING: [&str; 4] = ["count", "sum", "approx_distinct", "regr_count"];
+const ADDING: [&str; 5] = ["count", "sum", "approx_distinct", "hashed_distinct", "regr_count"];
 /// The others whose result gets larger with each row.
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
 

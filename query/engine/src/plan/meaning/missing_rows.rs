@@ -213,7 +213,7 @@ impl Scope<'_> {
         let rising = Value { bound: Bound::Lower, ..STORED };
         match name {
             _ if filter.is_some_and(|filter| !self.bound(filter).cannot_fall()) => UNKNOWN,
-            "count" | "approx_distinct" if arguments.bound == Bound::Exact => rising,
+            "count" | "approx_distinct" | "hashed_distinct" if arguments.bound == Bound::Exact => rising,
             "sum" if !arguments.is_signed => arguments.and(rising),
             "max" | "bool_or" => arguments.and(rising),
             "min" | "bool_and" => arguments.and(Value { bound: Bound::Upper, ..STORED }),

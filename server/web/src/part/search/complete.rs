@@ -69,6 +69,7 @@ pub(crate) async fn offer(request: RequestContext) -> Response {
 async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<Vec<String>, ViewError> {
     let columns = filter::names(table);
     let mut names: Vec<String> = columns.iter().filter(|name| !name.ends_with("<key>")).cloned().collect();
+    names.extend((table == Table::Spans).then(|| "duration".to_owned()));
     for field in fields(request, table, Some(SAMPLE)).await? {
         let Some((map, key)) = field.split_once('.') else { continue };
         let is_plain =
@@ -79,6 +80,10 @@ async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<V
     let part = format!(".{prefix}");
     let mut seen = HashSet::new();
     names.retain(|name| format!(".{}", name.to_lowercase()).contains(&part) && seen.insert(name.clone()));
+    // Before anything is typed, the columns would crowd out the sender's own fields.
+    names.sort_by_key(|name| {
+        prefix.is_empty() && name != "token" && columns.contains(name) && !COLUMNS.contains(&&**name)
+    });
     Ok(names)
 }
 
@@ -92,6 +97,7 @@ async fn values(request: &RequestContext, table: Table, field: &str, prefix: &st
         }
         "service" | "service.name" if table == Table::Messages => OF_MESSAGE.to_owned(),
         "service" if table == Table::Metrics => "tags['service.name']".to_owned(),
+        "token" if table == Table::Messages => "unnest(tokens)".to_owned(),
         _ if is_column && COLUMNS.contains(&field) => field.to_owned(),
         _ if is_column => return Ok(Vec::new()),
         _ => {
@@ -112,8 +118,8 @@ async fn values(request: &RequestContext, table: Table, field: &str, prefix: &st
     };
     let time = table.definition().time;
     let sql = format!(
-        "select v from (select {value} as v from {} where {} and {value} != '' and starts_with(lower({value}), {}) \
-           order by {time} desc limit {SAMPLE}) \
+        "select v from (select v from (select {value} as v, {time} from {} where {}) \
+           where v != '' and starts_with(lower(v), {}) order by {time} desc limit {SAMPLE}) \
          where length(v) <= {VALUE_MAX} group by v order by count(*) desc, v limit {OFFERED_MAX}",
         table.name(),
         request.range.condition(time),

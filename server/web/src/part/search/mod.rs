@@ -4,13 +4,13 @@ pub(crate) mod empty;
 pub(crate) mod typed;
 
 use crate::part::colour::severity_label;
-use crate::part::save;
+use crate::part::save::{self, described};
 use crate::request::RequestContext;
 use crate::text::{visible, visible_lines, visible_plain};
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError, term};
-use metlog_read::service::OF_MESSAGE;
+use metlog_reports::chart::{Description, Keys, List};
 use metlog_reports::number::grouped;
 
 /// The view that applies the same filter to live messages.
@@ -18,6 +18,8 @@ const LIVE: &str = "/live";
 
 /// Maximum messages in a download. They are sorted in memory.
 const DOWNLOAD_MAX: u64 = 100_000;
+/// Its columns, unless some are chosen.
+const DOWNLOADED: &str = "severity,service,type,logger,hostname,pid,tokens,payload,fields";
 
 /// A search.
 #[derive(Debug, Clone)]
@@ -101,27 +103,34 @@ impl Search {
         }
     }
 
+    /// The description of the chart above the rows.
+    fn histogram(&self, request: &RequestContext) -> Keys {
+        let by = if request.get("by") == Some("type") { "type" } else { "severity" };
+        Keys::new([("filter", self.text.as_str()), ("by", by)])
+    }
+
+    /// The description of the rows, with the `usual` columns unless some are chosen.
+    fn list(&self, request: &RequestContext, usual: &str) -> Keys {
+        Keys::new([("kind", "list"), ("filter", &self.text), ("columns", request.get("columns").unwrap_or(usual))])
+    }
+
     /// Links that save the filter as a count over time, or as a list of the newest messages.
     fn save_links(&self, request: &RequestContext) -> Markup {
-        let condition = format!("timestamp >= :from and timestamp < :to and ({})", self.filter.to_sql());
-        let list = format!(
-            "select timestamp, severity, type, logger, payload\nfrom messages\nwhere {condition}\norder by timestamp desc\nlimit 100"
-        );
-        let title = if self.text.is_empty() { "All messages".to_owned() } else { format!("Messages: {}", self.text) };
+        let histogram = self.histogram(request);
+        // An alert is on all matches, whatever their colours.
+        let Ok(count) = Description::from_keys(&histogram.clone().with("by", "")) else { return html! {} };
+        let list = described::fields(&self.list(request, ""), &count.title());
         html! {
-            (save::links_for_count(request, &title, "messages", &self.filter.to_sql()))
-            (save::link(request, "Save as list", &[("title", &title), ("sql", &list)]))
+            (described::save_links(request, &count, &histogram))
+            (save::link(request, "Save as list", &described::borrowed(&list)))
         }
     }
 
     /// Links to the matching messages as a file.
     fn downloads(&self, request: &RequestContext) -> Markup {
-        let sql = format!(
-            "select timestamp, severity, {OF_MESSAGE} as service, type, logger, hostname, pid, tokens, payload, fields \
-             from messages where timestamp >= :from and timestamp < :to and ({}) order by timestamp desc limit {DOWNLOAD_MAX}",
-            self.filter.to_sql()
-        );
-        html! { span.files { @for (format, title) in [("csv", "CSV"), ("ndjson", "JSON lines")] {
+        let Ok(list) = List::from_keys(&self.list(request, DOWNLOADED)) else { return html! {} };
+        let sql = list.sql(DOWNLOAD_MAX);
+        html! { span.files { @for (format, title) in [("spreadsheet", "CSV"), ("ndjson", "JSON lines")] {
             a href=(request.link_with_range("/explore/export", &[("format", format), ("sql", &sql)])) download { (title) }
         } span.note { "of the newest " (grouped(DOWNLOAD_MAX)) } } }
     }

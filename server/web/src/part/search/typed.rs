@@ -15,10 +15,13 @@ use std::time::Duration;
 
 /// The parameter by which a form says that its boxes were typed into, and for which table.
 const TYPED: &str = "typed";
-/// The names of those boxes.
-const BOXES: [&str; 3] = ["filter", "find", "base"];
 /// How long a search waits to learn which fields there are. Without them, an empty result still suggests one.
 const FIELDS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// True for the name of such a box. Compare has one that no chart has.
+fn is_box(name: &str) -> bool {
+    metlog_reports::chart::is_search(name) || name == "base"
+}
 
 /// Makes the boxes of a form take what people type.
 pub(crate) fn marker(table: Table) -> Markup {
@@ -33,14 +36,14 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
     parameters.retain(|(key, _)| key != TYPED);
     let (mut parts, _) = request.into_parts();
     let mut known = Vec::new();
-    if parameters.iter().any(|(key, text)| BOXES.contains(&key.as_str()) && has_short_names(table, text))
+    if parameters.iter().any(|(key, text)| is_box(key) && has_short_names(table, text))
         && let Ok(request) = RequestContext::from_request_parts(&mut parts, &site).await
         && let Ok(Ok(fields)) =
             tokio::time::timeout(FIELDS_TIMEOUT, complete::fields(&request, table, Some(complete::SAMPLE))).await
     {
         known = fields;
     }
-    for (_, text) in parameters.iter_mut().filter(|(key, _)| BOXES.contains(&key.as_str())) {
+    for (_, text) in parameters.iter_mut().filter(|(key, _)| is_box(key)) {
         *text = typed::write_out_among(table, text, &known);
     }
     let parameters = parameters.iter().map(|(key, value)| (key.as_str(), value.as_str()));

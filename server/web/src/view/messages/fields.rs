@@ -4,12 +4,14 @@ use super::rows::toggled;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::colour::severity_label;
+use crate::part::save::described;
 use crate::part::search::Search;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain, without_colours};
 use crate::view::page::Page;
 use futures::join;
 use maud::{Markup, html};
+use metlog_reports::chart::Keys;
 use metlog_reports::number::grouped;
 
 /// Maximum fields listed.
@@ -77,6 +79,8 @@ fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: 
                 a.out href=(search.with(request, column, "!=", value)) title=(format!("Without {}", visible_plain(&label(column, value)))) { "−" span.sr { " Without " (visible_plain(&label(column, value))) } }
             } } }
             @if unlisted > 0 { p.note { (at_least(unlisted, may_have_more)) " more" } }
+            @let top = Keys::new([("filter", search.text.as_str()), ("by", column), ("show", "top")]);
+            a.top-list href=(described::address(request, &top)) { "top list" }
         }
     }
 }

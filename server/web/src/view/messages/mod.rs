@@ -18,21 +18,39 @@ pub(super) use histogram::by_severity;
 use crate::part::search::Search;
 use crate::part::search::empty::Searched;
 use crate::request::RequestContext;
+use crate::view::charts::{self, compare};
 use crate::view::page::Page;
 use crate::view::route::Route;
+use maud::{Markup, html};
 use metlog_model::table::Table;
+use metlog_reports::chart::Source;
 
 const PATH: &str = "/messages";
 const PATTERNS: &str = "/messages/patterns";
+const CHART: &str = "/messages/chart";
+const COMPARE: &str = "/messages/compare";
 const ROW: &str = "/messages/row";
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get(PATH, show),
         Route::get(PATTERNS, show),
+        Route::get(CHART, |request: RequestContext| async { charts::page(request, Source::Logs, tabs) }),
+        Route::get(COMPARE, |request: RequestContext| async { compare::page(request, Source::Logs, tabs) }),
         Route::get(ROW, row::show),
         Route::get("/messages/row/fields", row::alone),
     ]
+}
+
+/// This view's tabs, which keep the search.
+fn tabs(request: &RequestContext) -> Markup {
+    let here = if request.path == PATTERNS { PATH } else { &request.path };
+    let search = [("filter", request.get("filter").unwrap_or_default())];
+    html! { nav.tabs aria-label="Logs" {
+        @for (path, title) in [(PATH, "Search"), (CHART, "Chart"), (COMPARE, "Compare")] {
+            a href=(request.link(path, &search)) aria-current=[(path == here).then_some("page")] { (title) }
+        }
+    } }
 }
 
 async fn show(request: RequestContext) -> Page {
@@ -43,10 +61,11 @@ async fn show(request: RequestContext) -> Page {
     page.script("messages.js");
     let is_grouped = request.path == PATTERNS;
     let search = Search::of(&request, if is_grouped { PATTERNS } else { PATH });
-    page.now(search.form(&request));
+    page.now(html! { (tabs(&request)) (search.form(&request)) });
     if search.error.is_some() {
         return page;
     }
+    page.now(html! { a.skip href="#fields" { "Skip to the fields" } });
     // In send order: the rows do not wait for the histogram, which the style sheet puts above them.
     page.begin("messages");
     match is_grouped {

@@ -62,14 +62,17 @@ fn fits(rule: &Rule, range: &Range) -> bool {
 
 /// A report's query with the buckets of its alert, whatever the time range, unless they are too many.
 pub(super) fn with_its_buckets(report: &Report, query: &Statement, range: &Range) -> Statement {
-    let Some(rule) = rule_of(report).filter(|rule| fits(rule, range)) else { return query.clone() };
+    let Some(rule) = rule_of(report).filter(|rule| report.description.is_none() && fits(rule, range)) else {
+        return query.clone();
+    };
     let bucket = rule.bucket_seconds().map(|seconds| ("bucket".to_owned(), Value::Seconds(seconds)));
     query.with(bucket.as_slice()).with(&[time_zone(Calendar::default())])
 }
 
 /// The query for a chart of the values that a report's alert compares, and the rule to mark in it.
 pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Option<(Statement, Rule)> {
-    let rule = rule_of(report).filter(|rule| fits(rule, range))?;
+    // The alert of a described chart has a query of its own.
+    let rule = rule_of(report).filter(|rule| report.description.is_none() && fits(rule, range))?;
     let window = [("__range".to_owned(), Value::Seconds((rule.window / 1_000_000).max(1)))];
     let query = with_its_buckets(report, query, range).with(&window);
     // The reader may have chosen other parameters than the defaults.

@@ -1,9 +1,10 @@
 //! A dashboard's TOML: its reports in order, and the defaults of the parameters that they share.
 use super::catalog::ReportCatalog;
-use super::draft::path;
+use super::draft::{Fields, path};
 use super::file::{Parameter, Report};
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
+use axum::response::Redirect;
 use maud::{Markup, html};
 use metlog_model::duration::millis;
 use metlog_reports::saved::{Item, Kind, Library};
@@ -12,6 +13,8 @@ use std::collections::BTreeMap;
 
 /// The URL parameter with the own parameters of a panel that is being added.
 pub(in crate::view) const ADD_WITH: &str = "add-with";
+/// The field of a new panel's form that names its dashboard.
+const CHOSEN: &str = "dashboard";
 /// Each panel is a query.
 pub(in crate::view) const PANELS_MAX: usize = 24;
 
@@ -142,4 +145,38 @@ pub(super) async fn showing(request: &RequestContext, library: &Library, report:
             li { a href=(request.link(&path(Kind::Dashboard, &item.name), &[])) { (visible(&dashboard.title)) } }
         } }
     } } }
+}
+
+/// The control for a new panel's dashboard, if there is one that the user may change.
+pub(super) async fn choice(request: &RequestContext, library: &Library, fields: &Fields) -> Markup {
+    let items = library.list(Kind::Dashboard).await.unwrap_or_default();
+    let own = items.iter().filter(|item| item.can_be_changed_by(&request.rights));
+    let own =
+        Vec::from_iter(own.filter_map(|item| Some((&item.name, visible_plain(&Dashboard::of(item).ok()?.title)))));
+    let mut options = vec![("", "a new one, or choose later")];
+    options.extend(own.iter().map(|(name, title)| (name.as_str(), title.as_str())));
+    html! { @if !own.is_empty() { (fields.select("Dashboard", CHOSEN, &options)) } }
+}
+
+/// Adds a report to the dashboard of that [`choice`], and leads there. Without one, it leads to their list.
+pub(super) async fn add_to_chosen(
+    request: &RequestContext,
+    library: &Library,
+    fields: &Fields,
+    report: &str,
+) -> Redirect {
+    let Some(name) = fields.text(CHOSEN) else { return Redirect::to(&request.link("/dashboards", &[("add", report)])) };
+    let page = path(Kind::Dashboard, &name);
+    if let Ok(Some(item)) = library.get(Kind::Dashboard, &name).await
+        && let Ok(mut dashboard) = Dashboard::of(&item)
+    {
+        dashboard.panels.push(Panel { report: report.to_owned(), ..Panel::default() });
+        if let Ok(text) = dashboard.text()
+            && library.change(Kind::Dashboard, &name, item.version, Some(&text), &request.rights).await.is_ok()
+        {
+            return Redirect::to(&request.link(&page, &[]));
+        }
+    }
+    // Its form can try again, and says what is in the way.
+    Redirect::to(&request.link(&format!("{page}/edit"), &[("add", report)]))
 }

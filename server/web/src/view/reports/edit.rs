@@ -6,13 +6,17 @@ use super::{alert, choices, dashboard, fields, form, pasted};
 use crate::part::block;
 use crate::part::save::FOR_DASHBOARD;
 pub(in crate::view) use crate::part::save::NEW_ALERT;
+use crate::part::save::described::PREFIX;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
+use crate::view::charts::controls;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use metlog_read::filter::typed::write_out;
 use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, receivers_of};
+use metlog_reports::chart::is_search;
 use metlog_reports::number::{counted, span};
 use metlog_reports::range::{Range, moment};
 use metlog_reports::saved::{Error, Kind, Library};
@@ -42,8 +46,9 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
     if request.get("alert.threshold").is_none() && !is_suggested {
         request.parameters.push((form::IS_EXAMPLE.to_owned(), "true".to_owned()));
     }
+    let is_described = form::keys(&Fields(request.parameters.clone())).is_some();
     for (name, value) in EXAMPLE {
-        if request.get(name).is_none() {
+        if request.get(name).is_none() && !(is_described && name == "sql") {
             request.parameters.insert(0, (name.to_owned(), value.to_owned()));
         }
     }
@@ -127,6 +132,7 @@ pub(in crate::view) async fn submit(
     let offered = request.parameters.iter().filter(|(key, _)| key.starts_with("parameters.") && is_unset(key));
     let offered: Vec<_> = offered.cloned().collect();
     fields.0.extend(offered);
+    write_out_searches(&mut fields);
     let mut draft = Draft::new(Kind::Report, name.map(|Path(name)| name), fields);
     let next = match draft.action() {
         draft::RESTORE => return draft.restore(&request, &library).await,
@@ -138,17 +144,25 @@ pub(in crate::view) async fn submit(
                 // After a timeout, the page shows it when it refreshes.
                 let _ = tokio::time::timeout(EVALUATION_WAIT, until_listed(&request, &draft)).await;
             }
-            saved.map(|report| match draft.name.as_deref().filter(|_| request.get(FOR_DASHBOARD).is_some()) {
-                Some(name) => Redirect::to(&request.link("/dashboards", &[("add", name)])),
-                None if request.path == NEW_ALERT => Redirect::to(&request.link("/alerts", &[])),
-                None => report,
-            })
+            match (saved, draft.name.as_deref().filter(|_| request.get(FOR_DASHBOARD).is_some())) {
+                (Some(_), Some(name)) => Some(dashboard::add_to_chosen(&request, &library, &draft.fields, name).await),
+                (Some(_), None) if request.path == NEW_ALERT => Some(Redirect::to(&request.link("/alerts", &[]))),
+                (saved, _) => saved,
+            }
         }
         _ => None,
     };
     match next {
         Some(next) => next.into_response(),
         None => show(request, library, draft).await,
+    }
+}
+
+/// Makes filters of what was typed into a chart's search boxes, as its own page does.
+fn write_out_searches(fields: &mut Fields) {
+    let Some(table) = form::keys(fields).map(|keys| controls::table(&keys)) else { return };
+    for (_, text) in fields.0.iter_mut().filter(|(name, _)| name.strip_prefix(PREFIX).is_some_and(is_search)) {
+        *text = write_out(table, text);
     }
 }
 
@@ -244,8 +258,12 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     if let Some((name, _)) = draft.base() {
         draft.before_deleting = dashboard::showing(&request, &library, name).await;
     }
+    let dashboards = match request.get(FOR_DASHBOARD) {
+        Some(_) => dashboard::choice(&request, &library, &draft.fields).await,
+        None => html! {},
+    };
     page.begin("editing");
-    page.now(draft.form(&request, form::show(&draft.fields, &receivers(&request)), preview));
+    page.now(draft.form(&request, html! { (dashboards) (form::show(&draft.fields, &receivers(&request))) }, preview));
     page.begin("previews");
     match read {
         Ok((mut report, rule)) => {
@@ -260,7 +278,9 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         }
         Err(problems) => page.now(html! { section.card #preview {
             div.card-head { h2 { "Preview" } }
-            @if draft.fields.text("sql").is_none() { p.note { "Enter a query, and press Preview." } }
+            @if draft.fields.text("sql").is_none() && form::keys(&draft.fields).is_none() {
+                p.note { "Enter a query, and press Preview." }
+            }
             @else { ul { @for problem in problems { li { (visible(&problem)) } } } }
         } }),
     }

@@ -2,6 +2,7 @@
 pub(super) use super::reader::Problem;
 use super::reader::{Reader, line_of};
 use crate::part::style::Style;
+use metlog_reports::chart::{self, Description};
 use metlog_reports::parameter::{OF_GRAFANA, TIME_ZONE};
 use metlog_reports::saved::Item;
 use metlog_reports::statement::{Language, Statement};
@@ -27,6 +28,8 @@ pub(in crate::view) struct Report {
     /// The start of its time range, unless the URL gives one.
     pub(in crate::view) from: Option<String>,
     pub(in crate::view) query: Statement,
+    /// What the query is made from, unless the file has its text.
+    pub(super) description: Option<Description>,
     pub(in crate::view) parameters: Vec<Parameter>,
     /// `None` if the chart should be inferred.
     pub(super) chart: Option<Chart>,
@@ -142,6 +145,16 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
     if language == Language::Promql && table.take("sql").is_some() {
         table.problem("promql", "a report has either `sql` or `promql`".to_owned());
     }
+    let is_described = table.take(chart::TABLE).is_some();
+    let described = is_described.then(|| Description::from_report(&text.parse().unwrap_or_default()));
+    let description = described.unwrap_or(Ok(None)).map_err(|error| {
+        let at = table.take(chart::TABLE).map_or(0, |value| value.span().start);
+        vec![Problem::in_line(line_of(text, at), error.to_string())]
+    })?;
+    let query = match &description {
+        Some(description) => description.statement(),
+        None => Statement { language, text: table.text(language.key(), true).unwrap_or_default().trim().to_owned() },
+    };
     let report = Report {
         name: name.to_owned(),
         file: file.to_owned(),
@@ -150,7 +163,8 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
         text: text.to_owned(),
         answers: table.text("answers", false).unwrap_or_default(),
         from: table.text("from", false),
-        query: Statement { language, text: table.text(language.key(), true).unwrap_or_default().trim().to_owned() },
+        query,
+        description,
         title: title.unwrap_or_default(),
         parameters: Vec::new(),
         chart: None,
@@ -165,7 +179,7 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
     let chart = table.take("chart");
     // The alert evaluator parses this.
     table.take("alert");
-    table.finish(&["title", "answers", "from", "sql", "promql", "parameters", "chart", "alert"]);
+    table.finish(&["title", "answers", "from", "sql", "promql", chart::TABLE, "parameters", "chart", "alert"]);
     let parameters = parameters.into_iter().map(|(at, value)| reader.parameter(at, value)).collect::<Vec<_>>();
     let parameters: Vec<Parameter> = parameters.into_iter().flatten().collect();
     let chart = chart.and_then(|value| reader.chart(value));
@@ -303,9 +317,8 @@ mod tests {
         assert_eq!(problems("title = 'T'\nsql = 'select :n'"), ["line 2, sql: `:n` is not declared in [[parameters]]"]);
         assert_eq!(
             problems("title = 'T'\nsql = 'select 1'\n\ntitel = 'x'"),
-            [
-                "line 4, titel: unknown key, expected one of: title, answers, from, sql, promql, parameters, chart, alert"
-            ]
+            ["line 4, titel: unknown key, expected one of: title, answers, from, sql, promql, query, \
+                 parameters, chart, alert"]
         );
         assert_eq!(
             problems("title = 'T'\npromql = ':a:b > $n'"),

@@ -2,8 +2,11 @@
 //! `alert.for`, `parameters.NAME.default`.
 use super::draft::Fields;
 use super::file::{self, CHART_KINDS, Parameter, ParameterType, Report, SUMMARIES};
+use crate::part::save::described::PREFIX;
+use crate::view::charts::controls;
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule, receivers_of};
+use metlog_reports::chart::{Description, Keys};
 use metlog_reports::statement::Language;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -39,6 +42,7 @@ struct File<'f> {
     from: Option<String>,
     sql: Option<&'f str>,
     promql: Option<&'f str>,
+    query: Option<Table>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parameters: Vec<Table>,
     chart: Option<Table>,
@@ -48,6 +52,11 @@ struct File<'f> {
 /// The language of the field `sql`, which holds either.
 pub(super) fn language(fields: &Fields) -> Language {
     if fields.get("language") == Language::Promql.key() { Language::Promql } else { Language::Sql }
+}
+
+/// The description of its chart, if the form has that instead of a query.
+pub(super) fn keys(fields: &Fields) -> Option<Keys> {
+    Some(Keys::from_fields(&fields.0, PREFIX)).filter(|keys| keys.get("kind").is_some())
 }
 
 /// The parameters that the query needs declared: in the order of their fields, and new ones last.
@@ -110,13 +119,16 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         ANY => Some(ANY.to_owned()),
         comparison => fields.text("alert.threshold").map(|threshold| format!("{comparison} {threshold}")),
     };
-    let query = |wanted| (language(fields) == wanted).then(|| fields.get("sql").trim());
+    let description = keys(fields).map(|keys| Description::from_keys(&keys)).transpose();
+    let description = description.map_err(|error| vec![error.to_string()])?;
+    let query = |wanted| (description.is_none() && language(fields) == wanted).then(|| fields.get("sql").trim());
     let file = File {
         title: fields.get("title").trim(),
         answers: fields.text("answers"),
         from: fields.text("from"),
         sql: query(Language::Sql),
         promql: query(Language::Promql),
+        query: description.as_ref().map(|description| description.keys.to_table()),
         parameters: parameter_names(fields).map(parameter).collect(),
         chart: Some(chart).filter(|chart| !chart.is_empty()),
         alert: threshold.map(alert),
@@ -164,8 +176,12 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
     fields.set("title", report.title);
     fields.set("answers", report.answers);
     fields.set("from", report.from.unwrap_or_default());
-    fields.set("language", report.query.language.key());
-    fields.set("sql", report.query.text);
+    if let Some(description) = report.description {
+        fields.0.extend(description.keys.to_fields(PREFIX));
+    } else {
+        fields.set("language", report.query.language.key());
+        fields.set("sql", report.query.text);
+    }
     fields.0.extend(report.parameters.iter().flat_map(fields_of_parameter));
     if let Some(chart) = report.chart {
         fields.set("chart.type", name_in(&CHART_KINDS, chart.kind));
@@ -256,17 +272,9 @@ fn notify(fields: &Fields, receivers: &[String]) -> Markup {
     }
 }
 
-/// The fields besides title, description and time range. `receivers` are the names of the configured ones.
-pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
-    let mut fields = fields.clone();
-    // A new alert should reach somebody.
-    if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
-        fields.set(RECEIVER, receivers.first().cloned().unwrap_or_default());
-    }
-    if fields.find("alert.window").is_none() {
-        fields.set("alert.window", WINDOW);
-    }
-    let language = language(&fields);
+/// The fields for a query's text and its parameters.
+fn query(fields: &Fields) -> Markup {
+    let language = language(fields);
     let sigil = language.sigil();
     html! {
         div.code {
@@ -279,7 +287,7 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
             code { (sigil) "name" } " is a parameter that readers fill in; Preview shows its settings. "
             "In PromQL, " code { "$__rate_interval" } " is a window that fits the step. You can also paste a Prometheus rule in YAML."
         }
-        @for name in parameter_names(&fields) {
+        @for name in parameter_names(fields) {
             @let field = |key: &str| format!("parameters.{name}.{key}");
             fieldset { legend { "Parameter " code { (sigil) (name) } } div.row {
                 (fields.input("Label", &field("title"), name))
@@ -295,12 +303,33 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
                 }
             } }
         }
+    }
+}
+
+/// The fields besides title, description and time range. `receivers` are the names of the configured ones.
+pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
+    let mut fields = fields.clone();
+    // A new alert should reach somebody.
+    if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
+        fields.set(RECEIVER, receivers.first().cloned().unwrap_or_default());
+    }
+    if fields.find("alert.window").is_none() {
+        fields.set("alert.window", WINDOW);
+    }
+    let keys = keys(&fields);
+    html! {
+        @match &keys {
+            Some(keys) => { fieldset { legend { "Chart" } (controls::show(keys, PREFIX)) } }
+            None => (query(&fields)),
+        }
         fieldset { legend { "Alert" }
             @if fields.find(IS_EXAMPLE).is_some() { input type="hidden" name=(IS_EXAMPLE) value="true"; }
             div.row {
                 (fields.select("When a value is", "alert.comparison", &COMPARISONS))
                 (fields.input("Threshold", "alert.threshold", "no alert"))
-                (fields.input("Column", "alert.column", "last numeric"))
+                @if keys.is_none() || fields.text("alert.column").is_some() {
+                    (fields.input("Column", "alert.column", "last numeric"))
+                }
                 (fields.input("Over the last", "alert.window", "time range"))
                 (fields.input("Wait before firing", "alert.for", "0s"))
                 (fields.input("Check every", "alert.every", "60s"))
@@ -309,7 +338,11 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
                 (fields.input("Runbook", "alert.runbook", "https://…"))
                 (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
             }
-            p.note { "Each row beyond the threshold is an alert, labelled by its text columns. Receivers come from the server's configuration." }
+            p.note {
+                @if keys.is_some() { "Each group is measured over that whole time, and alerts by itself." }
+                @else { "Each row beyond the threshold is an alert, labelled by its text columns." }
+                " Receivers come from the server's configuration."
+            }
         }
         details.chart-settings { summary { "Chart settings" } div.row {
             (fields.select("Chart type", "chart.type", &options(&CHART_KINDS)))

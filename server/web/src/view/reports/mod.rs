@@ -21,12 +21,14 @@ pub(super) mod threshold;
 
 use crate::cell::Cell;
 use crate::part::alert::runbook;
+use crate::part::block;
+use crate::part::save::{self, described};
 use crate::part::source::Origin;
 use crate::part::table::Table;
-use crate::part::{block, save};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_lines};
+use crate::view::charts;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::extract::Path;
@@ -135,7 +137,9 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
             page.now(actions(&request, report, &panel, &alert::with_its_buckets(report, &query, &request.range)));
             let shown = html! { section.card { details.sql { summary { (query.language.title()) } pre { (visible_lines(&query.text)) } } } };
             add_result(&mut page, "Result", report, &request, query);
-            page.now(shown);
+            if report.description.is_none() {
+                page.now(shown);
+            }
         }
         Err(error) => page.now(block::error(&error)),
     }
@@ -162,8 +166,12 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Sta
                 a.button href=(copy) { "Save a copy" }
                 a.button href=(request.link("/dashboards", &[("add", &report.name), (ADD_WITH, &panel.parameters_json())])) { "Add to dashboard" }
             }
-            a.button href=(request.link_with_range("/explore", &[query.pair()])) { "Open in Explore" }
-            a.button href=(file("csv")) download { "CSV" }
+            @let in_editor = request.link_with_range("/explore", &[query.pair()]);
+            @if let Some(chart) = &report.description {
+                a.button href=(described::address(request, &chart.keys)) { "Open the chart" }
+                a.button href=(in_editor) { "Show " (query.language.title()) }
+            } @else { a.button href=(in_editor) { "Open in Explore" } }
+            a.button href=(file("spreadsheet")) download { "CSV" }
             a.button href=(file("json")) download { "JSON" }
             a.button href=(file("parquet")) download { "Parquet" }
         }
@@ -225,6 +233,10 @@ struct ResultParts {
 /// Runs a report's query, whose own parameters are filled in, with the reader's permissions.
 async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Result<ResultParts, ViewError> {
     let settings = report.chart.clone().unwrap_or_default();
+    if let Some(chart) = report.description.as_ref().filter(|_| settings.kind == ChartKind::Auto) {
+        let chart = Some(charts::draw(request, chart, &settings.style).await?);
+        return Ok(ResultParts { notes: html! {}, chart, table: html! {}, left_out: None, is_marked: false });
+    }
     let is_over_time = !matches!(settings.kind, ChartKind::None | ChartKind::Bars | ChartKind::Heat);
     let charted = alert::charted(report, query, &request.range).filter(|_| is_over_time);
     let query =

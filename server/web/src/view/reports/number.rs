@@ -1,18 +1,16 @@
 //! A result as big numbers. One over time shows its course; any other is compared with the period before the range.
 use super::file::{Chart, Summary};
 use crate::cell::time;
-use crate::part::measure::{Measure, Periods, Unit, periods};
+use crate::part::measure::{change, periods};
 use crate::part::pivot::{Missing, Pivot, spread};
 use crate::part::source::Origin;
 use crate::part::spark::spark;
 use crate::part::style::Style;
 use crate::part::suggest::{Drawn, columns_of, is_text, is_time};
 use crate::query::{ResultSet, ViewError};
-use crate::text::visible;
 use arrow::datatypes::DataType;
 use maud::{Markup, html};
 use metlog_reports::bucket;
-use metlog_reports::number::{grouped, with_unit};
 use metlog_reports::statement::Statement;
 
 /// Maximum numbers in a panel.
@@ -80,7 +78,7 @@ fn over_time(
         let all = points.map(|(_, value)| value);
         let (value, note) = match chart.summary {
             Summary::Last if at < current => {
-                (None, html! { "no value since " (time(at - at.rem_euclid(1_000_000))) ", when it was " (shown(last, &chart.style)) })
+                (None, html! { "no value since " (time(at - at.rem_euclid(1_000_000))) ", when it was " (chart.style.format(Some(last))) })
             }
             Summary::Last => (Some(last), html! { "latest" }),
             Summary::Sum => (Some(all.sum()), html! { "total" }),
@@ -90,7 +88,7 @@ fn over_time(
         };
         let course: Vec<f64> = series.values.iter().map(|value| value.unwrap_or(f64::NAN)).collect();
         let trend = html! { span.note { (note) } (spark(&course, "Its course over the time range")) };
-        Some(tile(&origin.legend(pivot, &series.name), value, &chart.style, trend))
+        Some(chart.style.tile(&origin.legend(pivot, &series.name), value, trend))
     });
     Ok(tiles.collect())
 }
@@ -127,35 +125,15 @@ async fn compared(
         let trend = html! { @if let Some(earlier) = &earlier { span.note.previous {
             @match earlier.as_ref().map(|all| all.iter().find(|(other, _)| *other == label).and_then(|(_, value)| *value)) {
                 Ok(Some(previous)) => {
-                    @let measure = Measure { unit: Unit::Count, values: [value, Some(previous)], links: Periods::default() };
-                    @if let Some(change) = measure.change() { b { (change) } ", " }
-                    "was " (shown(previous, style))
+                    @if let Some(change) = change([value, Some(previous)], false) { b { (change) } ", " }
+                    "was " (style.format(Some(previous)))
                 }
                 Ok(None) => "no earlier data",
                 Err(error) => span title=(error.message) { "the previous period cannot be read" },
             }
         } } };
         let name = style.name(&label, |column| (Some(column) == columns.0).then(|| label.clone()));
-        tile(&name, value, style, trend)
+        style.tile(&name, value, trend)
     });
     tiles.collect()
-}
-
-/// A count has all its digits, if they fit.
-fn shown(value: f64, style: &Style) -> String {
-    let is_count = style.unit.is_empty() && value.fract() == 0.0 && (0.0..1e9).contains(&value);
-    if is_count { grouped(value as u64) } else { with_unit(value, &style.unit) }
-}
-
-fn tile(name: &str, value: Option<f64>, style: &Style, trend: Markup) -> Markup {
-    let level = value.and_then(|value| style.level_of(value));
-    // That is PromQL's name for a series without labels.
-    let name = if name == "{}" { "value" } else { name };
-    html! { div.measure.big {
-        span.note { (visible(name)) @if let Some((_, class, word)) = level { " " span class={ "badge " (class) } { (word) } } }
-        strong class=[level.map(|(_, class, _)| class)] title=[value] {
-            @match value { Some(value) => (shown(value, style)), None => "–" }
-        }
-        (trend)
-    } }
 }

@@ -1,34 +1,23 @@
 //! The selection in the view's URL: names, statistics, grouping and resolution.
 use super::PATH;
-use super::statistic::Statistic;
 use crate::part::search::typed;
-use crate::part::window::overlapping;
 use crate::request::{RequestContext, address};
 use crate::text::{visible, visible_plain};
+use crate::view::charts::metric::bucket_seconds;
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError};
+use metlog_reports::chart::{Keys, Statistic};
+use metlog_reports::number::length;
+use std::collections::BTreeSet;
 
 /// Maximum names per chart.
 pub(super) const NAMES_MAX: usize = 10;
 /// Maximum statistics per chart.
 const STATISTICS_MAX: usize = 6;
-/// Buckets per chart.
-const BUCKETS: i64 = 120;
-const BUCKETS_MAX: i64 = 4_000;
-/// The shortest automatic bucket, in seconds: the default length of a statsd window.
-pub(super) const EVERY_MIN: i64 = 10;
 /// Selectable bucket lengths: seconds and label.
 const EVERY: [(i64, &str); 7] =
     [(10, "10 s"), (60, "1 min"), (300, "5 min"), (900, "15 min"), (3_600, "1 h"), (21_600, "6 h"), (86_400, "1 d")];
-
-/// How series are grouped.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum By {
-    Nothing,
-    Host,
-    Tag(String),
-}
 
 /// What is drawn.
 #[derive(Debug, Clone)]
@@ -40,7 +29,6 @@ pub(super) struct Choice {
     pub(super) names: Vec<String>,
     /// If empty, each kind's defaults are used.
     pub(super) statistics: Vec<Statistic>,
-    pub(super) by: By,
     pub(super) every: i64,
     /// A bucket without a value is 0.
     pub(super) is_filled: bool,
@@ -60,32 +48,17 @@ impl Choice {
         let mut statistics: Vec<Statistic> = named.filter_map(|name| Statistic::read(&name)).collect();
         statistics.dedup();
         statistics.truncate(STATISTICS_MAX);
-        let by = match request.get("by") {
-            Some("host") => By::Host,
-            Some(by) => by.strip_prefix("tag:").map_or(By::Nothing, |tag| By::Tag(tag.to_owned())),
-            None => By::Nothing,
-        };
-        let least = ((request.range.end - request.range.start) / 1_000_000 / BUCKETS_MAX).max(1);
-        let every = request
-            .get("every")
-            .and_then(|every| every.parse().ok())
-            .filter(|every| (least..=31_536_000).contains(every));
+        let every = Keys::from_fields(&request.parameters, "").seconds("every").unwrap_or_default();
         Choice {
             text,
             filter,
             error,
             names: request.all("name").take(NAMES_MAX).map(str::to_owned).collect(),
             statistics,
-            by,
-            every: every.unwrap_or_else(|| request.range.bucket_seconds(BUCKETS).max(EVERY_MIN)),
+            every: bucket_seconds(&request.range, every),
             is_filled: request.get("gaps") == Some("zero"),
             under: request.get("under").unwrap_or_default().to_owned(),
         }
-    }
-
-    /// SQL for the matching series.
-    pub(super) fn found(&self, request: &RequestContext) -> String {
-        format!("{} and ({})", overlapping(&request.range, request.now), self.filter.to_sql())
     }
 
     /// This URL with a name added or removed.
@@ -98,7 +71,7 @@ impl Choice {
         let others = request
             .parameters
             .iter()
-            .filter(|(key, _)| key != "name")
+            .filter(|(key, _)| key != "name" && key != "per")
             .map(|(key, value)| (key.as_str(), value.as_str()));
         address(PATH, others.chain(names.into_iter().map(|name| ("name", name))))
     }
@@ -125,12 +98,10 @@ impl Choice {
     }
 
     /// The form for changing what is drawn. `tags` are the series' tag keys.
-    pub(super) fn form(&self, request: &RequestContext, tags: &[String]) -> Markup {
-        let by = |value: &str| match &self.by {
-            By::Nothing => value.is_empty(),
-            By::Host => value == "host",
-            By::Tag(tag) => value.strip_prefix("tag:") == Some(tag),
-        };
+    pub(super) fn form(&self, request: &RequestContext, tags: &BTreeSet<String>) -> Markup {
+        let chosen = request.get("by").unwrap_or_default();
+        let by = |value: &str| value == chosen || (chosen != "host" && value.strip_prefix("tag:") == Some(chosen));
+        let is_every_offered = EVERY.iter().any(|(seconds, _)| *seconds == self.every);
         let names: Vec<String> = self.statistics.iter().map(Statistic::name).collect();
         let is_offered = |name: &String| Statistic::OFFERED.iter().any(|(offered, _)| offered == name);
         let typed =
@@ -138,7 +109,7 @@ impl Choice {
         html! {
             form.drawing method="get" action=(PATH) {
                 @for (key, value) in &request.parameters {
-                    @if matches!(key.as_str(), "from" | "to" | "zone" | "find" | "under" | "name") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
+                    @if matches!(key.as_str(), "from" | "to" | "zone" | "find" | "under" | "name" | "per" | "milliseconds") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
                 }
                 fieldset { legend { "Statistics" }
                     @for (name, meaning) in Statistic::OFFERED {
@@ -157,6 +128,9 @@ impl Choice {
                     select name="every" {
                         option value="" selected[request.get("every").is_none()] { "automatic" }
                         @for (seconds, words) in EVERY { option value=(seconds) selected[request.get("every").is_some() && self.every == seconds] { (words) } }
+                        @if request.get("every").is_some() && !is_every_offered {
+                            option value=(self.every) selected { (length(self.every)) }
+                        }
                     }
                 }
                 label { "Missing values"

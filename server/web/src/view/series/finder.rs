@@ -1,5 +1,6 @@
 //! Series names, as a tree split at dots, or as a list if there are few or a search is active.
 use super::choice::{Choice, NAMES_MAX};
+use super::names::{READ_MAX, found};
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -9,8 +10,6 @@ use maud::{Markup, html};
 use metlog_reports::number::grouped;
 use std::collections::BTreeMap;
 
-/// Maximum names read.
-const NAMES_READ_MAX: usize = 20_000;
 /// Up to this many names are shown as a list, more as a tree.
 const LIST_MAX: usize = 40;
 /// Maximum entries shown.
@@ -33,8 +32,10 @@ fn level(names: &[(String, String)], under: &str, is_list: bool) -> Level {
     let mut level = Level::default();
     for (name, kind) in names {
         let Some(rest) = name.strip_prefix(under) else { continue };
-        match rest.split_once('.').filter(|_| !is_list) {
-            Some((branch, _)) => *level.branches.entry(branch.to_owned()).or_default() += 1,
+        // Prometheus's names have no dots, and begin with that of their exporter.
+        let end = rest.find('.').or_else(|| rest.find('_').filter(|_| under.is_empty() && names.len() > SHOWN_MAX));
+        match end.filter(|_| !is_list) {
+            Some(end) => *level.branches.entry(rest[..=end].to_owned()).or_default() += 1,
             None => level.leaves.push((name.clone(), kind.clone())),
         }
     }
@@ -42,12 +43,8 @@ fn level(names: &[(String, String)], under: &str, is_list: bool) -> Level {
 }
 
 async fn names(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewError> {
-    let sql = format!(
-        "select distinct name, kind from metrics where {} order by name, kind limit {NAMES_READ_MAX}",
-        choice.found(request)
-    );
-    let rows = request.query(&sql).await?;
-    let names: Vec<_> = rows.rows().map(|row| (row["name"].text(), row["kind"].text())).collect();
+    let found = found(request, &choice.filter).await?;
+    let names: Vec<_> = found.into_iter().map(|it| (it.name, it.kind)).collect();
     let is_list = names.len() <= LIST_MAX;
     let under = if is_list { "" } else { choice.under.as_str() };
     let level = level(&names, under, is_list);
@@ -61,26 +58,27 @@ async fn names(request: &RequestContext, choice: &Choice) -> Result<Markup, View
         });
     }
     Ok(html! {
-        (block::partial(rows.partial.as_deref()))
         @if !under.is_empty() { (crumbs(request, under)) }
         ul.tree {
             @for (branch, count) in level.branches.iter().take(SHOWN_MAX) {
-                li { a.branch href=(request.here_with(&[("under", &format!("{under}{branch}."))])) { (visible(branch)) "." } span.note { (grouped(*count as u64)) } }
+                li { a.branch href=(request.here_with(&[("under", &format!("{under}{branch}"))])) { (visible(branch)) } span.note { (grouped(*count as u64)) } }
             }
             @for (name, kind) in level.leaves.iter().take(SHOWN_MAX) { (leaf(request, choice, name, kind, under)) }
         }
         @if level.branches.len().max(level.leaves.len()) > SHOWN_MAX { p.note { "More than " (SHOWN_MAX) ": search for a part of the name." } }
-        @if names.len() == NAMES_READ_MAX { (block::truncated(NAMES_READ_MAX, None)) }
+        @if names.len() >= READ_MAX { (block::truncated(names.len(), None)) }
     })
 }
 
 fn crumbs(request: &RequestContext, under: &str) -> Markup {
-    let parts: Vec<&str> = under.trim_end_matches('.').split('.').collect();
+    let parts: Vec<&str> = under.split_inclusive('.').collect();
     html! {
         p.crumbs {
             a href=(request.here_with(&[("under", "")])) { "all" }
             @for at in 0..parts.len() {
-                " / " a href=(request.here_with(&[("under", &format!("{}.", parts[..=at].join(".")))])) { (visible(parts[at])) }
+                " / " a href=(request.here_with(&[("under", &parts[..=at].concat())])) {
+                    (visible(parts[at].trim_end_matches('.')))
+                }
             }
         }
     }
@@ -109,7 +107,7 @@ mod tests {
     fn a_tree_follows_the_dots() {
         let names = ["a.b.c", "a.b.d", "a.x", "ab", "b"].map(|name| (name.to_owned(), "timer".to_owned()));
         let top = level(&names, "", false);
-        assert_eq!(top.branches, BTreeMap::from([("a".to_owned(), 3)]));
+        assert_eq!(top.branches, BTreeMap::from([("a.".to_owned(), 3)]));
         assert_eq!(top.leaves.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["ab", "b"]);
         let below = level(&names, "a.", false);
         assert_eq!((below.branches.len(), below.leaves.len()), (1, 1));

@@ -1,27 +1,37 @@
 //! Metrics: find names, chart any statistic for several of them over time, and inspect cardinality.
 //!
-//! `choice` is the selection in the URL, `finder` the tree and search, `chart` the drawing, `queries` its SQL,
-//! `statistic` the available statistics, and `cardinality` the names and tags with high or growing cardinality.
+//! `choice` is the selection in the URL, `names` reads what there is, `finder` is the tree and search, `chart`
+//! describes what is drawn, and `cardinality` lists the names and tags with high or growing cardinality.
 mod cardinality;
 mod chart;
 mod choice;
 mod finder;
-mod queries;
-mod statistic;
+mod names;
 
 use crate::part::search::empty::Searched;
 use crate::request::RequestContext;
+use crate::view::charts;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use choice::Choice;
-use maud::html;
+use maud::{Markup, html};
 use metlog_model::table::Table;
+use metlog_reports::chart::Source;
 
 const PATH: &str = "/series";
+const CHART: &str = "/series/chart";
 const CARDINALITY: &str = "/series/cardinality";
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get(PATH, show), Route::get(CARDINALITY, cardinality::show)]
+    vec![
+        Route::get(PATH, show),
+        Route::get(CARDINALITY, cardinality::show),
+        Route::get(CHART, |request: RequestContext| async { charts::page(request, Source::Counters, back) }),
+    ]
+}
+
+fn back(request: &RequestContext) -> Markup {
+    html! { p.note { a href=(request.link(PATH, &[])) { "← All metrics" } } }
 }
 
 async fn show(request: RequestContext) -> Page {
@@ -29,7 +39,10 @@ async fn show(request: RequestContext) -> Page {
     let choice = Choice::of(&request);
     page.now(html! {
         (choice.search(&request))
-        p.note { a href=(request.link(CARDINALITY, &[])) { "Cardinality of names and tags" } }
+        p.files {
+            a href=(request.link(CHART, &[("kind", "ratio")])) { "Ratio of counters" }
+            a href=(request.link(CARDINALITY, &[])) { "Cardinality of names and tags" }
+        }
     });
     if choice.error.is_some() {
         return page;

@@ -1,4 +1,5 @@
 //! Formatting of span times.
+pub(super) use crate::part::measure::percent;
 use metlog_engine::trace::TraceId;
 
 /// Formats nanoseconds compactly: `850 ns`, `12.3 ms`, `2 min 5 s`.
@@ -34,15 +35,6 @@ pub(super) fn nanos(nanos: u64) -> String {
 /// A trace id prefix that distinguishes it from others on a page.
 pub(super) fn short_id(id: TraceId) -> String {
     id.short().chars().take(8).collect()
-}
-
-/// A fraction as a percentage.
-pub(super) fn percent(part: u64, of: u64) -> String {
-    if of == 0 {
-        "0 %".to_owned()
-    } else {
-        format!("{} %", metlog_reports::number::rounded(part as f64 / of as f64 * 100.0))
-    }
 }
 
 #[cfg(test)]

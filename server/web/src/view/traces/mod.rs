@@ -1,7 +1,6 @@
 //! Traces: search with a scatter plot, waterfall and other single-trace views, the service map, and rate, errors and
 //! durations. All state is in the URL; nothing needs a script.
 mod calls;
-mod compare;
 mod detail;
 mod export;
 mod flame;
@@ -23,10 +22,12 @@ use crate::part::colour::colour;
 use crate::partial;
 use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::view::charts::{self, compare};
 use crate::view::route::Route;
 use maud::{Markup, html};
 use metlog_engine::trace::find::Traces;
 use metlog_read::filter::term;
+use metlog_reports::chart::{Source, all_of};
 use std::sync::Arc;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -34,7 +35,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/traces", search::show),
         Route::get("/traces/map", map::show),
         Route::get("/traces/services", red::show),
-        Route::get("/traces/compare", compare::show),
+        Route::get("/traces/chart", |request: RequestContext| async { charts::page(request, Source::Spans, tabs) }),
+        Route::get("/traces/compare", |request: RequestContext| async { compare::page(request, Source::Spans, tabs) }),
         Route::get("/traces/live", live::show),
         Route::get("/traces/export", export::found),
         Route::post("/traces/upload", upload::show).with_body_limit(upload::BODY_BYTES_MAX),
@@ -59,33 +61,34 @@ fn with(request: &RequestContext, path: &str, changes: &[(&str, &str)]) -> Strin
     crate::request::address(path, kept.chain(changes.iter().copied()))
 }
 
-/// This view's tabs.
-fn tabs(request: &RequestContext) -> Markup {
-    const TABS: [(&str, &str); 5] = [
-        ("/traces", "Search"),
-        ("/traces/services", "Services"),
-        ("/traces/map", "Map"),
-        ("/traces/compare", "Compare"),
-        ("/traces/live", "Live"),
-    ];
-    // Compare sets the spans that were searched for against the others of their service and operation.
+/// The search in the URL as two filters: for its service and operation, and for its other conditions on spans.
+fn searched(request: &RequestContext) -> [String; 2] {
     let among = [("service", "service"), ("operation", "name")];
     let among = among.iter().filter_map(|(key, column)| Some(term(column, "=", request.get(key)?)));
-    let among = request.get("base").map_or_else(|| Vec::from_iter(among).join(" "), str::to_owned);
     let nanos = |key: &str| metlog_traces::jaeger::duration(request.get(key)?).ok();
     let selected = [
-        request.get("filter").map(|filter| format!("({filter})")),
-        request.get("errors").map(|_| "status=error".to_owned()),
+        request.get("filter").map(str::to_owned),
+        request.get("errors").map(|_| "status=error or attributes.error=true".to_owned()),
         nanos("min").map(|nanos| format!("duration_nanos>={nanos}")),
         nanos("max").map(|nanos| format!("duration_nanos<={nanos}")),
     ];
-    let selected = Vec::from_iter(selected.into_iter().flatten()).join(" ");
-    let searched = [("base", among.as_str()), ("filter", selected.as_str())];
-    html! {
-        nav.tabs aria-label="Traces" {
-            @for (path, title) in TABS {
-                a href=(request.link(path, if path == "/traces/compare" { &searched[..] } else { &[] })) aria-current=[(request.path == path).then_some("page")] { (title) }
-            }
-        }
-    }
+    [request.get("base").map_or_else(|| all_of(among), str::to_owned), all_of(selected.into_iter().flatten())]
+}
+
+/// This view's tabs. Those that take a search keep it.
+fn tabs(request: &RequestContext) -> Markup {
+    let [among, selected] = searched(request);
+    let whole = all_of([among.clone(), selected.clone()]);
+    let tabs = [
+        ("/traces", "Search", vec![("filter", whole.as_str())]),
+        ("/traces/chart", "Chart", vec![("filter", whole.as_str())]),
+        ("/traces/services", "Services", Vec::new()),
+        ("/traces/map", "Map", Vec::new()),
+        // Compare sets the spans that were searched for against the others of their service and operation.
+        ("/traces/compare", "Compare", vec![("base", among.as_str()), ("filter", selected.as_str())]),
+        ("/traces/live", "Live", Vec::new()),
+    ];
+    html! { nav.tabs aria-label="Traces" { @for (path, title, search) in tabs {
+        a href=(request.link(path, &search)) aria-current=[(request.path == path).then_some("page")] { (title) }
+    } } }
 }

@@ -1,9 +1,10 @@
 //! Search: a form with its state in the URL, a scatter plot of the matches, and results as traces or spans, sorted
 //! across all matches.
-use super::{colour, format, scatter, tabs, traces, with};
+use super::{colour, format, scatter, searched, tabs, traces, with};
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
+use crate::part::save::described;
 use crate::part::search::empty::Searched;
 use crate::part::search::typed;
 use crate::query::ViewError;
@@ -15,6 +16,7 @@ use metlog_engine::trace::find::{Order, Search, Summary};
 use metlog_engine::trace::{Span, Status};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
+use metlog_reports::chart::{Description, Keys, all_of};
 use metlog_reports::number::{counted, grouped};
 
 /// Results per page unless the URL overrides it, and the maximum.
@@ -163,12 +165,10 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
 
 /// Links that save the number of matching spans. The duration of a whole trace is no condition on those.
 fn save_links(request: &RequestContext) -> Markup {
-    let Some(search) = wanted(request).ok().filter(|it| it.trace_min.or(it.trace_max).is_none()) else {
-        return html! {};
-    };
-    let title = request.get("filter").map_or("Spans".to_owned(), |filter| format!("Spans: {filter}"));
-    // The report has a time range of its own.
-    crate::part::save::links_for_count(request, &title, "spans", &search.condition_at_any_time())
+    let is_of_spans = wanted(request).is_ok_and(|it| it.trace_min.or(it.trace_max).is_none());
+    let keys = Keys::new([("of", "spans"), ("filter", &all_of(searched(request)))]);
+    let chart = Description::from_keys(&keys).ok().filter(|_| is_of_spans);
+    chart.map(|chart| described::save_links(request, &chart, &keys)).unwrap_or_default()
 }
 
 async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {

@@ -1,4 +1,6 @@
 //! The links from a view to the forms that save what it shows: as a report, an alert or a panel.
+pub(crate) mod described;
+
 use crate::request::RequestContext;
 use maud::{Markup, html};
 
@@ -20,8 +22,7 @@ pub(crate) fn link(request: &RequestContext, label: &str, fields: &[(&str, &str)
 
 /// The three ways to keep a query, with these fields filled in; nothing for users who cannot save.
 pub(crate) fn links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
-    let without_threshold = Vec::from_iter(fields.iter().copied().filter(|(name, _)| *name != "alert.threshold"));
-    links_to(request, Forms { panel: &without_threshold, alert: fields })
+    links_to(request, Forms { panel: fields, alert: fields })
 }
 
 /// The fields of the forms for a panel or a report, and for an alert.
@@ -32,38 +33,16 @@ pub(crate) struct Forms<'f> {
 
 /// Like [`links`], with a query of its own for the alert.
 pub(crate) fn links_to(request: &RequestContext, Forms { panel, alert }: Forms<'_>) -> Markup {
-    html! { @if request.rights.can_edit() {
-        (alert_link(request, alert)) " "
-        (link(request, ADD_TO_DASHBOARD, panel)) " "
-        (link(request, "Save as report", panel))
-    } }
+    html! { @if request.rights.can_edit() { (alert_link(request, alert)) " " (report_links(request, panel)) } }
+}
+
+/// The links to the forms for a panel and for a report.
+pub(crate) fn report_links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
+    html! { (link(request, ADD_TO_DASHBOARD, fields)) " " (link(request, "Save as report", fields)) }
 }
 
 /// A link to the form for an alert. It drops the range on screen, which would set the length of the alert's buckets.
 pub(crate) fn alert_link(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
     let fields = [fields, &[("from", ""), ("to", "")]].concat();
     html! { a.button.save href=(request.link(NEW_ALERT, &fields)) { "Alert on this" } }
-}
-
-/// The ways to keep a query that counts, over time, the rows of a table that meet a condition. An alert fires on the
-/// first such row.
-pub(crate) fn links_for_count(request: &RequestContext, title: &str, table: &str, condition: &str) -> Markup {
-    let sql = format!(
-        "select time, sum(n) as {table}, sum(sum(n)) over () as total\n\
-         from (select calendar_bucket(:bucket, timestamp, :time_zone) as time, count(*) as n\n      from {table}\n      \
-         where timestamp >= :from and timestamp < :to and ({condition})\n      group by 1\n      \
-         -- The total is 0 if nothing matches, so that an alert can fire on silence.\n      \
-         union all select calendar_bucket(:bucket, :from, :time_zone), 0)\n\
-         group by 1\norder by 1"
-    );
-    let fields = [
-        ("title", title),
-        ("sql", &sql),
-        ("chart.type", "columns"),
-        ("chart.time", "time"),
-        ("chart.values", table),
-        ("alert.column", "total"),
-        ("alert.threshold", "0"),
-    ];
-    links(request, &fields)
 }

@@ -3,20 +3,27 @@
 //!
 //! Percentiles come from merged sketches, so they are correct across hours and hosts, unlike percentiles of
 //! percentiles.
+use super::keys::{InvalidChart, Keys};
 
 /// Maximum length of a percentile's number, in characters.
 const DIGITS_MAX: usize = 8;
 
 /// A statistic.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Statistic {
+pub enum Statistic {
     /// Increments or samples per second.
     Rate,
+    /// The number of increments or samples.
     Count,
+    /// The sum of the values.
     Sum,
+    /// Their mean.
     Mean,
+    /// The least of them.
     Min,
+    /// The greatest.
     Max,
+    /// Their standard deviation.
     Deviation,
     /// The last value of a gauge.
     Last,
@@ -26,7 +33,7 @@ pub(super) enum Statistic {
 
 impl Statistic {
     /// The statistics offered by name.
-    pub(super) const OFFERED: [(&str, &str); 11] = [
+    pub const OFFERED: [(&str, &str); 11] = [
         ("rate", "per second"),
         ("count", "number of values"),
         ("sum", "sum of the values"),
@@ -41,7 +48,7 @@ impl Statistic {
     ];
 
     /// Parses a name: `mean`, `p99`, `p99.9`.
-    pub(super) fn read(name: &str) -> Option<Statistic> {
+    pub fn read(name: &str) -> Option<Statistic> {
         Some(match name {
             "rate" => Statistic::Rate,
             "count" => Statistic::Count,
@@ -61,7 +68,27 @@ impl Statistic {
         })
     }
 
-    pub(super) fn name(&self) -> String {
+    /// Those of the key `stat`, each once.
+    pub(super) fn from_keys(keys: &Keys) -> Result<Vec<Statistic>, InvalidChart> {
+        let mut all = Vec::new();
+        for name in keys.all("stat") {
+            let unknown = || InvalidChart::new("stat", format!("`{name}` is no statistic, as rate, mean and p95 are"));
+            let statistic = Statistic::read(name).ok_or_else(unknown)?;
+            if !all.contains(&statistic) {
+                all.push(statistic);
+            }
+        }
+        Ok(all)
+    }
+
+    /// The number of a percentile.
+    pub fn percent(&self) -> Option<f64> {
+        let Statistic::Percentile(digits) = self else { return None };
+        digits.parse().ok()
+    }
+
+    /// The reverse of [`Statistic::read`].
+    pub fn name(&self) -> String {
         match self {
             Statistic::Rate => "rate".to_owned(),
             Statistic::Count => "count".to_owned(),
@@ -76,7 +103,7 @@ impl Statistic {
     }
 
     /// True if it adds up the values of its bucket.
-    pub(super) fn is_total(&self) -> bool {
+    pub fn is_total(&self) -> bool {
         matches!(self, Statistic::Rate | Statistic::Count | Statistic::Sum)
     }
 

@@ -1,0 +1,119 @@
+//! The rows that a chart is made of: a table and a search.
+use super::keys::{InvalidChart, Keys};
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_read::filter::{Filter, term};
+
+/// A window of metrics belongs to the bucket that contains its last instant.
+pub(super) const LAST_INSTANT: &str = "timestamp - interval '1 microsecond'";
+/// A group that has had rows since then counts as 0 in an alert, rather than as gone.
+pub(super) const SEEN_SINCE: &str = ":from - interval '7 days'";
+
+/// What is counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// Messages.
+    Logs,
+    /// Spans.
+    Spans,
+    /// The increments of counters, and the samples of timers.
+    Counters,
+}
+
+impl Source {
+    /// Reads the key `of`.
+    ///
+    /// # Errors
+    /// If it names none.
+    pub fn from_keys(keys: &Keys) -> Result<Source, InvalidChart> {
+        keys.one_of("of", &[Source::Logs, Source::Spans, Source::Counters].map(|source| (source.name(), source)))
+    }
+
+    /// Its value of that key.
+    pub fn name(self) -> &'static str {
+        match self {
+            Source::Logs => "logs",
+            Source::Spans => "spans",
+            Source::Counters => "counters",
+        }
+    }
+
+    /// Where its rows are.
+    pub fn table(self) -> Table {
+        match self {
+            Source::Logs => Table::Messages,
+            Source::Spans => Table::Spans,
+            Source::Counters => Table::Metrics,
+        }
+    }
+}
+
+/// The rows of a source that match a search.
+#[derive(Debug, Clone)]
+pub struct Events {
+    /// The key `of`.
+    pub source: Source,
+    /// The key `filter`.
+    pub filter: Filter,
+}
+
+impl Events {
+    pub(super) fn from_keys(keys: &Keys) -> Result<Events, InvalidChart> {
+        let source = Source::from_keys(keys)?;
+        Ok(Events { source, filter: keys.filter("filter", source.table())? })
+    }
+
+    /// The table and its `where`, for the rows from `start` until `:to`.
+    pub(super) fn since(&self, start: &str) -> String {
+        let within = match self.source {
+            Source::Counters => format!("timestamp > {start} and timestamp <= :to and kind in ('counter', 'timer')"),
+            _ => format!("timestamp >= {start} and timestamp < :to"),
+        };
+        let search = if self.filter.is_all() { String::new() } else { format!(" and ({})", self.filter.to_sql()) };
+        format!("{}\n      where {within}{search}", self.source.table().name())
+    }
+
+    /// The start of a row's bucket, given the SQL for its length.
+    pub(super) fn bucket(&self, length: &str) -> String {
+        let time = if self.source == Source::Counters { LAST_INSTANT } else { "timestamp" };
+        format!("calendar_bucket({length}, {time}, :time_zone)")
+    }
+
+    /// A title with the search after it.
+    pub(super) fn titled(&self, title: &str) -> String {
+        if self.filter.is_all() { title.to_owned() } else { format!("{title}: {}", self.filter) }
+    }
+}
+
+pub(super) fn interval(seconds: i64) -> String {
+    format!("interval '{seconds} seconds'")
+}
+
+/// The search for the rows that match all of these. Empty ones match every row.
+pub fn all_of(searches: impl IntoIterator<Item = String>) -> String {
+    let searches = Vec::from_iter(searches.into_iter().filter(|search| !search.is_empty()));
+    if let [one] = searches.as_slice() {
+        return one.clone();
+    }
+    let has_or = |search: &str| search.split([' ', '(', ')']).any(|word| word.eq_ignore_ascii_case("or"));
+    Vec::from_iter(searches.into_iter().map(|search| if has_or(&search) { format!("({search})") } else { search }))
+        .join(" ")
+}
+
+/// The column, operator and value of a filter that is one comparison of text.
+pub(super) fn single_term(filter: &Filter) -> Option<(String, &'static str, String)> {
+    let text = filter.to_string();
+    let (column, rest) = text.split_at(text.find(['=', '!', '~'])?);
+    let operator = ["!=", "!~", "=", "~"].into_iter().find(|operator| rest.starts_with(operator))?;
+    let value = &rest[operator.len()..];
+    let value = value.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(value).replace("\\\"", "\"");
+    let is_single = !column.contains([' ', '(', '<', '>']) && term(column, operator, &value) == text;
+    is_single.then(|| (column.to_owned(), operator, value))
+}
+
+/// The start of a select list that labels an alert with its search's service, so that the service's page shows it.
+pub(super) fn service_label(filter: &Filter) -> String {
+    let parts = filter.parts();
+    let service = parts.iter().filter_map(single_term).find(|(column, sign, _)| column == "service" && *sign == "=");
+    service.map(|(.., name)| format!("{} as service, ", string(&name))).unwrap_or_default()
+}

@@ -1,0 +1,117 @@
+//! A column or field that a chart measures or groups by, named as in a search box.
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_read::filter::{self, term, typed};
+use metlog_read::service::OF_MESSAGE;
+
+/// A column or a field.
+#[derive(Debug, Clone)]
+pub struct Field {
+    /// As it was typed.
+    pub name: String,
+    place: Place,
+}
+
+#[derive(Debug, Clone)]
+enum Place {
+    /// A column of text, with its SQL.
+    Text(String),
+    /// A column of numbers or times.
+    Number,
+    /// A span's duration in ms.
+    Duration,
+    /// The items of a list, with its SQL. A row counts once for each.
+    Items(&'static str),
+    /// The first of these that a row has, each a map and a key such as `fields.user`.
+    Entries(Vec<String>),
+}
+
+impl Field {
+    /// A name that is no column's is taken for a field's.
+    pub fn new(table: Table, name: &str) -> Field {
+        let name = name.trim();
+        let columns = filter::names(table);
+        let is_number = table.schema().field_with_name(name).is_ok_and(|column| column.data_type().is_primitive());
+        let entry = name.split_once('.').filter(|(map, _)| columns.contains(&format!("{map}.<key>")));
+        let place = match (name, entry) {
+            (_, Some((map, key))) => Place::Entries(vec![format!("{map}.{}", unquoted(key))]),
+            ("duration", _) if table == Table::Spans => Place::Duration,
+            _ if columns.iter().all(|column| column != name) => Place::Entries(typed::fields_named(table, name, &[])),
+            ("token", _) => Place::Items("array_distinct(tokens)"),
+            ("service", _) if table == Table::Metrics => Place::Items("services_of(name, tags)"),
+            ("service", _) if table == Table::Messages => Place::Text(OF_MESSAGE.to_owned()),
+            ("pattern", _) => Place::Text("log_pattern(payload)".to_owned()),
+            ("exception", _) => Place::Text("exception_of(payload, fields)".to_owned()),
+            _ if is_number => Place::Number,
+            _ => Place::Text(name.to_owned()),
+        };
+        Field { name: name.to_owned(), place }
+    }
+
+    /// True if a row can have several values.
+    pub fn is_list(&self) -> bool {
+        matches!(self.place, Place::Items(_))
+    }
+
+    /// The unit that its name tells; may be empty.
+    pub(super) fn unit(&self) -> &'static str {
+        match self.name.rsplit(['_', '.']).next() {
+            _ if matches!(self.place, Place::Duration) => "ms",
+            Some("ms") => "ms",
+            Some("nanos") => "ns",
+            Some("seconds") => "s",
+            Some("bytes") => "bytes",
+            _ => "",
+        }
+    }
+
+    /// The SQL for its value, in a select list.
+    pub(super) fn value(&self) -> String {
+        match &self.place {
+            Place::Text(sql) => sql.clone(),
+            Place::Number => self.name.clone(),
+            Place::Duration => "duration_nanos / 1e6".to_owned(),
+            Place::Items(list) => format!("unnest({list})"),
+            Place::Entries(entries) => {
+                let each = entries.iter().filter_map(|entry| entry.split_once('.'));
+                let each = Vec::from_iter(each.map(|(map, key)| format!("{map}[{}]", string(key)))).join(", ");
+                if entries.len() == 1 { each } else { format!("coalesce({each})") }
+            }
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        match self.place {
+            Place::Number | Place::Duration => format!("cast({} as varchar)", self.value()),
+            _ => self.value(),
+        }
+    }
+
+    /// Null for a value that is no number.
+    pub(super) fn number(&self) -> String {
+        format!("try_cast({} as double)", self.value())
+    }
+
+    /// The search for the rows that have this value, or none at all.
+    pub fn search(&self, value: Option<&str>) -> String {
+        let lacks = |name: &String| term(name, "!~", "");
+        match (&self.place, value) {
+            (Place::Entries(entries), None) => Vec::from_iter(entries.iter().map(lacks)).join(" "),
+            (Place::Entries(entries), Some(value)) => {
+                let is_first = |at: usize| entries[..at].iter().map(lacks).chain([term(&entries[at], "=", value)]);
+                Vec::from_iter((0..entries.len()).map(|at| Vec::from_iter(is_first(at)).join(" "))).join(" or ")
+            }
+            (Place::Duration, Some(ms)) => format!("duration_nanos={:.0}", 1e6 * ms.parse::<f64>().unwrap_or_default()),
+            (Place::Duration, None) => "not duration_nanos>=0".to_owned(),
+            (Place::Number, None) => format!("not ({0}>=0 or {0}<0)", self.name),
+            (_, Some(value)) => term(&self.name, "=", value),
+            (_, None) => lacks(&self.name),
+        }
+    }
+}
+
+/// Completion puts an unusual key in quotes.
+fn unquoted(key: &str) -> String {
+    let inner = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    inner.map_or_else(|| key.to_owned(), |inner| inner.replace("\\\"", "\""))
+}

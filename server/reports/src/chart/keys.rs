@@ -1,0 +1,165 @@
+//! A chart as text: the keys and values in an address, a form or a file.
+use metlog_model::duration::millis;
+use metlog_model::table::Table;
+use metlog_read::filter::Filter;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use toml::Value;
+
+const SECONDS_MAX: i64 = 366 * 86_400;
+
+/// What is wrong with one key.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{key}: {message}")]
+pub struct InvalidChart {
+    /// Its name.
+    pub key: String,
+    /// The message for the user.
+    pub message: String,
+    /// True if it has yet to be filled in.
+    pub is_missing: bool,
+}
+
+impl InvalidChart {
+    pub(super) fn new(key: &str, message: impl Display) -> InvalidChart {
+        InvalidChart { key: key.to_owned(), message: message.to_string(), is_missing: false }
+    }
+
+    pub(super) fn missing(key: &str, what: &str) -> InvalidChart {
+        InvalidChart { is_missing: true, ..InvalidChart::new(key, format!("enter {what}")) }
+    }
+}
+
+/// The key of a form's field. Further values of `step` are in `step.2`, `step.3` and so on.
+fn without_number(name: &str) -> &str {
+    name.rsplit_once('.').filter(|(_, number)| number.parse::<u8>().is_ok()).map_or(name, |(key, _)| key)
+}
+
+/// True for the name of a form's field that holds a search.
+pub fn is_search(name: &str) -> bool {
+    ["filter", "find", "part", "whole", "step", "first", "again"].contains(&without_number(name))
+}
+
+/// The values of each key, none of them blank.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Keys(BTreeMap<String, Vec<String>>);
+
+impl Keys {
+    /// Keys with these values. A key may be repeated.
+    pub fn new<'p>(pairs: impl IntoIterator<Item = (&'p str, &'p str)>) -> Keys {
+        let mut keys = Keys::default();
+        for (name, value) in pairs.into_iter().filter(|(_, value)| !value.trim().is_empty()) {
+            keys.0.entry(without_number(name).to_owned()).or_default().push(value.to_owned());
+        }
+        keys
+    }
+
+    /// Those fields of a form or an address whose names have this prefix.
+    pub fn from_fields(fields: &[(String, String)], prefix: &str) -> Keys {
+        Keys::new(fields.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?, value.as_str()))))
+    }
+
+    pub(super) fn from_table(table: &toml::Table) -> Keys {
+        let mut fields = Vec::new();
+        for (key, value) in table {
+            for item in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+                fields.push((key.clone(), item.as_str().map_or_else(|| item.to_string(), str::to_owned)));
+            }
+        }
+        Keys::from_fields(&fields, "")
+    }
+
+    /// The name of the form's field for one of a key's values, counted from 0.
+    pub fn field_name(prefix: &str, key: &str, at: usize) -> String {
+        if at == 0 { format!("{prefix}{key}") } else { format!("{prefix}{key}.{}", at + 1) }
+    }
+
+    /// The reverse of [`Keys::from_fields`].
+    pub fn to_fields(&self, prefix: &str) -> Vec<(String, String)> {
+        let each = self.0.iter().flat_map(|(key, values)| {
+            values.iter().enumerate().map(move |(at, value)| (Keys::field_name(prefix, key, at), value.clone()))
+        });
+        each.collect()
+    }
+
+    /// The reverse of [`Keys::new`].
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().flat_map(|(key, values)| values.iter().map(move |value| (key.as_str(), value.as_str())))
+    }
+
+    /// As a report's file has them.
+    pub fn to_table(&self) -> toml::Table {
+        let value = |values: &[String]| match values {
+            [one] => Value::from(one.as_str()),
+            several => Value::from(several.to_vec()),
+        };
+        self.0.iter().map(|(key, values)| (key.clone(), value(values))).collect()
+    }
+
+    /// The same with one value for a key, or without the key if the value is empty.
+    #[must_use]
+    pub fn with(mut self, key: &str, value: &str) -> Keys {
+        self.0.remove(key);
+        self.0.extend(Keys::new([(key, value)]).0);
+        self
+    }
+
+    /// Only these keys.
+    #[must_use]
+    pub fn only(&self, wanted: &[&str]) -> Keys {
+        let mut keys = self.clone();
+        keys.0.retain(|key, _| wanted.contains(&key.as_str()));
+        keys
+    }
+
+    /// All values of a key.
+    pub fn all(&self, key: &str) -> &[String] {
+        self.0.get(key).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Its first value.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.all(key).first().map(String::as_str)
+    }
+
+    /// The name of the chart's kind.
+    pub fn kind(&self) -> &str {
+        self.get("kind").unwrap_or("measure")
+    }
+
+    pub(super) fn required(&self, key: &str, what: &str) -> Result<&str, InvalidChart> {
+        self.get(key).ok_or_else(|| InvalidChart::missing(key, what))
+    }
+
+    pub(super) fn at_most(&self, key: &str, count: usize) -> Result<&[String], InvalidChart> {
+        let values = Some(self.all(key)).filter(|values| values.len() <= count);
+        values.ok_or_else(|| InvalidChart::new(key, format!("takes at most {count} values")))
+    }
+
+    /// What its value stands for. The first choice is the default.
+    pub(super) fn one_of<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<T, InvalidChart> {
+        let found = choices.iter().find(|(name, _)| self.get(key).is_none_or(|given| given == *name));
+        let names = || Vec::from_iter(choices.iter().map(|(name, _)| *name)).join(", ");
+        found.map(|(_, value)| *value).ok_or_else(|| InvalidChart::new(key, format!("must be one of {}", names())))
+    }
+
+    pub(super) fn is_set(&self, key: &str) -> Result<bool, InvalidChart> {
+        self.one_of(key, &[("false", false), ("true", true)])
+    }
+
+    /// A duration such as `1d`, or a number of seconds.
+    ///
+    /// # Errors
+    /// If it is neither, or out of bounds.
+    pub fn seconds(&self, key: &str) -> Result<Option<i64>, InvalidChart> {
+        let Some(text) = self.get(key).map(str::trim) else { return Ok(None) };
+        match text.parse::<i64>().ok().or_else(|| Some(millis(text)? / 1_000)) {
+            Some(seconds @ 1..=SECONDS_MAX) => Ok(Some(seconds)),
+            _ => Err(InvalidChart::new(key, format!("must be a duration from 1s to 366d, such as 30m, not `{text}`"))),
+        }
+    }
+
+    pub(super) fn filter(&self, key: &str, table: Table) -> Result<Filter, InvalidChart> {
+        Filter::parse(table, self.get(key).unwrap_or_default()).map_err(|error| InvalidChart::new(key, error))
+    }
+}

@@ -1,0 +1,56 @@
+//! The newest messages of a search, with chosen columns.
+use super::events::{Events, Source};
+use super::field::Field;
+use super::keys::{InvalidChart, Keys};
+use metlog_model::sql::identifier;
+use metlog_model::table::Table;
+
+pub(super) const KEYS: &[&str] = &["filter", "columns"];
+/// The rows of a report or a panel.
+pub(super) const ROWS_SHOWN: u64 = 100;
+
+/// The kind `list`.
+#[derive(Debug, Clone)]
+pub struct List {
+    events: Events,
+    /// Each once, and the time first.
+    columns: Vec<String>,
+}
+
+impl List {
+    /// Reads `filter`, and `columns` as the address of Logs has it.
+    ///
+    /// # Errors
+    /// If the filter is invalid.
+    pub fn from_keys(keys: &Keys) -> Result<List, InvalidChart> {
+        let chosen = keys.all("columns").join(",");
+        let chosen = if chosen.is_empty() { "severity,service,payload,details" } else { &chosen };
+        let mut columns = vec!["timestamp".to_owned()];
+        for name in chosen.split(',').map(str::trim) {
+            // On the page, the details are a selection of the fields.
+            let name = if name == "details" { "fields" } else { name };
+            if !name.is_empty() && columns.iter().all(|known| known != name) {
+                columns.push(name.to_owned());
+            }
+        }
+        Ok(List { events: Events { source: Source::Logs, filter: keys.filter("filter", Table::Messages)? }, columns })
+    }
+
+    pub(super) fn title(&self) -> String {
+        self.events.titled("Newest messages")
+    }
+
+    /// The newest rows.
+    pub fn sql(&self, limit: u64) -> String {
+        let column = |name: &String| match Table::Messages.schema().index_of(name) {
+            Ok(_) => name.clone(),
+            Err(_) => format!("{} as {}", Field::new(Table::Messages, name).value(), identifier(name)),
+        };
+        let columns = Vec::from_iter(self.columns.iter().map(column)).join(", ");
+        format!("select {columns}\nfrom {}\norder by timestamp desc\nlimit {limit}", self.events.since(":from"))
+    }
+
+    pub(super) fn alert_sql(&self) -> String {
+        format!("select count(*) as messages\nfrom {}", self.events.since(":from"))
+    }
+}

@@ -1,0 +1,200 @@
+//! Statistics of the metrics of statsd and OTLP, which are rows of the table `metrics`.
+use super::events::{LAST_INSTANT, SEEN_SINCE, interval, service_label};
+use super::keys::{InvalidChart, Keys};
+use super::statistic::Statistic;
+use crate::calendar::{Calendar, DAY_SECONDS};
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_read::filter::Filter;
+
+pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "gaps", "milliseconds"];
+/// Maximum rows read per chart, at one row per series and bucket.
+pub const ROWS_MAX: usize = 100_000;
+/// The shortest automatic bucket, in seconds: the default length of a statsd window.
+pub const EVERY_MIN: i64 = 10;
+/// The windows that end in the time range.
+const WITHIN: &str = "timestamp > :from and timestamp <= :to";
+/// What tells one series from another.
+const SERIES: &str = "name, hostname, array_to_string(map_keys(tags), ','), array_to_string(map_values(tags), ',')";
+
+/// What tells the lines of one name apart.
+#[derive(Debug, Clone)]
+pub(super) enum By {
+    Nothing,
+    Host,
+    Tag(String),
+}
+
+impl By {
+    pub(super) fn from_keys(keys: &Keys) -> By {
+        match keys.get("by") {
+            None => By::Nothing,
+            Some("host") => By::Host,
+            Some(tag) => By::Tag(tag.strip_prefix("tag:").unwrap_or(tag).to_owned()),
+        }
+    }
+}
+
+/// The kind `metric`: some names of one type.
+#[derive(Debug, Clone)]
+pub struct Metric {
+    /// The key `type`, which is the table's column `kind`.
+    pub kind: String,
+    names: Vec<String>,
+    /// At least one.
+    pub statistics: Vec<Statistic>,
+    filter: Filter,
+    by: By,
+    /// The seconds of a bucket, unless they follow the time range.
+    pub every: Option<i64>,
+    /// True if a bucket without a value is 0.
+    pub is_filled: bool,
+    /// True if a timer's values are converted from its own unit.
+    pub is_in_ms: bool,
+}
+
+impl Metric {
+    pub(super) fn from_keys(keys: &Keys) -> Result<Metric, InvalidChart> {
+        keys.required("name", "the name of a metric")?;
+        let kind = keys.required("type", "the metric's type: counter, gauge, timer or set")?;
+        let chosen = Statistic::from_keys(keys)?;
+        Ok(Metric {
+            kind: kind.to_owned(),
+            names: keys.all("name").to_vec(),
+            statistics: if chosen.is_empty() { Statistic::usual(kind) } else { chosen },
+            filter: keys.filter("find", Table::Metrics)?,
+            by: By::from_keys(keys),
+            every: keys.seconds("every")?,
+            is_filled: keys.one_of("gaps", &[("gap", false), ("zero", true)])?,
+            is_in_ms: keys.is_set("milliseconds")?,
+        })
+    }
+
+    /// The names of its statistics, which are also those of their columns.
+    pub fn columns(&self) -> Vec<String> {
+        self.statistics.iter().map(Statistic::name).collect()
+    }
+
+    /// What it shows, in words.
+    pub fn title(&self) -> String {
+        format!("{}: {}", self.names.join(", "), self.columns().join(", "))
+    }
+
+    /// True if a value depends on the length of its bucket.
+    pub fn is_per_interval(&self) -> bool {
+        self.kind != "gauge" && self.statistics.iter().any(|it| matches!(it, Statistic::Count | Statistic::Sum))
+    }
+
+    /// True if it adds up gauges, which it does by the mean of each series.
+    pub fn sums_gauges(&self) -> bool {
+        self.kind == "gauge" && self.statistics.contains(&Statistic::Sum)
+    }
+
+    fn line_name(&self) -> String {
+        match &self.by {
+            By::Nothing => "name".to_owned(),
+            By::Host => "concat(name, ' ', hostname)".to_owned(),
+            By::Tag(tag) => format!("concat(name, ' ', coalesce(tags[{}], '(none)'))", string(tag)),
+        }
+    }
+
+    fn name_list(&self) -> String {
+        Vec::from_iter(self.names.iter().map(|name| string(name))).join(", ")
+    }
+
+    /// The condition for its rows at any time, or for those of one line.
+    pub fn condition(&self, line: Option<&str>) -> String {
+        let mut all = vec![format!("kind = {} and name in ({})", string(&self.kind), self.name_list())];
+        all.extend((!self.filter.is_all()).then(|| format!("({})", self.filter.to_sql())));
+        all.extend(line.map(|line| format!("{} = {}", self.line_name(), string(line))));
+        all.join(" and ")
+    }
+
+    /// A column for each statistic. A rate is divided by `seconds`, or is still a count without that.
+    fn values(&self, seconds: Option<&str>) -> String {
+        let value = |statistic: &Statistic| match (statistic, seconds) {
+            (Statistic::Rate, Some(seconds)) => format!("{} / {seconds}", statistic.sql()),
+            (Statistic::Rate | Statistic::Count, _) => statistic.sql(),
+            (Statistic::Sum, _) if self.sums_gauges() => "sum(share)".to_owned(),
+            _ if self.is_in_ms => format!("{} * max(unit_ms(tags['unit']))", statistic.sql()),
+            _ => statistic.sql(),
+        };
+        Vec::from_iter(self.statistics.iter().map(|it| format!("{} as \"{}\"", value(it), it.name()))).join(", ")
+    }
+
+    /// A row of `values` for each line, and for each bucket if there is the SQL for its start.
+    fn select(&self, within: &str, bucket: Option<&str>, values: &str) -> String {
+        let mut rows = format!("metrics\n  where {within} and {}", self.condition(None));
+        if self.sums_gauges() {
+            let alike = bucket.map_or_else(|| SERIES.to_owned(), |bucket| format!("{SERIES}, {bucket}"));
+            rows = format!("(select *, value / count(value) over (partition by {alike}) as share from {rows})");
+        }
+        let time = bucket.map(|bucket| format!("{bucket} as time,\n         ")).unwrap_or_default();
+        let groups = if bucket.is_some() { "1, 2" } else { "1" };
+        format!("select {time}{} as series,\n         {values}\n  from {rows}\n  group by {groups}", self.line_name())
+    }
+
+    /// For a page, which makes rates of the counts. `within` is its condition on time. Without buckets it has a row for
+    /// each line, since neither a mean nor a percentile of the range follows from those of its buckets.
+    pub fn page_sql(&self, within: &str, buckets: Option<(Calendar, i64)>) -> String {
+        let bucket = buckets.map(|(calendar, seconds)| calendar.bucket_sql(seconds, LAST_INSTANT));
+        let values = format!("{}, max(window_seconds) as window_seconds", self.values(None));
+        format!("{} order by 1 limit {ROWS_MAX}", self.select(within, bucket.as_deref(), &values))
+    }
+
+    /// Up to two units of its timers. One is in ms unless its tag `unit` names another, as OpenTelemetry's do.
+    pub fn units_sql(&self, within: &str) -> String {
+        let unit = "coalesce(nullif(tags['unit'], ''), 'ms')";
+        format!("select distinct {unit} as unit from metrics where {within} and {} limit 2", self.condition(None))
+    }
+
+    pub(super) fn sql(&self) -> String {
+        let length = self.every.map_or_else(|| format!("greatest(:bucket, {})", interval(EVERY_MIN)), interval);
+        let start = format!("calendar_bucket({length}, {LAST_INSTANT}, :time_zone)");
+        let seconds = match self.every {
+            // Days differ in length when the clocks change.
+            Some(every) if every % DAY_SECONDS == 0 => {
+                let next = format!("calendar_bucket({length}, {start} + {length} + interval '2 hours', :time_zone)");
+                format!("max(to_unixtime({next}) - to_unixtime({start}))")
+            }
+            _ => format!("date_part('epoch', {length})"),
+        };
+        // Totals of the incomplete buckets at both ends are too low, and a file cannot mark them.
+        let complete = match self.kind != "gauge" && self.statistics.iter().any(Statistic::is_total) {
+            true => format!("\nwhere time >= :from and time < calendar_bucket({length}, :to, :time_zone)"),
+            false => String::new(),
+        };
+        let all = self.select(WITHIN, Some(&start), &self.values(Some(&seconds)));
+        format!("select * from (\n  {all}){complete}\norder by 1, 2")
+    }
+
+    /// A line that has counted nothing is 0.
+    pub(super) fn alert_sql(&self) -> String {
+        let service = service_label(&self.filter);
+        let measured = self.select(WITHIN, None, &self.values(Some("(to_unixtime(:to) - to_unixtime(:from))")));
+        let is_zero_if_idle =
+            |statistic: &Statistic| self.kind == "set" || (self.kind != "gauge" && statistic.is_total());
+        if !self.statistics.iter().any(is_zero_if_idle) {
+            return format!("select {service}* from ({measured})");
+        }
+        let expected = match self.by {
+            By::Nothing => format!("select unnest([{}]) as series", self.name_list()),
+            _ => format!(
+                "select {} as series from metrics\n  \
+                 where timestamp > {SEEN_SINCE} and timestamp <= :to and {}\n  group by 1",
+                self.line_name(),
+                self.condition(None)
+            ),
+        };
+        let columns = self.statistics.iter().map(|statistic| match is_zero_if_idle(statistic) {
+            true => format!("coalesce(\"{0}\", 0) as \"{0}\"", statistic.name()),
+            false => format!("\"{}\"", statistic.name()),
+        });
+        format!(
+            "with measured as (\n  {measured}),\nexpected as (\n  {expected})\n\
+             select {service}expected.series, {}\n\
+             from expected left join measured on expected.series = measured.series",
+            columns.collect::<Vec<_>>().join(", ")
+        )
+    }
+}

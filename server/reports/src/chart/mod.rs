@@ -1,0 +1,161 @@
+//! The description of a chart, and the one place where it becomes SQL or PromQL.
+//!
+//! An address, a form and a report's `[query]` all hold the same [`Keys`]. They are read into a [`Kind`], each of which
+//! has a file here. Nothing stores the query, so a saved chart opens in the controls that made it.
+//!
+//! **Invariant.** What a user typed reaches a query only as a literal or a quoted name.
+mod events;
+mod field;
+mod funnel;
+mod grouped;
+mod keys;
+mod list;
+mod measure;
+mod metric;
+mod retention;
+mod scraped;
+mod statistic;
+
+pub use events::{Events, Source, all_of};
+pub use field::Field;
+pub use funnel::{Funnel, STEPS_MAX};
+pub use grouped::{Group, Grouped, Show};
+pub use keys::{InvalidChart, Keys, is_search};
+pub use list::List;
+pub use measure::{MEASURES, Measure};
+pub use metric::{EVERY_MIN, Metric, ROWS_MAX};
+pub use retention::Retention;
+pub use scraped::{Scraped, scraped_names};
+pub use statistic::Statistic;
+
+use crate::statement::{Language, Statement};
+
+/// The table of a report's file that holds a description.
+pub const TABLE: &str = "query";
+
+/// What a chart shows.
+#[derive(Debug, Clone)]
+pub enum Kind {
+    /// A measure or a ratio, by up to two fields.
+    Grouped(Box<Grouped>),
+    /// How many users took each of several steps.
+    Funnel(Box<Funnel>),
+    /// How many users came back.
+    Retention(Box<Retention>),
+    /// The newest messages.
+    List(Box<List>),
+    /// Metrics of statsd or OTLP.
+    Metric(Box<Metric>),
+    /// A metric that was scraped, or sent by remote write.
+    Scraped(Box<Scraped>),
+}
+
+/// A valid description.
+#[derive(Debug, Clone)]
+pub struct Description {
+    /// As it is saved: only the keys that its kind has.
+    pub keys: Keys,
+    /// What they mean.
+    pub kind: Kind,
+}
+
+impl PartialEq for Description {
+    fn eq(&self, other: &Description) -> bool {
+        self.keys == other.keys
+    }
+}
+
+impl Description {
+    /// Reads the keys of its kind, and ignores the others, since an address has more.
+    ///
+    /// # Errors
+    /// The first key that is wrong or missing.
+    pub fn from_keys(keys: &Keys) -> Result<Description, InvalidChart> {
+        let (kind, known) = match keys.kind() {
+            "measure" | "ratio" => (Kind::Grouped(Grouped::from_keys(keys)?.into()), grouped::KEYS),
+            "funnel" => (Kind::Funnel(Funnel::from_keys(keys)?.into()), funnel::KEYS),
+            "retention" => (Kind::Retention(Retention::from_keys(keys)?.into()), retention::KEYS),
+            "list" => (Kind::List(List::from_keys(keys)?.into()), list::KEYS),
+            "metric" => (Kind::Metric(Metric::from_keys(keys)?.into()), metric::KEYS),
+            "scraped" => (Kind::Scraped(Scraped::from_keys(keys)?.into()), scraped::KEYS),
+            _ => {
+                let message = "must be measure, ratio, funnel, retention, list, metric or scraped";
+                return Err(InvalidChart::new("kind", message));
+            }
+        };
+        Ok(Description { keys: keys.only(known).with("kind", keys.kind()), kind })
+    }
+
+    /// The description in a report's file, if it has one.
+    ///
+    /// # Errors
+    /// The first key that is wrong, missing or unknown.
+    pub fn from_report(report: &toml::Table) -> Result<Option<Description>, InvalidChart> {
+        let Some(table) = report.get(TABLE) else { return Ok(None) };
+        if let Some(key) = ["sql", "promql"].into_iter().find(|key| report.contains_key(*key)) {
+            return Err(InvalidChart::new(key, "a report has either this or `[query]`"));
+        }
+        let table = table.as_table().ok_or_else(|| InvalidChart::new(TABLE, "must be a table: `[query]`"))?;
+        let in_table = |error: InvalidChart| InvalidChart { key: format!("{TABLE}.{}", error.key), ..error };
+        let keys = Keys::from_table(table);
+        let description = Description::from_keys(&keys).map_err(in_table)?;
+        match table.keys().find(|key| keys.get(key).is_some() && description.keys.get(key).is_none()) {
+            Some(key) => Err(in_table(InvalidChart::new(key, format!("is no key of the kind `{}`", keys.kind())))),
+            None => Ok(Some(description)),
+        }
+    }
+
+    /// What it shows, in words.
+    pub fn title(&self) -> String {
+        match &self.kind {
+            Kind::Grouped(grouped) => grouped.title(),
+            Kind::Funnel(funnel) => funnel.title(),
+            Kind::Retention(retention) => retention.title(),
+            Kind::List(list) => list.title(),
+            Kind::Metric(metric) => metric.title(),
+            Kind::Scraped(scraped) => scraped.title(),
+        }
+    }
+
+    /// The query for its numbers, with the time range as parameters. It has every group, and no "other".
+    pub fn statement(&self) -> Statement {
+        let (language, text) = match &self.kind {
+            Kind::Grouped(grouped) => (Language::Sql, grouped.sql()),
+            Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
+            Kind::Retention(retention) => (Language::Sql, retention.sql()),
+            Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
+            Kind::Metric(metric) => (Language::Sql, metric.sql()),
+            Kind::Scraped(scraped) => (Language::Promql, scraped.promql()),
+        };
+        Statement { language, text }
+    }
+
+    /// The query of an alert: a row for each group, over the alert's whole window. Groups that have fallen silent are
+    /// costly to find, so they need only be there if `is_zero_a_breach`.
+    ///
+    /// # Errors
+    /// If its kind has no value to compare.
+    pub fn alert_statement(&self, is_zero_a_breach: bool) -> Result<Statement, InvalidChart> {
+        let (language, text) = match &self.kind {
+            Kind::Grouped(grouped) => (Language::Sql, grouped.alert_sql(is_zero_a_breach)),
+            Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
+            Kind::Retention(_) => return Err(InvalidChart::new("alert", "retention has no single value to compare")),
+            Kind::List(list) => (Language::Sql, list.alert_sql()),
+            Kind::Metric(metric) => (Language::Sql, metric.alert_sql()),
+            Kind::Scraped(scraped) => (Language::Promql, scraped.alert_promql(is_zero_a_breach)),
+        };
+        Ok(Statement { language, text })
+    }
+
+    /// The seconds that a new alert should look back, if the chart says so. Whoever chose to see counts per hour means
+    /// a threshold per hour.
+    pub fn alert_window(&self) -> Option<i64> {
+        let seconds = match &self.kind {
+            Kind::Grouped(grouped) => grouped.every.filter(|_| grouped.show == Show::Time),
+            Kind::Funnel(funnel) => Some(funnel.within),
+            Kind::Metric(metric) => metric.every.filter(|_| metric.is_per_interval()),
+            Kind::Retention(_) | Kind::List(_) | Kind::Scraped(_) => None,
+        };
+        seconds.map(|seconds| seconds.max(60))
+    }
+}

@@ -1,0 +1,248 @@
+//! A metric that was scraped or sent by remote write. Its counters are running totals, so it becomes PromQL.
+use super::events::single_term;
+use super::keys::{InvalidChart, Keys};
+use super::metric::By;
+use super::statistic::Statistic;
+use crate::number::span;
+use crate::parameter::Value;
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_read::filter::Filter;
+use regex::Regex;
+use std::sync::LazyLock;
+
+pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "per"];
+/// The seconds over which a counter's increase is taken, unless an interval is chosen.
+const INCREASE_SECONDS: i64 = 300;
+
+/// A text in quotes, or the column of a comparison.
+static COLUMN: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*"|([\w.]*)[=!~<>]+"#).expect("a constant pattern is valid"));
+
+/// A condition on a label.
+#[derive(Debug, Clone)]
+struct Matcher {
+    label: String,
+    /// As a filter has it, and SQL.
+    operator: &'static str,
+    value: String,
+}
+
+impl Matcher {
+    fn from_filter(filter: &Filter) -> Option<Matcher> {
+        let (column, operator, value) = single_term(filter)?;
+        let label = match column.as_str() {
+            "service" => "job",
+            "hostname" => "instance",
+            other => other.strip_prefix("tags.")?,
+        };
+        Some(Matcher { label: label.to_owned(), operator, value })
+    }
+
+    fn sql(&self) -> String {
+        format!("coalesce(json_get_str(labels, {}), '') {} {}", string(&self.label), self.operator, string(&self.value))
+    }
+
+    fn promql(&self) -> String {
+        // A filter's pattern matches any part of a value, and PromQL's the whole.
+        let value = if self.operator.ends_with('~') { format!(".*(?:{}).*", self.value) } else { self.value.clone() };
+        format!("{}{}{}", label(&self.label), if self.operator == "~" { "=~" } else { self.operator }, text(&value))
+    }
+}
+
+fn text(value: &str) -> String {
+    Value::Text(value.to_owned()).promql(false)
+}
+
+fn label(name: &str) -> String {
+    let is_plain = name.starts_with(char::is_alphabetic) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if is_plain { name.to_owned() } else { text(name) }
+}
+
+/// The parts of a search of Metrics that choose names, and those that choose among a name's series.
+fn split(filter: &Filter) -> Result<(Filter, Vec<Matcher>), InvalidChart> {
+    let mut of_names = Filter::all(Table::Metrics);
+    let mut matchers = Vec::new();
+    for part in filter.parts() {
+        let written = part.to_string();
+        let mut columns = COLUMN.captures_iter(&written).filter_map(|found| found.get(1));
+        if columns.all(|column| ["name", "text", "kind"].contains(&column.as_str())) {
+            of_names = of_names.and(part);
+        } else {
+            let message = format!("scraped metrics take conditions such as tags.mode~\"idle|user\", not `{written}`");
+            matchers.push(Matcher::from_filter(&part).ok_or_else(|| InvalidChart::new("find", message))?);
+        }
+    }
+    Ok((of_names, matchers))
+}
+
+/// The SQL for the `name` and `kind` of the scraped metrics in the time range that match a search. A name's ending
+/// tells its kind, unless the reader `sees_metadata` and that does.
+///
+/// # Errors
+/// If the search means nothing for such metrics.
+pub fn scraped_names(filter: &Filter, sees_metadata: bool) -> Result<String, InvalidChart> {
+    let (of_names, matchers) = split(filter)?;
+    let labelled = String::from_iter(matchers.iter().map(|matcher| format!(" and {}", matcher.sql())));
+    let declared = match sees_metadata {
+        true => {
+            "select name as family, min(type) as type from sample_metadata \
+             where timestamp >= :from - interval '2 hours' and type in ('counter', 'gauge') group by 1"
+        }
+        false => "select '' as family, 'gauge' as type",
+    };
+    Ok(format!(
+        "select * from (select name, coalesce(type, case when ends_with(name, '_bucket') then 'histogram' \
+           when name ~ '_(total|count|sum)$' then 'counter' else 'gauge' end) as kind \
+         from (select name from sample_series where timestamp >= :from and timestamp < :to{labelled} group by 1) \
+         left join ({declared}) on name = family) where ({})",
+        of_names.to_sql()
+    ))
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Type {
+    Gauge,
+    Counter,
+    Histogram,
+}
+
+/// The kind `scraped`: one statistic of one name.
+#[derive(Debug, Clone)]
+pub struct Scraped {
+    kind: Type,
+    name: String,
+    /// The metric that it is shown as a percentage of.
+    per: Option<String>,
+    statistic: Statistic,
+    matchers: Vec<Matcher>,
+    /// The label that tells its lines apart.
+    pub by: Option<String>,
+    increase_seconds: i64,
+}
+
+impl Scraped {
+    pub(super) fn from_keys(keys: &Keys) -> Result<Scraped, InvalidChart> {
+        let types = [("gauge", Type::Gauge), ("counter", Type::Counter), ("histogram", Type::Histogram)];
+        let kind = keys.one_of("type", &types)?;
+        keys.at_most("name", 1)?;
+        keys.at_most("stat", 1)?;
+        let statistic = match (Statistic::from_keys(keys)?.pop(), kind) {
+            (Some(Statistic::Min | Statistic::Max | Statistic::Deviation | Statistic::Last), Type::Histogram) => {
+                return Err(InvalidChart::new("stat", "a histogram has only a rate, count, sum, mean and percentiles"));
+            }
+            (Some(chosen), _) => chosen,
+            (None, Type::Gauge) => Statistic::Mean,
+            (None, Type::Counter) => Statistic::Rate,
+            (None, Type::Histogram) => Statistic::Percentile("95".to_owned()),
+        };
+        let by = match By::from_keys(keys) {
+            By::Nothing => None,
+            By::Host => Some("instance".to_owned()),
+            By::Tag(label) => Some(label),
+        };
+        Ok(Scraped {
+            kind,
+            name: keys.required("name", "the name of a metric")?.to_owned(),
+            per: keys.get("per").map(str::to_owned),
+            statistic,
+            matchers: split(&keys.filter("find", Table::Metrics)?)?.1,
+            by,
+            increase_seconds: keys.seconds("every")?.unwrap_or(INCREASE_SECONDS),
+        })
+    }
+
+    /// What it shows, in words.
+    pub fn title(&self) -> String {
+        let statistic = self.statistic.name();
+        let what = match (self.kind, &self.statistic) {
+            (_, Statistic::Last) => "sum of the last values".to_owned(),
+            (Type::Gauge, Statistic::Count) => "number of series".to_owned(),
+            (Type::Gauge, _) | (_, Statistic::Rate) => statistic,
+            (_, Statistic::Count | Statistic::Sum) => format!("{statistic} in {}", span(self.increase_seconds as f64)),
+            (Type::Counter, _) => format!("{statistic} of the rates"),
+            (Type::Histogram, _) => statistic,
+        };
+        let per = self.per.as_ref().map(|per| format!(" in % of {per}")).unwrap_or_default();
+        format!("{}: {what}{per}", self.name)
+    }
+
+    /// True unless its values are the samples themselves. PromQL extrapolates rates, and interpolates within buckets.
+    pub fn is_estimate(&self) -> bool {
+        self.statistic == Statistic::Rate || (self.kind != Type::Gauge && self.statistic != Statistic::Last)
+    }
+
+    /// May be empty.
+    pub fn unit(&self) -> &'static str {
+        match self.name.trim_end_matches("_bucket").rsplit('_').next() {
+            _ if self.per.is_some() => "%",
+            _ if self.statistic == Statistic::Rate => "/s",
+            _ if self.statistic == Statistic::Count => "",
+            Some("seconds") => "s",
+            Some("bytes") => "bytes",
+            _ => "",
+        }
+    }
+
+    fn selector(&self, name: &str) -> String {
+        let matchers = String::from_iter(self.matchers.iter().map(|matcher| format!(", {}", matcher.promql())));
+        format!("{{__name__={}{matchers}}}", text(name))
+    }
+
+    fn across(&self, function: &str, argument: &str) -> String {
+        match &self.by {
+            Some(by) => format!("{function} by ({}) ({argument})", label(by)),
+            None => format!("{function}({argument})"),
+        }
+    }
+
+    /// The statistic of one name, with rates over this window.
+    fn measured(&self, name: &str, window: &str) -> String {
+        let family = name.strip_suffix("_bucket").filter(|_| self.kind == Type::Histogram);
+        let series = |ending: &str| self.selector(&family.map_or(name.to_owned(), |it| format!("{it}{ending}")));
+        let rate = |ending: &str| format!("rate({}[{window}])", series(ending));
+        let increase = |ending: &str| format!("increase({}[{}s])", series(ending), self.increase_seconds);
+        let each = if self.kind == Type::Gauge { series("") } else { rate("") };
+        let q = self.statistic.percent().unwrap_or_default() / 100.0;
+        match (&self.statistic, self.kind) {
+            (Statistic::Rate, _) => self.across("sum", &rate("_count")),
+            (Statistic::Count, Type::Gauge) => self.across("count", &each),
+            (Statistic::Count, _) => self.across("sum", &increase("_count")),
+            (Statistic::Sum, Type::Gauge) | (Statistic::Last, _) => self.across("sum", &series("")),
+            (Statistic::Sum, _) => self.across("sum", &increase("_sum")),
+            (Statistic::Mean, Type::Histogram) => {
+                format!("{} / {}", self.across("sum", &rate("_sum")), self.across("sum", &rate("_count")))
+            }
+            (Statistic::Mean, _) => self.across("avg", &each),
+            (Statistic::Min, _) => self.across("min", &each),
+            (Statistic::Max, _) => self.across("max", &each),
+            (Statistic::Deviation, _) => self.across("stddev", &each),
+            (Statistic::Percentile(_), Type::Histogram) => {
+                let by = self.by.as_ref().map(|by| format!(", {}", label(by))).unwrap_or_default();
+                format!("histogram_quantile({q}, sum by (le{by}) ({}))", rate("_bucket"))
+            }
+            (Statistic::Percentile(_), _) => self.across("quantile", &format!("{q}, {each}")),
+        }
+    }
+
+    fn expression(&self, window: &str) -> String {
+        let part = self.measured(&self.name, window);
+        let Some(whole) = self.per.as_ref().map(|per| self.measured(per, window)) else { return part };
+        // A counter of failures often has no series until the first one.
+        format!("100 * ({part} or 0 * {whole}) / ({whole} != 0)")
+    }
+
+    pub(super) fn promql(&self) -> String {
+        self.expression("$__rate_interval")
+    }
+
+    /// A counter whose series have ended is 0.
+    pub(super) fn alert_promql(&self, is_zero_a_breach: bool) -> String {
+        let value = self.expression("$__range");
+        if !is_zero_a_breach || self.kind == Type::Gauge || self.per.is_some() || !self.statistic.is_total() {
+            return value;
+        }
+        let seen = self.across("group", &format!("last_over_time({}[1d])", self.selector(&self.name)));
+        if self.by.is_some() { format!("{value} or 0 * {seen}") } else { format!("{value} or vector(0)") }
+    }
+}

@@ -1,0 +1,86 @@
+//! The links of a described chart: to its controls, its rows and its query, and to the forms that save it.
+use super::{Forms, links_to, report_links};
+use crate::part::source::in_explore;
+use crate::request::RequestContext;
+use maud::{Markup, html};
+use metlog_read::filter::Filter;
+use metlog_reports::chart::{Description, Keys, Kind, Measure, Source};
+use metlog_reports::number::length;
+
+/// Precedes a description's keys in a report's form.
+pub(crate) const PREFIX: &str = "query.";
+/// A suggested title leaves room below the form's limit.
+const TITLE_MAX: usize = 150;
+
+type Fields = Vec<(String, String)>;
+
+pub(crate) fn borrowed(fields: &[(String, String)]) -> Vec<(&str, &str)> {
+    fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+}
+
+/// The URL of the page whose controls have these keys.
+pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
+    let path = match (keys.kind(), Source::from_keys(keys)) {
+        ("list", _) => "/messages",
+        ("metric" | "scraped", _) => "/series",
+        (_, Ok(Source::Spans)) => "/traces/chart",
+        (_, Ok(Source::Counters)) => "/series/chart",
+        _ => "/messages/chart",
+    };
+    request.link_with_range(path, &Vec::from_iter(keys.pairs().filter(|(key, _)| !["of", "type"].contains(key))))
+}
+
+/// The URL of the rows that match a search; `None` if that exceeds the limits of a filter.
+pub(crate) fn rows(request: &RequestContext, source: Source, search: &str) -> Option<String> {
+    let filter = Filter::parse(source.table(), search).ok()?;
+    Some(match source {
+        Source::Logs => request.link_with_range("/messages", &[("filter", search)]),
+        Source::Spans => request.link_with_range("/traces", &[("filter", search), ("results", "spans")]),
+        Source::Counters => in_explore(request, source.table(), &format!("({})", filter.to_sql())),
+    })
+}
+
+/// What a report's form is filled in with.
+pub(crate) fn fields(keys: &Keys, title: &str) -> Fields {
+    let mut fields = keys.clone().with("kind", keys.kind()).to_fields(PREFIX);
+    fields.push(("title".to_owned(), title.chars().take(TITLE_MAX).collect()));
+    fields
+}
+
+fn alert_fields(chart: &Description) -> Fields {
+    let mut fields = fields(&chart.keys, &chart.title());
+    fields.extend(chart.alert_window().map(|seconds| ("alert.window".to_owned(), length(seconds))));
+    match &chart.kind {
+        // Whoever searched for some rows wants to hear of the first.
+        Kind::Grouped(it) if it.is_total() && matches!(it.measure, Measure::Count) => {
+            fields.push(("alert.threshold".to_owned(), "0".to_owned()));
+        }
+        Kind::Funnel(_) => fields.push(("alert.comparison".to_owned(), "<".to_owned())),
+        _ => {}
+    }
+    fields
+}
+
+/// The ways to keep a chart. A report or a panel has the keys `shown`, which may say more about its look.
+pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &Keys) -> Markup {
+    let panel = fields(shown, &chart.title());
+    match chart.alert_statement(false) {
+        Ok(_) => links_to(request, Forms { panel: &borrowed(&panel), alert: &borrowed(&alert_fields(chart)) }),
+        Err(_) => report_links(request, &borrowed(&panel)),
+    }
+}
+
+/// The links to its query in the editor, and to its numbers as a file.
+pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
+    let statement = chart.statement();
+    let file = request.link_with_range("/explore/export", &[("format", "spreadsheet"), statement.pair()]);
+    html! {
+        a href=(request.link_with_range("/explore", &[statement.pair()])) { "Show " (statement.language.title()) }
+        a href=(file) download { "CSV" }
+    }
+}
+
+/// All that can be done with a chart.
+pub(crate) fn actions(request: &RequestContext, chart: &Description) -> Markup {
+    html! { span.files { (save_links(request, chart, &chart.keys)) (query_links(request, chart)) } }
+}

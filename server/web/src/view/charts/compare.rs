@@ -1,0 +1,100 @@
+//! Compare: what sets some messages or spans apart from the rest.
+use super::controls;
+use super::differences::{self, Difference, Differences};
+use crate::part::bars::track;
+use crate::part::block;
+use crate::part::measure::percent;
+use crate::part::save::described;
+use crate::part::search::typed;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::{cell, visible};
+use crate::view::page::Page;
+use maud::{Markup, html};
+use metlog_read::filter::{Filter, term};
+use metlog_reports::chart::{Source, all_of};
+use metlog_reports::number::{counted, grouped};
+
+/// The page, below a view's `tabs`.
+pub(in crate::view) fn page(request: RequestContext, source: Source, tabs: fn(&RequestContext) -> Markup) -> Page {
+    let mut page = request.page("Compare");
+    page.now(html! { (tabs(&request)) (form(&request, source)) });
+    page.later("What stands out", async move { table(&request, source).await });
+    page
+}
+
+fn example(source: Source) -> &'static str {
+    if source == Source::Spans { "status=error or duration>1s" } else { "severity<=error" }
+}
+
+fn form(request: &RequestContext, source: Source) -> Markup {
+    let input = |name: &str, example: &str| {
+        let value = request.get(name).unwrap_or_default();
+        html! { input name=(name) value=(value) spellcheck="false" autocomplete="off" placeholder=(example); }
+    };
+    html! { section.card {
+        form.find-traces method="get" action=(request.path) {
+            (controls::frame(request))
+            label.wide { "Among these " (source.table().name()) " (empty for all)" (input("base", "service=shop")) }
+            label.wide { "compare these with the rest" (input("filter", example(source))) }
+            (typed::marker(source.table()))
+            div.actions { button.primary type="submit" { "Compare" } }
+        }
+        (typed::hint(request, source.table(), "filter"))
+    } }
+}
+
+async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewError> {
+    let filter = |key: &str, name: &str| {
+        let parsed = Filter::parse(source.table(), request.get(key).unwrap_or_default());
+        parsed.map_err(|error| ViewError::new(format!("{name}: {error}")))
+    };
+    let among = filter("base", "among")?;
+    let selected = filter("filter", "filter")?;
+    let plural = source.table().name();
+    if selected.is_all() {
+        let advice = format!("For example: {}", example(source));
+        return Ok(block::empty(&format!("Choose {plural} to compare with the rest."), &advice));
+    }
+    let Differences { all, seen, is_sample, listed } = differences::read(request, source, &among, &selected).await?;
+    if listed.is_empty() {
+        return Ok(block::empty(&format!("No {plural} in this time range."), ""));
+    }
+    let share = |part: u64, of: u64| html! { td.n { (percent(part, of)) (track(part as f64 / of.max(1) as f64)) } };
+    Ok(html! {
+        p.note {
+            (counted(all.selected, &format!("selected {}", plural.trim_end_matches('s')))) ", "
+            (counted(all.rest, "other")) "."
+            @if is_sample {
+                " Shares come from random samples of " (grouped(seen.selected)) " and " (grouped(seen.rest)) "."
+            }
+        }
+        div.scroll tabindex="0" role="region" aria-label="Differences" { table.data.compare {
+            thead { tr {
+                th scope="col" { @if source == Source::Spans { "attribute" } @else { "field" } }
+                th scope="col" { "value" }
+                th.n scope="col" { "selected" }
+                th.n scope="col" { "the rest" }
+                th scope="col" {}
+            } }
+            tbody { @for it in &listed { tr {
+                th scope="row" { (visible(&it.key)) }
+                td { (cell(&it.value)) }
+                (share(it.rows.selected, seen.selected))
+                (share(it.rows.rest, seen.rest))
+                @let link = described::rows(request, source, &all_of([among.to_string(), search(source, it)]));
+                td { @if let Some(link) = link { a href=(link) { (plural) } } }
+            } } }
+        } }
+    })
+}
+
+/// The search for the rows that have a value.
+fn search(source: Source, Difference { key, value, is_column, .. }: &Difference) -> String {
+    let prefixes: &[&str] = match source {
+        _ if *is_column => &[""],
+        Source::Spans => &["attributes.", "resource_attributes."],
+        _ => &["fields."],
+    };
+    Vec::from_iter(prefixes.iter().map(|prefix| term(&format!("{prefix}{key}"), "=", value))).join(" or ")
+}

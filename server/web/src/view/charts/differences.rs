@@ -1,0 +1,99 @@
+//! Finds the values that some messages or spans have more often, or less often, than the rest.
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use metlog_read::filter::Filter;
+use metlog_read::service::OF_MESSAGE;
+use metlog_reports::chart::Source;
+
+/// Rows of each side that are looked at, about: of more, a random sample.
+const SAMPLE: f64 = 20_000.0;
+/// Maximum values listed.
+const LISTED_MAX: usize = 60;
+
+/// A count among the selected rows, and among the rest.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Sides {
+    pub(super) selected: u64,
+    pub(super) rest: u64,
+}
+
+/// One value of a column or a field.
+pub(super) struct Difference {
+    pub(super) key: String,
+    pub(super) is_column: bool,
+    pub(super) value: String,
+    pub(super) rows: Sides,
+}
+
+pub(super) struct Differences {
+    pub(super) all: Sides,
+    /// The rows that were looked at.
+    pub(super) seen: Sides,
+    pub(super) is_sample: bool,
+    /// The largest first.
+    pub(super) listed: Vec<Difference>,
+}
+
+/// The SQL for the lists of a row's keys and of their values, which are read side by side. A column's key begins with
+/// [`COLUMN`], and the first counts the rows. Tokens come last, beyond the keys.
+fn lists(source: Source) -> [String; 2] {
+    let (columns, maps, tokens): (&[&str], &[&str], &str) = match source {
+        Source::Spans => (&["service", "name"], &["attributes", "resource_attributes"], ""),
+        _ => (&["service", "type", "logger", "hostname"], &["fields"], ", array_distinct(tokens)"),
+    };
+    let keys = String::from_iter(columns.iter().map(|column| format!(", '{COLUMN}{column}'")));
+    let values = columns.iter().map(|&it| if it == "service" && source == Source::Logs { OF_MESSAGE } else { it });
+    let values = Vec::from_iter(values).join(", ");
+    let of_maps = |function: &str| String::from_iter(maps.iter().map(|map| format!(", {function}({map})")));
+    [
+        format!("array_concat(['{COLUMN}'{keys}]{})", of_maps("map_keys")),
+        format!("array_concat(['', {values}]{}{tokens})", of_maps("map_values")),
+    ]
+}
+
+/// Tells a column from a field of the same name.
+const COLUMN: &str = "metlog column ";
+
+pub(super) async fn read(
+    request: &RequestContext,
+    source: Source,
+    among: &Filter,
+    selected: &Filter,
+) -> Result<Differences, ViewError> {
+    let selected = selected.to_sql();
+    let within = request.range.condition("timestamp");
+    let from = format!("{} where {within} and ({})", source.table().name(), among.to_sql());
+    let totals =
+        request.query(&format!("select count(*) filter (where {selected}) as a, count(*) as n from {from}")).await?;
+    let all =
+        totals.rows().next().map(|row| Sides { selected: row["a"].count(), rest: row["n"].count() - row["a"].count() });
+    let all = all.unwrap_or_default();
+    // Not the first rows: objects are sorted, so those would all be alike.
+    let [of_selected, of_rest] = [all.selected, all.rest].map(|rows| SAMPLE / rows.max(1) as f64);
+    let [keys, values] = lists(source);
+    let sql = format!(
+        "with pairs as (select case when {selected} then 1 else 0 end as is_selected, \
+           unnest({keys}) as named, unnest({values}) as value \
+           from {from} and random() < case when {selected} then {of_selected:?} else {of_rest:?} end), \
+         counts as (select coalesce(named, '{COLUMN}token') as key, value, sum(is_selected) as a, \
+           sum(1 - is_selected) as b from pairs where value is not null group by 1, 2), \
+         sized as (select *, max(case when key = '{COLUMN}' then a end) over () as all_a, \
+           max(case when key = '{COLUMN}' then b end) over () as all_b from counts) \
+         select * from sized where key != '{COLUMN}' \
+         order by round(abs(1.0 * a / greatest(all_a, 1) - 1.0 * b / greatest(all_b, 1)), 9) desc, a desc, key, value \
+         limit {LISTED_MAX}"
+    );
+    let rows = request.query(&sql).await?;
+    let seen = rows.rows().next().map(|row| Sides { selected: row["all_a"].count(), rest: row["all_b"].count() });
+    let listed = rows.rows().map(|row| {
+        let key = row["key"].text();
+        Difference {
+            is_column: key.starts_with(COLUMN),
+            key: key.trim_start_matches(COLUMN).to_owned(),
+            value: row["value"].text(),
+            rows: Sides { selected: row["a"].count(), rest: row["b"].count() },
+        }
+    });
+    let is_sample = of_selected.min(of_rest) < 1.0;
+    Ok(Differences { all, seen: seen.unwrap_or_default(), is_sample, listed: listed.collect() })
+}

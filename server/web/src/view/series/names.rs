@@ -1,0 +1,96 @@
+//! Reads which metrics there are, whether sent or scraped, and which tags they have.
+use super::choice::Choice;
+use crate::part::window::overlapping;
+use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_read::filter::Filter;
+use metlog_reports::chart::scraped_names;
+use std::collections::BTreeSet;
+
+/// Maximum names read of each table.
+pub(super) const READ_MAX: usize = 20_000;
+/// How many names are drawn if none is selected.
+const FIRST_NAMES: usize = 3;
+/// Maximum tags offered of each table.
+const TAGS_MAX: usize = 50;
+
+/// A metric.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Name {
+    pub(super) name: String,
+    pub(super) kind: String,
+    /// True if it is in the table `samples`.
+    pub(super) is_scraped: bool,
+}
+
+fn names_in(rows: &ResultSet, is_scraped: bool) -> Vec<Name> {
+    rows.rows().map(|row| Name { name: row["name"].text(), kind: row["kind"].text(), is_scraped }).collect()
+}
+
+fn is_among<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    format!("name in ({})", Vec::from_iter(names.into_iter().map(|name| string(name))).join(", "))
+}
+
+/// The most active first.
+async fn sent(request: &RequestContext, condition: &str, limit: usize) -> Result<Vec<Name>, ViewError> {
+    let sql = format!(
+        "select name, kind from metrics where {} and ({condition}) \
+         group by name, kind order by count(*) desc, name limit {limit}",
+        overlapping(&request.range, request.now)
+    );
+    Ok(names_in(&request.query(&sql).await?, false))
+}
+
+/// None match a search that means nothing for them, such as one for a column of `metrics`.
+async fn scraped(request: &RequestContext, filter: &Filter, condition: &str) -> Result<Vec<Name>, ViewError> {
+    let (Ok(all), Some(_)) = (scraped_names(filter, !request.rights.is_restricted()), Table::from_name("samples"))
+    else {
+        return Ok(Vec::new());
+    };
+    let sql = format!("{all} and {condition} order by name limit {READ_MAX}");
+    Ok(names_in(&request.query_over(sql, &request.range).await?, true))
+}
+
+/// Those that match the search, by name.
+pub(super) async fn found(request: &RequestContext, filter: &Filter) -> Result<Vec<Name>, ViewError> {
+    let mut names = sent(request, &filter.to_sql(), READ_MAX).await?;
+    names.extend(scraped(request, filter, "true").await?);
+    names.sort();
+    Ok(names)
+}
+
+/// The selected ones in their order, or else a few that match the search.
+pub(super) async fn drawn(request: &RequestContext, choice: &Choice) -> Result<Vec<Name>, ViewError> {
+    if choice.names.is_empty() {
+        let mut names = sent(request, &choice.filter.to_sql(), FIRST_NAMES).await?;
+        if names.is_empty() {
+            names.extend(scraped(request, &choice.filter, "true").await?.into_iter().take(FIRST_NAMES));
+        }
+        return Ok(names);
+    }
+    let is_chosen = is_among(&choice.names);
+    let mut names = sent(request, &is_chosen, READ_MAX).await?;
+    names.extend(scraped(request, &Filter::all(Table::Metrics), &is_chosen).await?);
+    names.sort_by_key(|it| choice.names.iter().position(|name| *name == it.name));
+    Ok(names)
+}
+
+/// The keys of their tags and labels.
+pub(super) async fn tags(request: &RequestContext, names: &[Name]) -> Result<BTreeSet<String>, ViewError> {
+    let named = is_among(names.iter().map(|it| &it.name));
+    let sources = [
+        (false, "map_keys(tags)", "metrics", overlapping(&request.range, request.now)),
+        (true, "json_object_keys(labels)", "sample_series", request.range.condition("timestamp")),
+    ];
+    let mut tags = BTreeSet::new();
+    for (is_scraped, keys, table, within) in sources {
+        if names.iter().any(|it| it.is_scraped == is_scraped) {
+            let all = format!("select distinct unnest({keys}) as tag from {table} where {within} and {named}");
+            let rows = request.query(&format!("{all} order by tag limit {TAGS_MAX}")).await?;
+            tags.extend(rows.rows().map(|row| row["tag"].text()));
+        }
+    }
+    Ok(tags)
+}
