@@ -39,6 +39,8 @@ pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &Rep
             div.actions {
                 button.primary type="submit" name="action" value="save" { "Save" }
                 a.button.cancel href=(request.here_with(&[(VERSION, ""), (LAYOUT, "")])) { "Cancel" }
+                @let chart = request.link_with_range(NEW_REPORT, &[("query.kind", "measure")]);
+                a.button.adds data-edit href=(chart) { "New chart of logs" }
                 a.button.adds data-edit href=(request.link_with_range(NEW_REPORT, &variables)) { "New panel" }
                 select.adds aria-label="A report to add" {
                     option value="" { "Existing report…" }

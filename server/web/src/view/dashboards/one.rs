@@ -1,0 +1,93 @@
+//! A dashboard's page: its buttons, the form of its variables, and its panels.
+use super::panels::Panels;
+use super::variables::Variables;
+use super::{arrange, list};
+use crate::part::block;
+use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
+use crate::view::reports::catalog::ReportCatalog;
+use crate::view::reports::dashboard::{Dashboard, refresh_seconds};
+use crate::view::reports::draft::{copy_link, deleted, edit_link, not_found, refusal, saved_by};
+use crate::view::reports::{choices, fields};
+use axum::extract::Path;
+use maud::{Markup, html};
+use metlog_reports::saved::{Item, Kind, Library};
+
+/// The URL parameter for the refresh interval, and those that are offered.
+const REFRESH: &str = "auto-refresh";
+const INTERVALS: [&str; 6] = ["off", "5s", "30s", "1m", "5m", "15m"];
+
+pub(super) async fn show(Path(name): Path<String>, library: Library, request: RequestContext) -> Page {
+    match library.get(Kind::Dashboard, &name).await {
+        Ok(Some(item)) => match Dashboard::of(&item) {
+            Ok(dashboard) => page(request, &library, &item, dashboard).await,
+            Err(problems) => not_found(&request, Kind::Dashboard, list::broken(&request, &item, &problems)),
+        },
+        Ok(None) => {
+            let last = library.deleted(Kind::Dashboard, &name).await.ok().flatten();
+            let reason = last.map(|last| deleted(&request, Kind::Dashboard, &last));
+            not_found(&request, Kind::Dashboard, reason.unwrap_or_default())
+        }
+        Err(error) => refusal(&request, &error),
+    }
+}
+
+async fn page(mut request: RequestContext, library: &Library, item: &Item, mut dashboard: Dashboard) -> Page {
+    if let Some(from) = &dashboard.from {
+        request.begin_at(from);
+    }
+    let is_editing = item.can_be_changed_by(&request.rights) && request.get(arrange::VERSION).is_some();
+    let catalog = if is_editing {
+        arrange::apply(&request, &mut dashboard);
+        ReportCatalog::all(&request, library).await
+    } else {
+        let names: Vec<&str> = dashboard.panels.iter().map(|panel| panel.report.as_str()).collect();
+        ReportCatalog::with(&request, library, &names).await
+    };
+    let mut parameters = dashboard.parameters(&catalog);
+    choices::fill(&request, &mut parameters).await;
+    let typed = fields::read(&parameters, &request.parameters);
+    let interval = request.get(REFRESH).or(dashboard.refresh.as_deref()).filter(|it| refresh_seconds(it).is_some());
+
+    let mut page = request.page(dashboard.title.clone());
+    if is_editing {
+        page.script("dashboard.js");
+    } else if let Some(seconds) = interval.and_then(refresh_seconds) {
+        page.refresh(seconds);
+    }
+    page.now(html! {
+        p.lead { (visible(&dashboard.answers)) }
+        @if is_editing { (arrange::bar(&request, &dashboard, &catalog)) } @else { (buttons(&request, item, interval)) }
+        (block::restricted(&request))
+        (fields::form(&parameters, &request, &typed))
+        @if dashboard.panels.is_empty() { (block::empty("This dashboard has no reports yet.", "")) }
+    });
+    let variables = Variables::new(parameters, typed.texts);
+    let panels = Panels { request: &request, library, catalog: &catalog, variables, is_editing };
+    panels.add_all(&mut page, &dashboard.panels, item.version).await;
+    page
+}
+
+fn buttons(request: &RequestContext, item: &Item, interval: Option<&str>) -> Markup {
+    html! { div.actions.top {
+        @if item.can_be_changed_by(&request.rights) {
+            a.button href=(request.here_with(&[(arrange::VERSION, &item.version.to_string())])) { "Edit" }
+        }
+        (edit_link(request, Kind::Dashboard, item, "Settings"))
+        (copy_link(request, Kind::Dashboard, &item.name))
+        span.note { (saved_by(item)) }
+        (refresh_switch(request, interval.unwrap_or(INTERVALS[0])))
+    } }
+}
+
+fn refresh_switch(request: &RequestContext, chosen: &str) -> Markup {
+    let other = Some(chosen).filter(|chosen| !INTERVALS.contains(chosen));
+    html! { nav.switch.refresh aria-label="Refresh every" {
+        span.note { "Refresh" }
+        @for interval in INTERVALS.into_iter().chain(other) {
+            a href=(request.here_with(&[(REFRESH, interval)]))
+                aria-current=[(interval == chosen).then_some("true")] { (interval) }
+        }
+    } }
+}

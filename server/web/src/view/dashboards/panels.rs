@@ -1,0 +1,81 @@
+//! The cards of a dashboard's panels.
+use super::arrange;
+use super::variables::Variables;
+use crate::part::save::described::borrowed;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible_plain;
+use crate::view::page::Page;
+use crate::view::reports;
+use crate::view::reports::catalog::ReportCatalog;
+use crate::view::reports::dashboard::Panel;
+use crate::view::reports::draft::{deleted, path};
+use crate::view::reports::file::Report;
+use maud::{PreEscaped, html};
+use metlog_reports::saved::{Item, Kind, Library};
+
+/// What all panels of a page share.
+pub(super) struct Panels<'p> {
+    pub(super) request: &'p RequestContext,
+    pub(super) library: &'p Library,
+    pub(super) catalog: &'p ReportCatalog,
+    pub(super) variables: Variables,
+    pub(super) is_editing: bool,
+}
+
+impl Panels<'_> {
+    /// Adds the grid of one version of a dashboard.
+    pub(super) async fn add_all(&self, page: &mut Page, panels: &[Panel], version: u64) {
+        // These tags stay open while the cards are sent. Only numbers are written into them.
+        page.now(PreEscaped(format!("<div class=\"panels\" data-version=\"{version}\">")));
+        for panel in panels {
+            let class = if panel.wide { "panel wide" } else { "panel" };
+            let (width, height) = panel.size();
+            page.now(PreEscaped(format!("<div class=\"{class}\" data-width=\"{width}\" data-height=\"{height}\">")));
+            match self.catalog.find(&panel.report) {
+                Some(report) => self.add_report(page, panel, report.clone()).await,
+                None => self.add_missing(page, panel).await,
+            }
+            page.end();
+        }
+        page.end();
+    }
+
+    async fn add_report(&self, page: &mut Page, panel: &Panel, report: Report) {
+        let request = self.request.clone();
+        let title = panel.title(Some(&report));
+        let filled = self.variables.for_panel(&request, panel, &report).await.fill(&report);
+        let own_path = path(Kind::Report, &report.name);
+        let link = match &filled {
+            // The report's own page would take only one value.
+            Ok(filled) if filled.has_adopted_list => request.link_with_range("/explore", &[filled.query.pair()]),
+            Ok(filled) => request.link_with_range(&own_path, &borrowed(&filled.input)),
+            Err(_) => request.link_with_range(&own_path, &[]),
+        };
+        let beside = match self.is_editing {
+            true => arrange::tools(&request, panel, Some(&report)),
+            false => html! { a.note.open href=(link) { "Open" span.sr { " " (title) } } },
+        };
+        page.card(&title, beside, async move { reports::panel(&report, &request, &filled?.query).await });
+    }
+
+    /// Says why a panel's report is not in the catalog, and offers to restore a deleted one.
+    async fn add_missing(&self, page: &mut Page, panel: &Panel) {
+        let last_version = match &self.catalog.error {
+            Some(error) => Err(error.clone()),
+            None => self.library.deleted(Kind::Report, &panel.report).await,
+        };
+        let (title, body) = match last_version {
+            Ok(Some(item)) => (saved_title(&item), Ok(deleted(self.request, Kind::Report, &item))),
+            Ok(None) => (None, Err(ViewError::new("The report was deleted, or is invalid."))),
+            Err(error) => (None, Err(ViewError::new(error.to_string()))),
+        };
+        let tools = html! { @if self.is_editing { (arrange::tools(self.request, panel, None)) } };
+        page.card(&visible_plain(title.as_ref().unwrap_or(&panel.report)), tools, std::future::ready(body));
+    }
+}
+
+fn saved_title(item: &Item) -> Option<String> {
+    let file: toml::Table = item.text.as_ref().ok()?.parse().ok()?;
+    Some(file.get("title")?.as_str()?.to_owned())
+}

@@ -1,0 +1,135 @@
+//! How a dashboard's variables become the parameters of each report.
+//!
+//! Reports share a variable by its name, but may declare it differently: with one value or several, and with different
+//! choices. Where the reader's choice cannot mean the same for a report, its panel says so and shows no number.
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::view::reports::dashboard::Panel;
+use crate::view::reports::file::{Parameter, Report};
+use crate::view::reports::{choices, fields};
+use metlog_reports::lists;
+use metlog_reports::statement::Statement;
+
+#[derive(Clone)]
+struct Variable {
+    declared: Parameter,
+    /// What the reader chose. Of several values, none means all.
+    text: String,
+}
+
+impl Variable {
+    fn chosen_count(&self) -> usize {
+        fields::chosen(&self.text).count()
+    }
+
+    /// True if a report that merely names this variable should take its several values.
+    fn is_adopted_by(&self, own: &Parameter, query: &Statement) -> bool {
+        let is_only_named = !own.is_multiple && own.query.is_none() && own.choices.is_empty();
+        // A default of its own stands for all.
+        let needs_list = own.default.is_empty() || self.chosen_count() > 1;
+        self.declared.is_multiple && is_only_named && needs_list && lists::accepting(query, &own.name).is_some()
+    }
+
+    /// The input for a report's parameter; `None` leaves it at its default.
+    fn input_for(&self, own: &Parameter) -> Result<Option<String>, ViewError> {
+        if self.declared.is_multiple && !own.is_multiple {
+            return self.single_value_for(own);
+        }
+        let has_other_choices = own.query.is_some() && own.query != self.declared.query;
+        if own.is_multiple && has_other_choices && self.chosen_count() == 0 {
+            return Err(ViewError::new(format!("Choose values of {}: another report lists them.", own.title)));
+        }
+        Ok(Some(self.text.clone()))
+    }
+
+    fn single_value_for(&self, own: &Parameter) -> Result<Option<String>, ViewError> {
+        let has_default = own.query.is_none() || !own.default.is_empty();
+        match self.chosen_count() {
+            // Its own default is the nearest that it has to all.
+            0 if has_default => Ok(None),
+            0 => Err(ViewError::new(format!("Choose one value of {}.", own.title))),
+            1 => Ok(Some(self.text.clone())),
+            _ => Err(ViewError::new(format!("This report takes only one value of {}.", own.title))),
+        }
+    }
+}
+
+/// A report's query with the variables filled in.
+pub(super) struct Filled {
+    pub(super) query: Statement,
+    /// The text for each parameter, by name.
+    pub(super) input: Vec<(String, String)>,
+    /// True if a parameter took several values, although the report declares it with one.
+    pub(super) has_adopted_list: bool,
+}
+
+/// Of two with the same name, the first applies.
+pub(super) struct Variables(Vec<Variable>);
+
+impl Variables {
+    pub(super) fn new(parameters: Vec<Parameter>, texts: Vec<String>) -> Variables {
+        Variables(parameters.into_iter().zip(texts).map(|(declared, text)| Variable { declared, text }).collect())
+    }
+
+    /// These variables, overridden by the values that a panel has fixed for itself.
+    pub(super) async fn for_panel(&self, request: &RequestContext, panel: &Panel, report: &Report) -> Variables {
+        let mut fixed = report.parameters.clone();
+        fixed.retain(|parameter| panel.parameters.contains_key(&parameter.name));
+        choices::fill(request, &mut fixed).await;
+        let texts = fixed.iter().map(|parameter| panel.parameters[&parameter.name].clone()).collect();
+        let mut variables = Variables::new(fixed, texts);
+        variables.0.extend(self.0.iter().cloned());
+        variables
+    }
+
+    /// # Errors
+    /// If the report cannot take what is chosen.
+    pub(super) fn fill(&self, report: &Report) -> Result<Filled, ViewError> {
+        let mut parameters = report.parameters.clone();
+        let mut input = Vec::new();
+        let mut has_adopted_list = false;
+        for own in &mut parameters {
+            let Some(variable) = self.0.iter().find(|variable| variable.declared.name == own.name) else { continue };
+            if variable.is_adopted_by(own, &report.query) {
+                own.clone_from(&variable.declared);
+                has_adopted_list = true;
+            } else if own.query.is_some() {
+                // The choices were read once, for the whole dashboard.
+                own.choices.clone_from(&variable.declared.choices);
+                own.unlisted.clone_from(&variable.declared.unlisted);
+            }
+            input.extend(variable.input_for(own)?.map(|text| (own.name.clone(), text)));
+        }
+        Ok(Filled { query: fields::read(&parameters, &input).fill(&report.query)?, input, has_adopted_list })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listed(query: &str, is_multiple: bool) -> Parameter {
+        let query = Some(query.to_owned());
+        Parameter { name: "host".to_owned(), title: "Host".to_owned(), query, is_multiple, ..Parameter::default() }
+    }
+
+    /// The input for a report's parameter, if the dashboard's takes several of what the query `a` lists.
+    fn given(own: Parameter, text: &str) -> Result<Vec<String>, String> {
+        let variable = Variable { declared: listed("a", true), text: text.to_owned() };
+        variable.input_for(&own).map(Vec::from_iter).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn all_is_not_the_choices_of_another_report() {
+        assert_eq!(given(listed("b", true), "\n").unwrap_err(), "Choose values of Host: another report lists them.");
+        assert_eq!(given(listed("b", true), "x\ny").unwrap(), ["x\ny"]);
+        assert_eq!(given(listed("a", true), "\n").unwrap(), ["\n"]);
+    }
+
+    #[test]
+    fn all_is_no_value_for_a_report_that_takes_one_and_has_no_default() {
+        assert_eq!(given(listed("a", false), "\n").unwrap_err(), "Choose one value of Host.");
+        assert_eq!(given(listed("a", false), "x").unwrap(), ["x"]);
+        assert!(given(Parameter { default: "x".to_owned(), ..listed("a", false) }, "\n").unwrap().is_empty());
+    }
+}
