@@ -35,7 +35,7 @@ def run_hive(binary, jars, directory):
         "mapreduce.client.completion.pollinterval": "20",
         "hive.exec.counters.pull.interval": "20",
     }
-    packages = ("lang", "lang.reflect", "net", "util", "util.concurrent.atomic")
+    packages = ("lang.reflect", "net", "util", "util.concurrent.atomic")
     opened = [f"--add-opens=java.base/java.{name}=ALL-UNNAMED" for name in packages]
     path = f"{directory}:{jars('hive')}/hive-exec-4.1.0.jar:{jars('hive')}/*:{SKETCH_JAR}"
     command = ["java", "-Xmx1g", *opened, "-cp", path, Path(__file__).with_name("Hive.java")]

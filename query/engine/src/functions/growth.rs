@@ -1,7 +1,7 @@
 //! Guards functions that can turn small inputs into large results: a call's output for a batch is estimated from its
 //! arguments, and refused if too large. DataFusion tracks the memory of operators, but not of expressions.
 use super::listed::Growth;
-use super::{documents, formats, hive, json, regex, types};
+use super::{documents, formats, json, regex, types};
 use crate::error::{Error, ErrorKind};
 use crate::output::slice_bytes;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
@@ -30,7 +30,6 @@ pub(super) fn guarded(function: Arc<ScalarUDF>, growth: Growth) -> Arc<ScalarUDF
     match (function.name(), growth) {
         ("arrow_cast" | "arrow_try_cast", _) => types::guarded(function),
         ("to_char", _) => formats::guarded(Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth)))),
-        ("nvl" | "nvl2", _) => hive::nulls::keeping_types(function),
         ("regexp_like", _) => regex::like(function),
         // The guard hides their simplifications, such as `log(x, x)` to 1, which hold only for some numbers.
         ("log" | "power", _) => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),

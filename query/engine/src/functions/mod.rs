@@ -78,6 +78,7 @@ fn own_aggregate() -> Vec<Arc<AggregateUDF>> {
 pub(crate) fn allowed(mut defaults: SessionStateBuilder) -> SessionStateBuilder {
     let scalar = defaults.scalar_functions().take().unwrap_or_default().into_iter();
     let scalar = scalar.filter_map(|function| match verdict(SCALAR, function.name())? {
+        Verdict::Allowed(_) if matches!(function.name(), "nvl" | "nvl2") => Some(hive::nulls::keeping_types(function)),
         Verdict::Allowed(growth) => Some(growth::guarded(function, growth)),
         Verdict::Refused(_) => None,
     });
