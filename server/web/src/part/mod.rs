@@ -4,6 +4,7 @@ pub(crate) mod alert;
 pub mod bars;
 pub mod block;
 pub mod chart;
+pub(crate) mod chart_kinds;
 pub(crate) mod colour;
 pub(crate) mod durations;
 pub mod flow;

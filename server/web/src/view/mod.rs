@@ -30,6 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
         dashboards::routes,
         alerts::routes,
         messages::routes,
+        charts::routes,
         series::routes,
         traces::routes,
         mesh::routes,

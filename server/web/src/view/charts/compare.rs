@@ -1,8 +1,9 @@
 //! Compare: what sets some messages or spans apart from the rest.
-use super::controls;
 use super::differences::{self, Difference, Differences};
+use super::tabs;
 use crate::part::bars::track;
 use crate::part::block;
+use crate::part::chart_kinds::controls;
 use crate::part::measure::percent;
 use crate::part::save::described;
 use crate::part::search::typed;
@@ -15,10 +16,9 @@ use metlog_read::filter::{Filter, term};
 use metlog_reports::chart::{Source, all_of};
 use metlog_reports::number::{counted, grouped};
 
-/// The page, below a view's `tabs`.
-pub(in crate::view) fn page(request: RequestContext, source: Source, tabs: fn(&RequestContext) -> Markup) -> Page {
+pub(super) async fn show(request: RequestContext, source: Source) -> Page {
     let mut page = request.page("Compare");
-    page.now(html! { (tabs(&request)) (form(&request, source)) });
+    page.now(html! { (tabs(&request, source)) (form(&request, source)) });
     page.later("What stands out", async move { table(&request, source).await });
     page
 }

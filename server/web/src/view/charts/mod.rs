@@ -1,34 +1,44 @@
-//! Charts without SQL: the page on which one is made, and its drawing wherever it is shown.
-//!
-//! [`metlog_reports::chart`] has the description and its queries. `controls` is its form, and each kind is drawn by a
-//! file here. `compare` ranks what sets some messages or spans apart.
-pub(super) mod compare;
-pub(super) mod controls;
+//! The tabs that Logs and Traces share: Chart, where one is made without SQL, and `compare`.
+mod compare;
 mod differences;
-mod funnel;
-mod grouped;
-mod groups;
-pub(super) mod metric;
-mod retention;
-mod scraped;
 
 use crate::part::block;
+use crate::part::chart_kinds::{controls, draw};
 use crate::part::save::described;
 use crate::part::style::Style;
-use crate::part::table::Table;
-use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
+use crate::view::route::Route;
+use crate::view::{messages, traces};
 use maud::{Markup, html};
-use metlog_reports::chart::{Description, Keys, Kind, Source};
+use metlog_reports::chart::{Description, Keys, Source};
 
 /// The kinds that Logs and Traces offer.
 const KINDS: [(&str, &str); 4] =
     [("measure", "Measure"), ("ratio", "Ratio"), ("funnel", "Funnel"), ("retention", "Retention")];
 
-/// The page with the controls and the chart that its address describes, below a view's `tabs`.
-pub(super) fn page(mut request: RequestContext, source: Source, tabs: fn(&RequestContext) -> Markup) -> Page {
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/messages/chart", |request: RequestContext| show(request, Source::Logs)),
+        Route::get("/traces/chart", |request: RequestContext| show(request, Source::Spans)),
+        Route::get("/series/chart", |request: RequestContext| show(request, Source::Counters)),
+        Route::get("/messages/compare", |request: RequestContext| compare::show(request, Source::Logs)),
+        Route::get("/traces/compare", |request: RequestContext| compare::show(request, Source::Spans)),
+    ]
+}
+
+/// The way to the other pages of the source's view.
+fn tabs(request: &RequestContext, source: Source) -> Markup {
+    match source {
+        Source::Logs => messages::tabs(request),
+        Source::Spans => traces::tabs(request),
+        Source::Counters => html! { p.note { a href=(request.link("/series", &[])) { "← All metrics" } } },
+    }
+}
+
+/// The page with the controls and the chart that its address describes.
+async fn show(mut request: RequestContext, source: Source) -> Page {
     let keys = Keys::from_fields(&request.parameters, "").with("of", source.name());
     // The usual hour says little about users.
     match keys.kind() {
@@ -39,7 +49,7 @@ pub(super) fn page(mut request: RequestContext, source: Source, tabs: fn(&Reques
     }
     let mut page = request.page(format!("Chart of {}", source.name()));
     page.now(html! {
-        (tabs(&request))
+        (tabs(&request, source))
         (block::restricted(&request))
         section.card #controls {
             @if source != Source::Counters { (kinds(&request, &keys)) }
@@ -67,19 +77,4 @@ fn kinds(request: &RequestContext, keys: &Keys) -> Markup {
         a href=(request.link(&request.path, &[("kind", kind), filter, user]))
             aria-current=[(keys.kind() == kind).then_some("true")] { (title) }
     } } }
-}
-
-/// Draws a chart for the time range, with the reader's permissions. `style` is that of its report.
-pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &Style) -> Result<Markup, ViewError> {
-    match &chart.kind {
-        Kind::Grouped(chart) => grouped::draw(request, chart, style).await,
-        Kind::Funnel(chart) => funnel::draw(request, chart).await,
-        Kind::Retention(chart) => retention::draw(request, chart).await,
-        Kind::Metric(chart) => metric::draw(request, chart, style).await,
-        Kind::Scraped(metric) => scraped::draw(request, metric, &chart.statement(), style).await,
-        Kind::List(_) => {
-            let rows = request.run(&chart.statement().over(&request.range)).await?;
-            Ok(Table::new(&rows, chart.title()).show())
-        }
-    }
 }

@@ -18,12 +18,10 @@ pub(super) use histogram::by_severity;
 use crate::part::search::Search;
 use crate::part::search::empty::Searched;
 use crate::request::RequestContext;
-use crate::view::charts::{self, compare};
 use crate::view::page::Page;
 use crate::view::route::Route;
 use maud::{Markup, html};
 use metlog_model::table::Table;
-use metlog_reports::chart::Source;
 
 const PATH: &str = "/messages";
 const PATTERNS: &str = "/messages/patterns";
@@ -35,15 +33,13 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get(PATH, show),
         Route::get(PATTERNS, show),
-        Route::get(CHART, |request: RequestContext| async { charts::page(request, Source::Logs, tabs) }),
-        Route::get(COMPARE, |request: RequestContext| async { compare::page(request, Source::Logs, tabs) }),
         Route::get(ROW, row::show),
         Route::get("/messages/row/fields", row::alone),
     ]
 }
 
 /// This view's tabs, which keep the search.
-fn tabs(request: &RequestContext) -> Markup {
+pub(super) fn tabs(request: &RequestContext) -> Markup {
     let here = if request.path == PATTERNS { PATH } else { &request.path };
     let search = [("filter", request.get("filter").unwrap_or_default())];
     html! { nav.tabs aria-label="Logs" {

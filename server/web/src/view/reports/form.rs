@@ -2,8 +2,8 @@
 //! `alert.for`, `parameters.NAME.default`.
 use super::draft::Fields;
 use super::file::{self, CHART_KINDS, Parameter, ParameterType, Report, SUMMARIES};
+use crate::part::chart_kinds::controls;
 use crate::part::save::described::PREFIX;
-use crate::view::charts::controls;
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule, receivers_of};
 use metlog_reports::chart::{Description, Keys};

@@ -22,13 +22,13 @@ pub(super) mod threshold;
 use crate::cell::Cell;
 use crate::part::alert::runbook;
 use crate::part::block;
+use crate::part::chart_kinds;
 use crate::part::save::{self, described};
 use crate::part::source::Origin;
 use crate::part::table::Table;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_lines};
-use crate::view::charts;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::extract::Path;
@@ -234,7 +234,7 @@ struct ResultParts {
 async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Result<ResultParts, ViewError> {
     let settings = report.chart.clone().unwrap_or_default();
     if let Some(chart) = report.description.as_ref().filter(|_| settings.kind == ChartKind::Auto) {
-        let chart = Some(charts::draw(request, chart, &settings.style).await?);
+        let chart = Some(chart_kinds::draw(request, chart, &settings.style).await?);
         return Ok(ResultParts { notes: html! {}, chart, table: html! {}, left_out: None, is_marked: false });
     }
     let is_over_time = !matches!(settings.kind, ChartKind::None | ChartKind::Bars | ChartKind::Heat);

@@ -2,12 +2,12 @@
 use super::choice::Choice;
 use super::names::{self, Name};
 use crate::part::block;
+use crate::part::chart_kinds;
 use crate::part::save::described;
 use crate::part::style::Style;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::charts;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_read::filter::term;
@@ -69,7 +69,7 @@ async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<M
         true => Description::from_keys(&keys.clone().with("every", &length(choice.every)))?,
         false => chart.clone(),
     };
-    let drawn = charts::draw(request, &shown, &Style::default()).await?;
+    let drawn = chart_kinds::draw(request, &shown, &Style::default()).await?;
     Ok(html! { section.drawn-series {
         div.card-head {
             h3 { (visible(&heading)) }

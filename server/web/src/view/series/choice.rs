@@ -1,9 +1,9 @@
 //! The selection in the view's URL: names, statistics, grouping and resolution.
 use super::PATH;
+use crate::part::chart_kinds::metric::bucket_seconds;
 use crate::part::search::typed;
 use crate::request::{RequestContext, address};
 use crate::text::{visible, visible_plain};
-use crate::view::charts::metric::bucket_seconds;
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError};

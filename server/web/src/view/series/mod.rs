@@ -10,28 +10,18 @@ mod names;
 
 use crate::part::search::empty::Searched;
 use crate::request::RequestContext;
-use crate::view::charts;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use choice::Choice;
-use maud::{Markup, html};
+use maud::html;
 use metlog_model::table::Table;
-use metlog_reports::chart::Source;
 
 const PATH: &str = "/series";
 const CHART: &str = "/series/chart";
 const CARDINALITY: &str = "/series/cardinality";
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![
-        Route::get(PATH, show),
-        Route::get(CARDINALITY, cardinality::show),
-        Route::get(CHART, |request: RequestContext| async { charts::page(request, Source::Counters, back) }),
-    ]
-}
-
-fn back(request: &RequestContext) -> Markup {
-    html! { p.note { a href=(request.link(PATH, &[])) { "← All metrics" } } }
+    vec![Route::get(PATH, show), Route::get(CARDINALITY, cardinality::show)]
 }
 
 async fn show(request: RequestContext) -> Page {

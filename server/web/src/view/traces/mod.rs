@@ -22,12 +22,11 @@ use crate::part::colour::colour;
 use crate::partial;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::view::charts::{self, compare};
 use crate::view::route::Route;
 use maud::{Markup, html};
 use metlog_engine::trace::find::Traces;
 use metlog_read::filter::term;
-use metlog_reports::chart::{Source, all_of};
+use metlog_reports::chart::all_of;
 use std::sync::Arc;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -35,8 +34,6 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/traces", search::show),
         Route::get("/traces/map", map::show),
         Route::get("/traces/services", red::show),
-        Route::get("/traces/chart", |request: RequestContext| async { charts::page(request, Source::Spans, tabs) }),
-        Route::get("/traces/compare", |request: RequestContext| async { compare::page(request, Source::Spans, tabs) }),
         Route::get("/traces/live", live::show),
         Route::get("/traces/export", export::found),
         Route::post("/traces/upload", upload::show).with_body_limit(upload::BODY_BYTES_MAX),
@@ -76,7 +73,7 @@ fn searched(request: &RequestContext) -> [String; 2] {
 }
 
 /// This view's tabs. Those that take a search keep it.
-fn tabs(request: &RequestContext) -> Markup {
+pub(super) fn tabs(request: &RequestContext) -> Markup {
     let [among, selected] = searched(request);
     let whole = all_of([among.clone(), selected.clone()]);
     let tabs = [

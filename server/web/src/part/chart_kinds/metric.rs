@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 const BUCKETS: i64 = 120;
 
 /// The chosen length of a bucket, unless that makes too many.
-pub(in crate::view) fn bucket_seconds(range: &Range, chosen: Option<i64>) -> i64 {
+pub(crate) fn bucket_seconds(range: &Range, chosen: Option<i64>) -> i64 {
     let chosen = chosen.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64);
     chosen.unwrap_or_else(|| range.bucket_seconds(BUCKETS).max(EVERY_MIN))
 }

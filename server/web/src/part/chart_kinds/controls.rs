@@ -21,14 +21,14 @@ const INTERVALS: [(&str, &str); 7] = [
 ];
 
 /// Keeps the time range and zone when a form is sent.
-pub(super) fn frame(request: &RequestContext) -> Markup {
+pub(crate) fn frame(request: &RequestContext) -> Markup {
     html! { @for key in ["from", "to", "zone"] {
         @if let Some(value) = request.get(key) { input type="hidden" name=(key) value=(value); }
     } }
 }
 
 /// The controls of the kind that the keys name. Their names begin with `prefix`.
-pub(in crate::view) fn show(keys: &Keys, prefix: &str) -> Markup {
+pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
     let controls = Controls { keys, prefix, source: Source::from_keys(keys).unwrap_or(Source::Logs) };
     html! { div.chart-controls {
         input type="hidden" name={ (prefix) "kind" } value=(keys.kind());
@@ -48,7 +48,7 @@ pub(in crate::view) fn show(keys: &Keys, prefix: &str) -> Markup {
 }
 
 /// The table that a chart's searches are of.
-pub(in crate::view) fn table(keys: &Keys) -> Table {
+pub(crate) fn table(keys: &Keys) -> Table {
     match keys.kind() {
         "metric" | "scraped" => Table::Metrics,
         _ => Source::from_keys(keys).map_or(Table::Messages, Source::table),

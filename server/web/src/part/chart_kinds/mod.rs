@@ -1,0 +1,32 @@
+//! The controls of a described chart, and a file that draws each kind, wherever it is shown.
+//!
+//! [`metlog_reports::chart`] has the description and its queries.
+pub(crate) mod controls;
+mod funnel;
+mod grouped;
+mod groups;
+pub(crate) mod metric;
+mod retention;
+mod scraped;
+
+use crate::part::style::Style;
+use crate::part::table::Table;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use maud::Markup;
+use metlog_reports::chart::{Description, Kind};
+
+/// Draws a chart for the time range, with the reader's permissions. `style` is that of its report.
+pub(crate) async fn draw(request: &RequestContext, chart: &Description, style: &Style) -> Result<Markup, ViewError> {
+    match &chart.kind {
+        Kind::Grouped(chart) => grouped::draw(request, chart, style).await,
+        Kind::Funnel(chart) => funnel::draw(request, chart).await,
+        Kind::Retention(chart) => retention::draw(request, chart).await,
+        Kind::Metric(chart) => metric::draw(request, chart, style).await,
+        Kind::Scraped(metric) => scraped::draw(request, metric, &chart.statement(), style).await,
+        Kind::List(_) => {
+            let rows = request.run(&chart.statement().over(&request.range)).await?;
+            Ok(Table::new(&rows, chart.title()).show())
+        }
+    }
+}
