@@ -37,7 +37,12 @@ function launch(...command) {
 
 export class Server {
   /** Starts it as the demo is. */
-  static async startDemo(binary) {
+  static startDemo(binary) {
+    return Server.startWith(binary, ["--demo"], "");
+  }
+
+  /** Starts it with these flags, and with more lines at the end of its configuration. */
+  static async startWith(binary, flags, settings) {
     const server = new Server();
     server.binary = binary;
     server.folder = mkdtempSync(join(tmpdir(), "metlog-page-"));
@@ -45,9 +50,9 @@ export class Server {
     mkdirSync(server.reports);
     const config = join(server.folder, "metlog.toml");
     writeFileSync(config, `${LISTENER}[query]\ntime_max = "2m"\n[statsd]\nflush_interval = "1s"\n[sink.parquet]\nroll_after = "5s"\n[web]\nreports = "${server.reports}"\n`);
-    appendFileSync(config, await server.startReceivers());
+    appendFileSync(config, await server.startReceivers() + settings);
     const any = "127.0.0.1:0";
-    server.process = launch(binary, ["up", "--demo", "--config", config, "--data", join(server.folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: server.folder, stdio: ["ignore", "pipe", "inherit"] });
+    server.process = launch(binary, ["up", ...flags, "--config", config, "--data", join(server.folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: server.folder, stdio: ["ignore", "pipe", "inherit"] });
     let text = "";
     server.process.stdout.on("data", (more) => { text += more; });
     await server.until("the server is up", () => /web UI +(http\S+)/.test(text));

@@ -126,5 +126,6 @@ def test_panels_keep_the_parameters_and_the_range_of_their_reports(metlog):
 def test_another_range_begins_with_the_first_rows_and_compare_keeps_the_search(metlog):
     assert dict(links(metlog.get("/messages?skip=100").decode()))["Last 5 minutes"] == "/messages?from=-5m"
     _, page = follow(metlog, metlog.get("/traces?service=shop&errors=1&min=1s").decode(), "Compare")
-    assert (inputs(page)["base"], inputs(page)["filter"]) == ("service=shop", "status=error duration_nanos>=1000000000")
+    assert inputs(page)["base"] == "service=shop"
+    assert inputs(page)["filter"] == "(status=error or attributes.error=true) duration_nanos>=1000000000"
     assert 'class="fault"' not in page

@@ -146,7 +146,11 @@ def test_a_search_leads_to_an_alert_and_to_a_dashboard(start_metlog):
         rules = json.loads(metlog.get("/api/alerts"))["rules"]
         return {rule["title"]: [alert["value"] for alert in rule["alerts"]] for rule in rules if not rule["error"]}
 
-    until("one fires", lambda: values() == {"Messages: severity=3": [2], "Spans": []}, 120)
+    until(
+        "one fires",
+        lambda: values() == {"Messages: severity=3": [2], "Spans: status=error or attributes.error=true": []},
+        120,
+    )
     navigation = metlog.get("/reports").decode().split('aria-label="Views"')[1].split("</nav>")[0]
     assert text(f"<{navigation}") == "Overview Services Exceptions Logs Metrics Traces Dashboards Alerts"
 

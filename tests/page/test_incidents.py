@@ -1,6 +1,7 @@
 """From spans and access logs to the overview's sentences. The rules themselves have quick scenarios in Rust."""
 
 import ctypes
+import json
 import os
 import re
 import struct
@@ -9,6 +10,7 @@ import urllib.parse
 
 import pytest
 from metlog_process import all_stored, free_port, until
+from saved_reports import NEW, save
 from web_pages import card, chart, links, row, rows, send_otlp, text
 
 SERVER, CLIENT = 2, 3
@@ -160,14 +162,26 @@ def test_each_chart_offers_an_alert_and_a_panel(metlog):
     traffic.access_log(metlog, {ago: 503 if ago % 10 == 0 else 200 for ago in ages})
     metlog.send(metlog.statsd, ["cart.request:7|ms"])
     until("the timer", lambda: metlog.one("select count(*) from metrics where name = 'cart.request'"))
-    start, end = (f"to_timestamp({int(traffic.now) + seconds})" for seconds in [-500, 500])
 
-    def value(link):
-        sql = dict(urllib.parse.parse_qsl(link.partition("?")[2]))["sql"]
-        sql = sql.replace(":time_zone", "'UTC'")
-        found = metlog.sql(sql.replace(":from", start).replace(":to", end).replace(":bucket", "interval '1000 days'"))
-        [found] = found
-        return found.get("p95", list(found.values())[-1])
+    def form(link):
+        return dict(urllib.parse.parse_qsl(link.partition("?")[2]))
+
+    def value_of_alert(link):
+        fields = form(link) | {"alert.comparison": ">=", "alert.threshold": 0, "alert.window": "1000s"}
+        save(metlog, link, fields)
+
+        def alerts():
+            rules = json.loads(metlog.get("/api/alerts"))["rules"]
+            return [alert for rule in rules if rule["title"] == fields["title"] for alert in rule["alerts"]]
+
+        until("it fires", alerts, 120)
+        [alert] = alerts()
+        assert fields["title"].endswith(f" of {alert['labels']['service']}")
+        return alert["value"]
+
+    def value_of_panel(link):
+        path = save(metlog, NEW, form(link) | {"query.show": "number", "from": "-1000s"})
+        return float(re.search(r'<(?:strong|td class="n") title="([^"]*)"', card(metlog, path, "result"))[1])
 
     for service, expected in [
         ("api", {"traffic": 0.1, "error-rate": 25, "request-time": 40}),
@@ -177,10 +191,8 @@ def test_each_chart_offers_an_alert_and_a_panel(metlog):
         page = metlog.get(f"/services?service={service}").decode()
         for name, number in expected.items():
             offered = dict(links(page.split(f'id="{name}"')[1].split("</section>")[0]))
-            assert value(offered["Alert on this"]) == pytest.approx(number, rel=0.02), (service, name)
-            if name != "error-messages":
-                scale = 1000 / (1000 * 86400) if name == "traffic" else 1
-                assert value(offered["Add to dashboard"]) == pytest.approx(number * scale, rel=0.02), (service, name)
+            assert value_of_alert(offered["Alert on this"]) == pytest.approx(number, rel=0.02), (service, name)
+            assert value_of_panel(offered["Add to dashboard"]) == pytest.approx(number, rel=0.02), (service, name)
     assert 'name="alert.threshold"' in metlog.get(offered["Alert on this"]).decode()
 
 

@@ -263,7 +263,7 @@ def check_metrics(reader):
     rates = {day: cents(events) / reader.seconds_of(day) for day, events in days.items()}
     assert points(page, "notes.cents") == pytest.approx(rates)
     assert summary(page, "notes.cents")[0] == pytest.approx(cents(within) / (END - START))
-    saved = dict(urllib.parse.parse_qsl(dict(links(page))["Save as report"].partition("?")[2]))["sql"]
+    saved = dict(urllib.parse.parse_qsl(dict(links(page))["Show SQL"].partition("?")[2]))["sql"]
     found = {
         seconds(it["time"]): it["rate"] for it in json.loads(reader.page("/explore/export", format="json", sql=saved))
     }

@@ -8,6 +8,7 @@ import urllib.parse
 
 import pytest
 from metlog_process import all_stored, free_port, until
+from saved_reports import save
 from web_pages import card, chart, links, resource, row, send_otlp
 
 
@@ -154,10 +155,11 @@ def test_saved_total_keeps_its_bucket_in_a_shorter_range(metlog):
     until("the counters", lambda: metlog.one("select count(*) from metrics") == 3)
 
     page = metlog.get("/series?name=hits&stat=count&from=-8h").decode()
-    form = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(dict(links(page))["Save as report"]).query))
-    # An alert's window is short. Its buckets are still the chart's five minutes, and the incomplete one is left out.
-    query = urllib.parse.urlencode({"sql": form["sql"], "from": start, "to": start + 400})
-    assert [bucket["count"] for bucket in export(metlog, f"/explore?{query}")] == [3]
+    button = dict(links(page))["Save as report"]
+    report = save(metlog, button, dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(button).query)))
+    # Its buckets are still the chart's five minutes, and the incomplete one is left out.
+    shorter = metlog.get(f"{report}?from={start}&to={start + 400}").decode()
+    assert [bucket["count"] for bucket in export(metlog, dict(links(shorter))["Show SQL"])] == [3]
 
 
 def test_range_includes_the_windows_that_it_overlaps(metlog):

@@ -30,6 +30,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
     ("files", NOTEBOOK, "benches/pipeline/bench_files.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
+    ("charts", PYTHON, "benches/query/bench_charts.py", &["--binary"]),
     ("patterns", PYTHON, "benches/query/bench_patterns.py", &["--binary"]),
     ("otlp", PYTHON, "benches/pipeline/otlp_bench.py", &["--binary"]),
     ("points", PYTHON, "benches/pipeline/bench_points.py", &[]),

@@ -103,13 +103,11 @@ async function trace(browser, page) {
 }
 
 async function reports(browser, server) {
-  const page = await browser.open(`/messages?${WHOLE}&filter=type%3Derror`);
-  await page.getByRole("link", { name: "Save as report" }).click();
-  await page.waitForURL(/reports/);
-  const sql = await page.locator("textarea[name=sql]").inputValue();
+  const page = await browser.open(`/messages/chart?${WHOLE}&filter=type%3Derror`);
+  const sql = new URL(await page.getByRole("link", { name: "Show SQL" }).getAttribute("href"), server.base).searchParams.get("sql");
   const report = (query, chart) => writeFileSync(join(server.reports, "spike.toml"), `title = "Spike"\nsql = '''${query}'''\n[chart]\n${chart}`);
   try {
-    report(sql.replace("as messages", "as errors"), 'type = "columns"\ntime = "time"\nvalues = ["errors"]');
+    report(sql.replace('as "count"', "as errors"), 'type = "columns"\ntime = "time"\nvalues = ["errors"]');
     await page.goto(`${server.base}/reports/spike?${WHOLE}`);
     const widths = await barSeconds(page, "#result");
     check(widths.length === 2 && widths.every((seconds) => seconds > 45 && seconds <= 60), `bars are one minute wide: ${widths}`);

@@ -52,9 +52,10 @@ async function fromMessages(browser, server) {
 }
 
 async function fromMetrics(browser, server) {
-  // The report opens later than the chart. With a relative end, it could have an hour whole that the chart has in part.
-  const range = `from=-30h&to=${Math.floor(Date.now() / 1000) - 20 * 3600}`;
-  const page = await browser.open("/series?name=shop.pages&every=3600&from=-30h&to=-20h");
+  // The report opens later than the chart. With a relative range, it would cut its hours elsewhere.
+  const now = Math.floor(Date.now() / 1000);
+  const range = `from=${now - 30 * 3600}&to=${now - 20 * 3600}`;
+  const page = await browser.open(`/series?name=shop.pages&every=3600&${range}`);
   const points = () => page.locator("figure").first().evaluate(({ metlogPlot: { data } }) => data[0].map((at, row) => [at, data[1][row]]));
   await page.locator(".u-over").waitFor();
   const shown = new Map(await points());

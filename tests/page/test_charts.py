@@ -1,0 +1,302 @@
+"""Charts without SQL: their numbers equal plain Python's, their bars lead to their rows, and they are saved whole."""
+
+import csv
+import hashlib
+import html
+import io
+import itertools
+import json
+import math
+import random
+import re
+import statistics
+import time
+import urllib.parse
+from collections import defaultdict
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+from zoneinfo import ZoneInfo
+
+import pytest
+import requests
+from metlog_process import all_stored, free_port, until
+from saved_reports import NEW, post, save, send
+from web_pages import card, chart, links, resource, rows, send_otlp, text
+
+DAY = 86_400
+# The range has the day of 25 hours, and cuts its first and last day.
+ZONE = ZoneInfo("America/Los_Angeles")
+FIRST = int(datetime(2025, 10, 26, tzinfo=UTC).timestamp())
+START = FIRST + 5 * DAY
+END = FIRST + 10 * DAY
+PLANS = ["free", "free", "free", "other", "other", 'it\'s "a" <b> or :to*', "team", "", None]
+MEASURES = {"sum": sum, "mean": statistics.mean, "min": min, "max": max}
+MEASURES["p95"] = lambda values: sorted(values)[math.ceil(0.95 * len(values) - 1e-9) - 1]
+ACCESS = "".join(
+    f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
+    for name, rights in [("root", 'role = "admin"'), ("reader", 'loggers = ["notes"]')]
+)
+
+
+def generate():
+    chance = random.Random(1)
+    # Two hours of each day keep the objects few.
+    times = [FIRST + day * DAY + hour * 3600 + at for day in range(10) for hour in [7, 20] for at in range(3600)]
+    for at in sorted(chance.sample(times, 1200)):
+        yield SimpleNamespace(
+            at=at,
+            logger=chance.choice(["notes", "notes", "mail"]),
+            tokens=chance.choices(["open", "save", "share"], k=chance.randrange(3)),
+            user=chance.choice([None, *[f"u{n}" for n in range(70)]]),
+            plan=chance.choice(PLANS),
+            ms=chance.choice([None, "NaN", "inf", "-", *[chance.randrange(-50, 9000) for _ in range(9)]]),
+        )
+
+
+EVENTS = list(generate())
+
+
+def grouped(events, key):
+    groups = defaultdict(list)
+    for event in events:
+        groups[key(event)].append(event)
+    return groups
+
+
+def plan(event):
+    return {None: "(none)", "": "(empty)"}.get(event.plan, event.plan)
+
+
+def day(at):
+    return datetime.fromtimestamp(at, ZONE).date()
+
+
+def measured(measure, events):
+    if measure == "count":
+        return len(events)
+    if measure == "distinct":
+        return len({str(event.ms) for event in events if event.ms is not None})
+    values = [event.ms for event in events if isinstance(event.ms, int)]
+    return MEASURES[measure](values) if values or measure == "sum" else None
+
+
+def top_list(markup):
+    """The exact values in each row, by its name."""
+    found = re.findall(r'<th scope="row">(.*?)</th>(.*?)</tr>', markup)
+    return {text(name): [float(it) for it in re.findall(r'title="([^"]*)"', cells)] for name, cells in found}
+
+
+def result(metlog, path="/messages/chart", **keys):
+    markup = card(metlog, f"{path}?{urllib.parse.urlencode(keys, doseq=True)}", "result")
+    assert 'class="fault"' not in markup, text(markup)
+    return markup
+
+
+def table_in_file(metlog, markup):
+    return list(csv.DictReader(io.StringIO(metlog.get(dict(links(markup))["CSV"]).decode("utf-8-sig"))))
+
+
+def query_of(address):
+    return dict(urllib.parse.parse_qsl(address.partition("?")[2]))
+
+
+class Reader:
+    def __init__(self, metlog, events):
+        self.metlog = metlog
+        self.events = [event for event in events if START <= event.at < END]
+        self.before = [event for event in events if event.at < START]
+
+    def show(self, **keys):
+        return result(self.metlog, **keys, **{"from": START, "to": END, "zone": ZONE.key})
+
+    def check_measure(self, measure):
+        def near(values):
+            return pytest.approx(values, rel=0.004 if measure == "p95" else 1e-9)
+
+        keys = {"measure": measure, "field": "ms", "by": "plan", "top": 3}
+        shown = top_list(self.show(**keys, show="top", previous="true"))
+        values = [measured(measure, events) for events in grouped(self.events, plan).values()]
+        assert [now for now, _ in shown.values()][:3] == near(sorted(values, reverse=measure != "min")[:3])
+        assert list(shown)[3:] == ["(other)"]
+        for column, period in enumerate([self.events, self.before]):
+            groups = grouped(period, lambda event: plan(event) if plan(event) in shown else "(other)")
+            assert [it[column] for it in shown.values()] == near([measured(measure, groups[name]) for name in shown])
+
+        markup = self.show(**keys, every="1d")
+        drawn = chart(markup)
+        groups = grouped(self.events, lambda it: (plan(it) if plan(it) in drawn["names"] else "(other)", day(it.at)))
+        assert len(drawn["names"]) == 4 and "The first and the last day are incomplete." in markup
+        for name, values in zip(drawn["names"], drawn["values"], strict=True):
+            assert values == near([measured(measure, groups[name, day(at)]) for at in drawn["times"]])
+
+    def check_links_and_file(self):
+        for top in [2, 10]:
+            markup = self.show(filter="token=open or token=save", by="plan", show="top", top=top)
+            for name, address in links(markup.split("<tbody>")[1]):
+                if text(name):
+                    total = self.show(filter=query_of(address)["filter"], show="number")
+                    assert f'<strong title="{top_list(markup)[text(name)][0]:.0f}"' in total, name
+        pairs = grouped([(token, event.logger) for event in self.events for token in set(event.tokens)], " · ".join)
+        markup = self.show(by=["token", "logger"], show="top")
+        assert top_list(markup) == {name: [len(found)] for name, found in pairs.items()}
+        in_file = {f"{it['token']} · {it['logger']}": [int(it["count"])] for it in table_in_file(self.metlog, markup)}
+        assert in_file == top_list(markup)
+
+    def check_rate_and_previous_days(self):
+        drawn = chart(self.show(measure="rate", every="1d"))
+        buckets = itertools.pairwise([START, *drawn["times"][1:], END])
+        rates = [sum(start <= event.at < end for event in self.events) / (end - start) for start, end in buckets]
+        assert drawn["values"] == [pytest.approx(rates)]
+        days = grouped(self.before, lambda event: day(event.at) + timedelta(5))
+        drawn = chart(self.show(every="1d", previous="true"))
+        assert drawn["values"][1] == [len(days[day(at)]) for at in drawn["times"]]
+
+    def check_ratio(self):
+        def users(events, token):
+            return len({event.user for event in events if token in event.tokens} - {None})
+
+        keys = {"kind": "ratio", "part": "token=save", "by": "plan", "show": "top"}
+        shares = top_list(self.show(**keys))
+        of_users = top_list(self.show(**keys, whole="token=open", measure="distinct", field="user"))
+        for name, events in grouped(self.events, plan).items():
+            assert shares[name] == pytest.approx([100 * sum("save" in it.tokens for it in events) / len(events)])
+            assert of_users[name] == pytest.approx([100 * users(events, "save") / users(events, "open")])
+
+    def by_user(self):
+        return [events for user, events in grouped(self.events, lambda event: event.user).items() if user]
+
+    def check_funnel(self, steps, within):
+        def took(events, count):
+            return any(
+                all(step in event.tokens for step, event in zip(steps, way, strict=False))
+                for way in itertools.combinations(events, count)
+                if way[-1].at - way[0].at <= within
+            )
+
+        markup = self.show(kind="funnel", step=[f"token={step}" for step in steps], within=within)
+        expected = [sum(took(events, count + 1) for events in self.by_user()) for count in range(len(steps))]
+        assert [int(row.split()[1]) for row in rows(markup)] == expected and expected[0] > expected[1] > 0
+
+    def check_retention(self, length):
+        def period(at):
+            return day(at) - timedelta(day(at).weekday() % length)
+
+        expected = {}
+        for events in self.by_user():
+            if first := min((period(it.at) for it in events if "open" in it.tokens), default=None):
+                counts = expected.setdefault(str(first), [0] * ((period(END) - first).days // length + 1))
+                for back in {first} | {period(it.at) for it in events if "save" in it.tokens and period(it.at) > first}:
+                    counts[(back - first).days // length] += 1
+        markup = self.show(kind="retention", first="token=open", again="token=save", every=f"{length}d")
+        assert {row[:10]: [int(it) for it in row.split()[1::3]] for row in rows(markup)} == expected
+
+
+def test_numbers_equal_plain_python_for_each_reader(start_metlog):
+    port = free_port()
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra=ACCESS, token="root")
+    messages = [
+        {"type": "event", "logger": event.logger, "tokens": event.tokens}
+        | {"timestamp": datetime.fromtimestamp(event.at, UTC).isoformat()}
+        | {"fields": {key: value for key in ["user", "plan", "ms"] if (value := getattr(event, key)) is not None}}
+        for event in EVENTS
+    ]
+    requests.post(f"http://127.0.0.1:{port}/api/messages", json=messages, timeout=60).raise_for_status()
+    all_stored(metlog)
+
+    admin = Reader(metlog, EVENTS)
+    for measure in ["count", "distinct", *MEASURES]:
+        admin.check_measure(measure)
+    admin.check_links_and_file()
+    admin.check_rate_and_previous_days()
+    admin.check_funnel(["open", "open", "save"], 3600)
+    admin.check_retention(7)
+    # The admin has filled the caches by the time the restricted reader asks the same.
+    for token, loggers in [("root", ["notes", "mail"]), ("reader", ["notes"])]:
+        metlog.headers = {"Authorization": f"Bearer {token}"}
+        reader = Reader(metlog, [event for event in EVENTS if event.logger in loggers])
+        reader.check_measure("distinct")
+        reader.check_ratio()
+        reader.check_funnel(["open", "save", "share"], 2 * DAY)
+        reader.check_retention(1)
+    metlog.headers = {"Authorization": "Bearer root"}
+
+
+def test_spans_are_weighted_by_sampling(start_metlog):
+    port = free_port()
+    metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n')
+    metlog.otlp = port
+    start = time.time_ns() - 60 * 10**9
+    spans = [
+        {"traceId": f"{ms:032x}", "spanId": f"{ms:016x}", "name": "pay", "traceState": state}
+        | {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
+        # The first stands for four.
+        for ms, state in [(10, "ot=th:c"), (100, ""), (160, "")]
+    ]
+    send_otlp(metlog, "traces", {"resourceSpans": [{"resource": resource("shop"), "scopeSpans": [{"spans": spans}]}]})
+    for measure, scaled, value in [("count", "", 3), ("count", "true", 6), ("mean", "", 50), ("p50", "", 10)]:
+        keys = {"measure": measure, "field": "duration", "scaled": scaled, "by": ["service", "name"], "show": "top"}
+        assert top_list(result(metlog, "/traces/chart", **keys)) == {"shop · pay": [value]}
+
+
+def controls(page):
+    """What a browser would send of a chart's controls, without the empty ones."""
+    page = page.split('class="chart-controls"')[1]
+    found = re.findall(r'<input (?:type="hidden" )?name="([^"]*)" value="([^"]+)"', page)
+    found += re.findall(r'name="([^"]*)" value="(true)" checked', page)
+    found += re.findall(r'<select name="([^"]*)">(?:(?!</select>).)*?value="([^"]+)" selected', page)
+    return {name.removeprefix("query."): html.unescape(value) for name, value in found}
+
+
+def test_saved_charts_reopen_in_their_controls_and_mistakes_are_named(start_metlog):
+    metlog = start_metlog()
+    for keys in [
+        {"kind": "measure", "filter": 'fields.a="<b> :x"', "measure": "p97", "field": "ms", "by": "a", "by.2": "token"},
+        {"kind": "ratio", "part": "type=a", "whole": "type=b", "every": "2h", "top": "4", "previous": "true"},
+        {"kind": "funnel", "step": "type=a", "step.2": "type=b", "step.3": "type=a", "user": "id", "within": "5m"},
+        {"kind": "retention", "first": "type=a", "again": "type=b", "every": "7d"},
+    ]:
+        address = dict(links(result(metlog, **keys, **{"from": "-3d"})))["Save as report"]
+        path = save(metlog, address, query_of(address))
+        own_page = dict(links(metlog.get(path).decode()))["Open the chart"]
+        assert query_of(own_page)["from"] == "-3d"
+        for page in [f"{path}/edit", own_page]:
+            shown = metlog.get(page).decode()
+            assert keys.items() <= controls(shown).items() and 'class="fault"' not in shown
+
+    for keys, message in [
+        ({"measure": "p101", "field": "ms"}, "measure: must be count"),
+        ({"measure": "sum"}, "enter the field to measure"),
+        ({"every": "0"}, "every: must be a duration"),
+        ({"kind": "funnel", "step": "type=a", "step.2": "(type=b"}, "step 2: "),
+    ]:
+        assert message in metlog.get(f"/messages/chart?{urllib.parse.urlencode(keys)}").decode()
+        refused = post(
+            metlog, NEW, {"title": "T", "query.kind": "measure"} | {f"query.{k}": v for k, v in keys.items()}
+        )
+        assert refused.status_code == 422 and message in refused.text
+
+
+def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
+    metlog = start_metlog()
+    now = time.time()
+    send(metlog, [now - 7200], fields={"plan": "free", "user": "a"})
+    send(metlog, [now - 9, now - 8], fields={"plan": "pro", "user": "b", "ms": 700})
+    send(metlog, [now - 7], fields={"plan": "pro", "user": "c", "ms": 5})
+    send(metlog, [now - 6], fields={"plan": "pro", "user": "b"}, severity=3)
+    expected = {}
+    for title, keys, comparison, threshold, labels, value in [
+        ("Silent", {"measure": "distinct", "field": "user", "by": "plan"}, "<", 1, {"plan": "free"}, 0),
+        ("Slow", {"measure": "p95", "field": "ms", "filter": "service=shop"}, ">", 500, {"service": "shop"}, 700),
+        ("Share", {"kind": "ratio", "part": "severity=3"}, ">", 20, {}, 25),
+        ("Funnel", {"kind": "funnel", "step": ["type=log", "severity=3"], "within": "1h"}, "<", 60, {}, 50),
+    ]:
+        address = dict(links(result(metlog, **keys, **{"from": "-7d"})))["Alert on this"]
+        rule = {"title": title, "alert.comparison": comparison, "alert.threshold": threshold}
+        save(metlog, address, query_of(address) | rule)
+        expected[title] = [(labels, value)]
+
+    def alerts():
+        rules = json.loads(metlog.get("/api/alerts"))["rules"]
+        return {rule["title"]: [(alert["labels"], alert["value"]) for alert in rule["alerts"]] for rule in rules}
+
+    until("they fire", lambda: alerts() == expected, 120)
