@@ -20,6 +20,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import requests
 from metlog_process import all_stored, free_port, until
+from remote_write import series, write
 from saved_reports import NEW, post, save, send
 from web_pages import card, chart, links, resource, rows, send_otlp, text
 
@@ -276,6 +277,11 @@ def test_saved_charts_reopen_in_their_controls_and_mistakes_are_named(start_metl
         assert refused.status_code == 422 and message in refused.text
 
 
+def alerts(metlog):
+    rules = json.loads(metlog.get("/api/alerts"))["rules"]
+    return {rule["title"]: [(alert["labels"], alert["value"]) for alert in rule["alerts"]] for rule in rules}
+
+
 def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
     metlog = start_metlog()
     now = time.time()
@@ -295,8 +301,48 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
         save(metlog, address, query_of(address) | rule)
         expected[title] = [(labels, value)]
 
-    def alerts():
-        rules = json.loads(metlog.get("/api/alerts"))["rules"]
-        return {rule["title"]: [(alert["labels"], alert["value"]) for alert in rule["alerts"]] for rule in rules}
+    until("they fire", lambda: alerts(metlog) == expected, 120)
 
-    until("they fire", lambda: alerts() == expected, 120)
+
+def test_scraped_metrics_and_sums_of_gauges(start_metlog):
+    port = free_port()
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
+    now = int(time.time())
+
+    def growing(name, per_second, **labels):
+        return series(name, [(now - 1800 + at, per_second * at) for at in range(0, 1200, 15)], job="shop", **labels)
+
+    sent = [growing("orders_total", 3, plan="free"), growing("orders_total", 1, plan='p"$to')]
+    sent += [
+        growing("failed_total", 0.3, plan="free"),
+        growing("wait_seconds_count", 4),
+        growing("wait_seconds_sum", 2),
+    ]
+    sent += [growing("wait_seconds_bucket", rate, le=le) for le, rate in [("1", 2), ("2", 4), ("+Inf", 4)]]
+    sent += [series("queue", [(now - 960, size)], instance=host) for host, size in [("a", 2), ("b", 8)]]
+    write(port, b"".join(sent))
+    gauges = [("a", 1, 950), ("a", 3, 940), ("b", 10, 950)]
+    metlog.send(metlog.statsd, [f"pool:{size}|g|#node:{node}|T{now - ago}" for node, size, ago in gauges])
+    until("the gauges", lambda: metlog.one("select count(*) from metrics") == 3)
+
+    def part(name, query):
+        return card(metlog, f"/series?{urllib.parse.urlencode(query | {'to': now - 900})}", name)
+
+    assert text(part("names", {"find": "text=total tags.plan~re"})).endswith(
+        "failed_total counter orders_total counter"
+    )
+    assert top_list(part("chart", {"name": "pool", "stat": "sum"}))["pool"][0] == 12
+    for query, expected in [
+        ({"name": "orders_total", "by": "tag:plan"}, [3, 1]),
+        ({"name": "orders_total", "stat": "count", "find": r'service=shop tags.plan="p\"$to"'}, [300]),
+        ({"name": "failed_total", "per": "orders_total", "by": "tag:plan"}, [10, 0]),
+        ({"name": "wait_seconds_bucket"}, [1.9]),
+        ({"name": "wait_seconds_bucket", "stat": "mean"}, [0.5]),
+        ({"name": "queue", "stat": "sum"}, [10]),
+        ({"name": "queue", "by": "host"}, [8, 2]),
+    ]:
+        assert [values[-1] for values in chart(part("chart", query))["values"]] == pytest.approx(expected), query
+
+    address = dict(links(part("chart", {"name": "failed_total", "by": "tag:plan"})))["Alert on this"]
+    save(metlog, address, query_of(address) | {"alert.comparison": "<", "alert.threshold": 0.1, "alert.window": "5m"})
+    until("the stopped counter fires", lambda: alerts(metlog) == {"failed_total: rate": [({"plan": "free"}, 0)]}, 120)

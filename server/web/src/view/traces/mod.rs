@@ -24,7 +24,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::route::Route;
 use maud::{Markup, html};
-use metlog_engine::trace::find::Traces;
+use metlog_engine::trace::find::{NO_SERVICE, Traces};
 use metlog_read::filter::term;
 use metlog_reports::chart::all_of;
 use std::sync::Arc;
@@ -60,8 +60,8 @@ fn with(request: &RequestContext, path: &str, changes: &[(&str, &str)]) -> Strin
 
 /// The search in the URL as two filters: for its service and operation, and for its other conditions on spans.
 fn searched(request: &RequestContext) -> [String; 2] {
-    let among = [("service", "service"), ("operation", "name")];
-    let among = among.iter().filter_map(|(key, column)| Some(term(column, "=", request.get(key)?)));
+    let service = request.get("service").map(|name| term("service", "=", if name == NO_SERVICE { "" } else { name }));
+    let among = service.into_iter().chain(request.get("operation").map(|name| term("name", "=", name)));
     let nanos = |key: &str| metlog_traces::jaeger::duration(request.get(key)?).ok();
     let selected = [
         request.get("filter").map(str::to_owned),
