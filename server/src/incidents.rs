@@ -8,9 +8,11 @@ use futures::FutureExt;
 use metlog_engine::{Permissions, Pool, Query};
 use metlog_http::error;
 use metlog_incidents::{Incident, Loss, Member, Phrase};
+use metlog_reports::alert::Alerts;
 use metlog_reports::incidents::Reader;
 use metlog_reports::number::iso;
 use metlog_reports::range::{FROM, Range};
+use metlog_reports::statement::Prepared;
 use metlog_runtime::openapi::Description;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -20,12 +22,12 @@ use std::sync::{Arc, OnceLock};
 pub const OPENAPI: Description = Description::new(include_str!("incidents.json"));
 
 /// The route.
-pub fn routes(pool: Arc<Pool>) -> Router {
-    OPENAPI.register(Router::new(), Router::route, [("/api/incidents", get(incidents))]).with_state(pool)
+pub fn routes(pool: Arc<Pool>, alerts: Option<Arc<Alerts>>) -> Router {
+    OPENAPI.register(Router::new(), Router::route, [("/api/incidents", get(incidents))]).with_state((pool, alerts))
 }
 
 async fn incidents(
-    State(pool): State<Arc<Pool>>,
+    State((pool, alerts)): State<(Arc<Pool>, Option<Arc<Alerts>>)>,
     user: Permissions,
     parameters: extract::Query<BTreeMap<String, String>>,
 ) -> Response {
@@ -36,13 +38,14 @@ async fn incidents(
         Err(why) => return error::response(StatusCode::BAD_REQUEST, "request", &why),
     };
     let partial = Arc::new(OnceLock::<String>::new());
-    let run = |sql: String| {
-        let query = Query::batches(sql, &user);
+    let run = |prepared: Prepared| {
+        let query = prepared.query(Query::batches, &user);
         let pool = Arc::clone(&pool);
         let partial = Arc::clone(&partial);
-        async move { Ok(pool.query(query).await?.report(|why| _ = partial.set(why.to_owned())).batches) }.boxed()
+        async move { Ok(pool.query(query?).await?.report(|why| _ = partial.set(why.to_owned())).batches) }.boxed()
     };
-    let reader = Reader { run: &run, user: &user, is_partial: &|| partial.get().is_some() };
+    let baselines = alerts.as_deref().map(Alerts::baselines);
+    let reader = Reader { run: Box::new(run), baselines, user: &user, is_partial: &|| partial.get().is_some() };
     match reader.incidents(&range).await {
         Ok(all) => Json(json!({ "incidents": Value::from_iter(all.iter().map(to_json)), "partial": partial.get() }))
             .into_response(),

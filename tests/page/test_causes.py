@@ -1,21 +1,28 @@
 """What an incident says about its cause, and who gets to know: the page, the API, the command and a receiver."""
 
 import hashlib
-import http.server
+import html.parser
 import json
 import os
 import subprocess
-import threading
 import time
 import urllib.parse
 
 import pytest
+import requests
+from http_stub import Stub
 from metlog_process import free_port, until
-from web_pages import links, send_otlp, text
+from remote_write import series, write
+from shifted_clock import LAST_MINUTE
+from web_pages import card, links, row, send_otlp, text
 
 SERVER, CLIENT, PRODUCER, CONSUMER = 2, 3, 4, 5
 # Two hours ago, at the start of a minute.
 PAST = int(time.time()) // 60 * 60 - 7200
+ACCESS = "".join(
+    f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
+    for name, rights in [("root", 'role = "admin"'), ("reader", 'loggers = ["web"]')]
+)
 
 
 def attributes(values):
@@ -57,9 +64,9 @@ class Traffic:
 
 @pytest.fixture
 def start(start_metlog):
-    def started(extra="", **options):
+    def started(extra="", listener="", **options):
         port = free_port()
-        metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n', extra=extra, **options)
+        metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n{listener}', extra=extra, **options)
         metlog.otlp = port
         return metlog
 
@@ -74,7 +81,7 @@ def query(statement):
     return {"db.system": "postgresql", "db.statement": statement}
 
 
-@pytest.mark.parametrize("second", [0, 29, 59])
+@pytest.mark.parametrize("second", [29, *(pytest.param(second, marks=pytest.mark.full) for second in [0, 59])])
 def test_sentences_name_what_stands_out(start, second):
     traffic = Traffic(PAST + second)
     for n, is_bad in traffic.requests():
@@ -90,6 +97,8 @@ def test_sentences_name_what_stands_out(start, second):
         traffic.span("cart", "GET /", 9, fails=is_bad and n % 2, place="staging" if n % 2 else "live")
         job = traffic.span("site", "send", 1, kind=PRODUCER)
         traffic.span("worker", "run", 9, job, CONSUMER, after_ms=30_000 if is_bad else 5)
+        linked = traffic.span("mailer", "run", 9, kind=CONSUMER, after_ms=30_000 if is_bad else 5)
+        linked["links"] = [{key: job[key] for key in ["traceId", "spanId"]}]
 
     assert traffic.sentences(start()) == [
         "blog is slow. That is 12 queries for a request, usually 1: “select ?”.",
@@ -97,6 +106,7 @@ def test_sentences_name_what_stands_out(start, second):
         "shop is slow because of it.",
         "cart fails in staging.",
         "crm fails for tenant.id t1.",
+        "mailer is behind. Jobs waited more than 10 s in the queue.",
         "site is slow on GET /it's.",
         "worker is behind. Jobs waited more than 10 s in the queue.",
     ]
@@ -121,11 +131,7 @@ def test_page_command_and_table_show_the_same_incident(start, binary):
 
 
 def test_restricted_reader_learns_nothing_of_other_services(start):
-    access = "".join(
-        f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
-        for name, rights in [("root", 'role = "admin"'), ("reader", 'loggers = ["web"]')]
-    )
-    metlog, traffic = start(access, token="root"), Traffic()
+    metlog, traffic = start(ACCESS, token="root"), Traffic()
     for _, is_bad in traffic.requests():
         traffic.span("vault", "GET /", 5, traffic.span("web", "GET /", 20, fails=is_bad), fails=is_bad)
     assert traffic.sentences(metlog) == ["vault fails. web fails because of it."]
@@ -143,42 +149,158 @@ def test_slowdown_of_a_whole_night_does_not_become_usual(start):
     assert traffic.sentences(start()) == ["web is slow."]
 
 
+def current(metlog):
+    return sorted(incident["sentence"] for incident in json.loads(metlog.get("/api/incidents"))["incidents"])
+
+
 def test_statsd_counters_tell_which_requests_failed(start):
-    metlog = start('[[services]]\nname = "shop"\nmetrics = ["shop"]\n')
-    metlog.send(metlog.statsd, ["shop.request:7|ms\nshop.response.503:1|c"] * 40)
-    until("the incident", lambda: b"shop fails." in metlog.get("/api/incidents"), 120)
+    metlog = start('[[services]]\nname = "shop"\nmetrics = ["store"]\n')
+    names = [("store.request", "store"), ("blog.api.request_time", "blog"), ("http.request", "http")]
+    names.append(("pay.client.request", "pay.client"))
+    metlog.send(metlog.statsd, ["\n".join(f"{timer}:7|ms\n{of}.response.503:1|c" for timer, of in names)] * 60)
+    until("the windows", lambda: metlog.one("select sum(count) from metrics where name like '%.503'") == 240)
+    found = json.loads(metlog.get("/api/incidents"))["incidents"]
+    assert sorted(it["cause"] for it in found if " fails" in it["sentence"]) == ["blog", "shop"]
 
 
-def test_receiver_is_told_of_the_start_and_the_end_but_not_of_a_restart(start):
-    alerts = []
+def test_prometheus_histograms_are_judged(start):
+    port, scrapes = free_port(), range(PAST - 1200, PAST + 1, 15)
+    metlog = start(listener=f'http = "127.0.0.1:{port}"\n')
+    before, after = scrapes[:-20], scrapes[-20:]
 
-    class Hook(http.server.BaseHTTPRequestHandler):
-        def do_POST(self):
-            alerts.extend(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["alerts"])
-            self.send_response(204)
-            self.end_headers()
+    def counter(name, busy, **labels):
+        """It grows by two a second while it is busy, and begins anew once, as after a restart."""
+        total, samples = 10**6 * (busy[0] == scrapes[0]), []
+        for at in range(busy[0], PAST + 1, 15):
+            total = total * (at != PAST - 585) + 30 * (at in busy)
+            samples.append((at, total))
+        return series(name, samples, instance="a", **labels)
 
-    def send(fails, every):
-        # Requests that are stamped ahead keep the service from falling silent on a slow machine.
-        traffic = Traffic(began + 600)
-        for _ in traffic.requests(1800, every):
-            for _ in range(1 if fails else 5):
-                traffic.span("web", "GET /", 9, fails=fails and traffic.at > began - 600)
+    def histogram(busy, quick, **labels):
+        name = "http_request_duration_seconds"
+        buckets = [("0.05", quick), ("1", quick), ("2", busy), ("+Inf", busy)]
+        counters = [counter(f"{name}_bucket", times, le=bound, **labels) for bound, times in buckets]
+        return counter(f"{name}_count", busy, **labels) + b"".join(counters)
+
+    sent = [
+        histogram(scrapes, scrapes, job="well", code="200"),
+        histogram(before, before, job='a."b"', code="200") + histogram(after, after, job='a."b"', code="500"),
+        histogram(scrapes, before, job="search"),
+        histogram(before, before, job="cart") + histogram(scrapes, scrapes, job="cart", handler="/healthz"),
+        histogram(scrapes, scrapes, job="pay") + counter("http_requests_total", after, job="pay", status="5xx"),
+    ]
+    write(port, b"".join(sent))
+    traffic = Traffic()
+    assert traffic.sentences(metlog) == ['a."b" fails.', "cart is silent.", "pay fails.", "search is slow."]
+    well = row(card(metlog, f"/?{traffic.range}", "services"), "well")
+    assert "25 ms usually 25 ms 2/s" in text(well)
+    assert b"data-chart" in metlog.get(dict(links(well))["25 ms"])
+
+
+def test_incidents_that_nobody_looked_at_outlast_their_past_and_a_restart(start, clock):
+    def send(end, seconds):
+        traffic = Traffic(end)
+        for _ in traffic.requests(seconds, 20):
+            traffic.span("web", "GET /", 90 if traffic.at >= onset else 30)
+            if traffic.at < onset:
+                traffic.span("vault", "GET /", 5)
         traffic.send(metlog)
 
-    with http.server.HTTPServer(("127.0.0.1", 0), Hook) as receiver:
-        threading.Thread(target=receiver.serve_forever, daemon=True).start()
-        metlog = start(f'[alert]\nincidents = true\nwebhook = "http://127.0.0.1:{receiver.server_port}/"\n')
-        began = int(time.time())
-        send(True, 40)
-        until("the start", lambda: alerts, 180)
-        assert alerts[0]["annotations"]["summary"].endswith(" UTC, web fails.")
-        link = urllib.parse.urlsplit(alerts[0]["generatorURL"])
+    onset = LAST_MINUTE - 600
+    metlog = start(ACCESS, token="root", environment=clock.environment)
+    # Requests that are stamped ahead keep the service from falling silent on a slow machine.
+    send(onset + 3600, 7200)
+    clock.set(onset + 2700)
+    until("the baselines", (metlog.folder / "data/alerts.incidents.json").exists, 120)
+    metlog.kill()
+    clock.set(onset + 9 * 3600)
+    metlog.start()
+    send(onset + 9 * 3600 + 900, 4 * 3600)
+    metlog.headers = {"Authorization": "Bearer reader"}
+    assert current(metlog) == ["Since 23:49 UTC, web is slow."]
+    metlog.headers = {"Authorization": "Bearer root"}
+    assert current(metlog) == ["Since 23:48 UTC, vault is silent.", "Since 23:49 UTC, web is slow."]
+    assert "vault silent since" in text(card(metlog, "/", "services"))
+
+
+def told(receiver):
+    return [alert for request in receiver.requests for alert in json.loads(request.body)["alerts"]]
+
+
+def evaluate(metlog, clock, at):
+    """Moves the clock, and returns the only rule once it has been evaluated again."""
+
+    def evaluated():
+        return [rule for rule in json.loads(metlog.get("/api/alerts"))["rules"] if rule["evaluated"]]
+
+    [last] = until("an evaluation", evaluated, 120)
+    clock.set(at)
+    return until("another", lambda: [it for it in evaluated() if it["evaluated"] != last["evaluated"]], 120)[0]
+
+
+def test_receiver_is_told_of_the_start_and_the_end_but_not_of_a_restart(start, clock):
+    traffic = Traffic(LAST_MINUTE + 1500)
+    for _ in traffic.requests(2700, 5):
+        traffic.span("web", "GET /", 9, fails=abs(traffic.at - LAST_MINUTE) < 420)
+
+    with Stub() as receiver:
+        settings = f'[alert]\nincidents = true\nwebhook = "http://{receiver.address}/"\n'
+        metlog = start(settings, environment=clock.environment)
+        traffic.send(metlog)
+        evaluate(metlog, clock, LAST_MINUTE)
+        [alert] = until("the start", lambda: told(receiver), 180)
+        assert alert["annotations"]["summary"].endswith(" UTC, web fails.")
+        link = urllib.parse.urlsplit(alert["generatorURL"])
         assert "web fails" in text(listed(metlog, f"{link.path}?{link.query}"))
         metlog.stop()
         metlog.start()
-        # Beside so many good requests, the failures are too few.
-        send(False, 1)
-        until("the end", lambda: len(alerts) > 1, 240)
-        receiver.shutdown()
-    assert [(it["status"], it["labels"]["cause"]) for it in alerts] == [("firing", "web"), ("resolved", "web")]
+        assert [it["phase"] for it in evaluate(metlog, clock, LAST_MINUTE + 140)["alerts"]] == ["firing"]
+        clock.set(LAST_MINUTE + 540)
+        until("the end", lambda: len(told(receiver)) > 1, 240)
+    states = [(it["status"], it["labels"]["cause"]) for it in told(receiver)]
+    assert states == [("firing", "web"), ("resolved", "web")]
+
+
+class Fields(html.parser.HTMLParser):
+    """What a browser would submit of a page's form, if nothing were changed."""
+
+    def __init__(self, page):
+        super().__init__()
+        self.values, self.name, self.is_text = {}, None, False
+        self.feed(page.decode().partition("<main")[2])
+
+    def handle_starttag(self, tag, attrs):
+        attrs = dict(attrs)
+        self.name, self.is_text = attrs.get("name", self.name), tag == "textarea"
+        is_plain = tag == "input" and "name" in attrs and attrs.get("type") not in ["checkbox", "radio"]
+        if is_plain or "selected" in attrs or "checked" in attrs:
+            self.values[self.name] = attrs.get("value", "")
+
+    def handle_data(self, data):
+        if self.is_text:
+            self.values[self.name] = data
+
+
+def test_one_click_makes_an_alert_that_can_be_silenced(start, clock):
+    def submit(link, typed):
+        form = Fields(metlog.get(link)).values | typed
+        response = requests.post(f"http://127.0.0.1:{metlog.http}{link}", form, allow_redirects=False, timeout=60)
+        assert response.status_code == 303, text(response.text)
+
+    with Stub() as receiver:
+        metlog = start(f'[alert]\nwebhook = "http://{receiver.address}/"\n', environment=clock.environment)
+        link = dict(links(metlog.get("/incidents").decode()))["Alert on incidents"]
+        assert json.loads(metlog.get("/api/alerts"))["rules"] == [], "nobody is told unasked"
+        submit(link, {"action": "save"})
+        [rule] = until("the rule", lambda: json.loads(metlog.get("/api/alerts"))["rules"], 120)
+        submit(f"/alerts/silence?rule={rule['rule']}&label.cause=cart", {"reason": "Known", "author": "jo"})
+        traffic = Traffic(LAST_MINUTE + 900)
+        for _ in traffic.requests(1800, 10):
+            for service in ["cart", "web"]:
+                traffic.span(service, "GET /", 9, fails=traffic.at >= LAST_MINUTE - 300)
+        traffic.send(metlog)
+        clock.set(LAST_MINUTE + 60)
+        [alert] = until("the start", lambda: told(receiver), 180)
+        assert alert["annotations"]["summary"] == "Since 23:54 UTC, web fails."
+        [rule] = json.loads(metlog.get("/api/alerts"))["rules"]
+        assert sorted(it["labels"]["cause"] for it in rule["alerts"]) == ["cart", "web"]

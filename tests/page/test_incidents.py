@@ -70,7 +70,7 @@ def metlog(start_metlog):
     return metlog
 
 
-@pytest.fixture(params=[0, 3, 30, 59])
+@pytest.fixture(params=[59, *(pytest.param(second, marks=pytest.mark.full) for second in [0, 3, 30])])
 def now(request):
     """A moment in the past, at each of these seconds of its minute."""
     return time.time() // 60 * 60 - 60 + request.param

@@ -1,8 +1,8 @@
 //! Incidents: what is wrong with the services at some time, since when, and why.
 //!
 //! [`Report::read`] takes a time and a [`Warehouse`] that runs SQL. `read` has the queries, `judge` the rules, and
-//! `describe` turns their result into the [`Incident`] that pages, alerts and the API share. Nothing is stored, so all
-//! servers come to the same result, also about the past.
+//! `describe` turns their result into the [`Incident`] that pages, alerts and the API share. The caller keeps a
+//! [`Memory`] between judgements, which has the baselines of long incidents.
 //!
 //! This crate is internal: its API may change in any release.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -16,8 +16,9 @@ pub mod version;
 pub use describe::incident::{Incident, Loss, Member, PAGE};
 pub use describe::links::Link;
 pub use describe::sentence::Phrase;
+pub use judge::memory::Memory;
 pub use judge::rules::{Episode, Symptom};
-pub use judge::system::{Node, Peer, Sent, Source, System};
+pub use judge::system::{Charts, Node, Peer, Sent, Source, System};
 pub use judge::{activity, deploys, figures};
 pub use read::peers::dependencies;
 pub use read::warehouse::{Error, NewException, Warehouse};

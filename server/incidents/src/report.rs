@@ -6,6 +6,7 @@ use crate::judge::deploys::Deploy;
 use crate::judge::figures::Micros;
 use crate::judge::findings::{self, Finding, Measure};
 use crate::judge::incidents::{self, Diagnosis, Explained};
+use crate::judge::memory::Memory;
 use crate::judge::onsets;
 use crate::judge::rules::Episode;
 use crate::judge::system::{Node, System};
@@ -31,8 +32,12 @@ pub struct Report {
     pub incidents: Vec<Incident>,
     /// Why traces could not be read, so that causes may be missing.
     pub trace_error: Option<Error>,
-    /// From when rows were read.
-    pub start: Micros,
+    /// Why Prometheus's histograms could not be read, so that services may be missing.
+    pub histogram_error: Option<Error>,
+    /// True if an incident that was open may be missing for that reason, and so would seem to have ended.
+    pub may_lack_known_incident: bool,
+    /// What the next judgement is to be given; `None` unless this one is complete, and about the present.
+    pub memory: Option<Memory>,
     /// Those of the time range; `None` if it reaches back further than what was read.
     pub deploys: Option<Vec<Deploy>>,
 }
@@ -42,10 +47,24 @@ impl Report {
     ///
     /// # Errors
     /// If the figures cannot be read.
-    pub fn read(warehouse: &dyn Warehouse, range: Range<Micros>, now: Micros) -> BoxFuture<'_, Result<Report, Error>> {
+    pub fn read<'w>(
+        warehouse: &'w dyn Warehouse,
+        range: Range<Micros>,
+        now: Micros,
+        memory: &'w Memory,
+    ) -> BoxFuture<'w, Result<Report, Error>> {
         Box::pin(async move {
-            let Observed { system, start, deploys } = read::system::read(warehouse, &range, now).await?;
-            let mut findings = findings::find(&system);
+            let Observed { mut system, is_routine, has_searched, histogram_error, deploys } =
+                read::system::read(warehouse, &range, now, memory).await?;
+            let recalled = memory.recall(&mut system, &|service| warehouse.may_see(service));
+            let mut findings = findings::find(&system, &recalled);
+            let may_lack_known_incident = histogram_error.is_some() && memory.relies_on_metrics();
+            let is_complete = !system.is_partial && !may_lack_known_incident;
+            let memory = (is_routine && is_complete).then(|| {
+                let mut next = memory.after(&system, &findings);
+                next.searched_before = has_searched.then_some(system.read_from);
+                next
+            });
             let mut episodes = episodes(&system, &findings);
             findings.retain(|finding| finding.episode.time().end >= range.start);
             let (explained, trace_error) = explain(warehouse, &system, &findings).await;
@@ -55,10 +74,19 @@ impl Report {
                 // A cause whose own figures look well must still show its state.
                 let origin = &diagnosis.origins[0];
                 episodes.entry(origin.node.clone()).and_modify(|own| own.push(origin.worst().finding.episode));
-                described.push(describe(warehouse, &system, diagnosis, start, at < DETAILED_MAX));
+                described.push(describe(warehouse, &system, diagnosis, at < DETAILED_MAX));
             }
             let incidents = join_all(described).await;
-            Ok(Report { system, episodes, incidents, trace_error, start, deploys })
+            Ok(Report {
+                system,
+                episodes,
+                incidents,
+                trace_error,
+                histogram_error,
+                may_lack_known_incident,
+                memory,
+                deploys,
+            })
         })
     }
 }
@@ -92,18 +120,12 @@ async fn explain(warehouse: &dyn Warehouse, system: &System, findings: &[Finding
     (explained, None)
 }
 
-async fn describe(
-    warehouse: &dyn Warehouse,
-    system: &System,
-    diagnosis: &Diagnosis,
-    start: Micros,
-    is_detailed: bool,
-) -> Incident {
+async fn describe(warehouse: &dyn Warehouse, system: &System, diagnosis: &Diagnosis, is_detailed: bool) -> Incident {
     let evidence = match diagnosis.origins.as_slice() {
         [origin] if is_detailed && origin.has_own_rows() => {
-            evidence::read(warehouse, system, &origin.worst().finding, start).await
+            evidence::read(warehouse, system, &origin.worst().finding).await
         }
         _ => Ok(Evidence::default()),
     };
-    Incident::new(system, diagnosis, sentence::write(system, diagnosis, evidence, start))
+    Incident::new(system, diagnosis, sentence::write(system, diagnosis, evidence))
 }

@@ -1,4 +1,4 @@
-//! Which rows are a service's requests, and which are errors.
+//! Which rows are a service's requests or calls, and which are errors.
 
 /// The filter for messages that are errors.
 pub const ERRORS: &str = "severity<=error";
@@ -6,6 +6,9 @@ pub const ERRORS: &str = "severity<=error";
 /// Node's instrumentation begins one for each connection that is opened outside a request.
 pub const REQUESTS: &str = "(kind=server or kind=consumer or (parent_span_id=\"\" and kind!=client \
      and kind!=producer and name!=tcp.connect and name!=tls.connect and name!=dns.lookup))";
+/// Calls, in SQL. Node reports a client that cannot connect only with a root span of its own.
+pub(crate) const CALLS: &str =
+    "(kind in ('client', 'producer') or (name = 'tcp.connect' and parent_span_id = '' and status = 'error'))";
 /// The filter for the lines of access logs. A status alone is not enough: many programs log one only if it is bad.
 pub const ACCESSES: &str = "fields.status>=100 fields.status<600 (fields.method~\"\" or fields.client~\"\" \
      or fields.duration_ms~\"\" or fields.request_method~\"\" or fields.remote_addr~\"\")";

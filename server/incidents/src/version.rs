@@ -37,3 +37,9 @@ fn first_of(fields: &[&str]) -> String {
 pub fn normalised(version: &str) -> String {
     format!("regexp_replace({version}, '^[vV]([0-9])', '\\1')")
 }
+
+/// The same for a version that has been read.
+pub(crate) fn without_prefix(version: &str) -> &str {
+    let number = version.strip_prefix(['v', 'V']).filter(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
+    number.unwrap_or(version)
+}

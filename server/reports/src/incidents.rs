@@ -1,12 +1,19 @@
-//! Incidents for reports and alerts: a reader's way to them, the table `:incidents`, and the rule that tells of them.
-use crate::exceptions::{self, Run};
+//! Incidents for reports and alerts: a reader's way to them, the file of their baselines, the table `:incidents`, and the
+//! rule that tells of them.
+use crate::exceptions;
+use crate::parameter;
 use crate::range::{Micros, Range, timestamp};
+use crate::state_file;
+use crate::statement::Prepared;
 use arrow::array::RecordBatch;
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use metlog_engine::{Error, ErrorKind, Permissions};
-use metlog_incidents::{Incident, NewException, Report, Warehouse};
+use metlog_incidents::{Incident, Memory, NewException, Report, Warehouse};
 use metlog_model::sql::string;
 use metlog_model::time::MINUTE;
+use metlog_promql::Timing;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The parameter that stands for a table of the incidents in the time range.
 pub const PARAMETER: &str = "incidents";
@@ -15,14 +22,72 @@ pub const RULE: &str = "metlog-incidents";
 /// The query of that rule. Its texts label alerts, so it leaves out those that change during an incident.
 pub const RULE_SQL: &str = "select cause, environment, affected\nfrom :incidents\nwhere state != 'recovered'";
 
+/// The baselines of this server's incidents, which a file keeps through a restart.
+#[derive(Debug)]
+pub struct Baselines {
+    file: PathBuf,
+    latest: Mutex<Latest>,
+}
+
+#[derive(Debug)]
+struct Latest {
+    memory: Arc<Memory>,
+    /// The time that it is about.
+    judged: Micros,
+    /// What the file holds.
+    saved: Vec<u8>,
+}
+
+impl Baselines {
+    pub(crate) fn from_file(file: PathBuf) -> Baselines {
+        let memory: Memory = state_file::read(&file).unwrap_or_default();
+        let saved = serde_json::to_vec(&memory).unwrap_or_default();
+        Baselines { file, latest: Mutex::new(Latest { memory: Arc::new(memory), judged: 0, saved }) }
+    }
+
+    fn latest(&self) -> MutexGuard<'_, Latest> {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// When the present was last judged.
+    pub(crate) fn judged(&self) -> Micros {
+        self.latest().judged
+    }
+
+    fn replace(&self, memory: Memory, judged: Micros) {
+        let mut latest = self.latest();
+        // A later judgement may have been quicker. One in the future comes from a clock that has since been set back.
+        if judged < latest.judged && latest.judged <= chrono::Utc::now().timestamp_micros() {
+            return;
+        }
+        let text = serde_json::to_vec(&memory).unwrap_or_default();
+        if text != latest.saved {
+            match state_file::write(&self.file, &memory) {
+                Ok(()) => latest.saved = text,
+                Err(error) => {
+                    tracing::error!(%error, file = %self.file.display(), "cannot write the incidents' baselines")
+                }
+            }
+        }
+        latest.memory = Arc::new(memory);
+        latest.judged = judged;
+    }
+}
+
+/// Runs SQL or PromQL.
+pub type RunPrepared<'r> =
+    Box<dyn Fn(Prepared) -> BoxFuture<'static, Result<Vec<RecordBatch>, Error>> + Send + Sync + 'r>;
+
 /// The warehouse as one user sees it.
 pub struct Reader<'r> {
-    /// Runs SQL with the user's permissions.
-    pub run: Run<'r>,
+    /// Runs queries with the user's permissions.
+    pub run: RunPrepared<'r>,
     /// Those permissions.
     pub user: &'r Permissions,
     /// Tells whether any result so far lacked rows.
     pub is_partial: &'r (dyn Fn() -> bool + Sync),
+    /// `None` on a server that evaluates no alerts.
+    pub baselines: Option<&'r Baselines>,
 }
 
 fn from_engine(error: Error) -> metlog_incidents::Error {
@@ -32,7 +97,17 @@ fn from_engine(error: Error) -> metlog_incidents::Error {
 
 impl Warehouse for Reader<'_> {
     fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, metlog_incidents::Error>> {
-        (self.run)(sql).map_err(from_engine).boxed()
+        (self.run)(Prepared::from_text(&sql, None)).map_err(from_engine).boxed()
+    }
+
+    fn promql(
+        &self,
+        expression: String,
+        first: Micros,
+        last: Micros,
+    ) -> BoxFuture<'_, Result<Vec<RecordBatch>, metlog_incidents::Error>> {
+        let timing = Timing::range(first / 1_000, last / 1_000, MINUTE / 1_000);
+        (self.run)(Prepared::from_text(&expression, Some(timing))).map_err(from_engine).boxed()
     }
 
     fn is_partial(&self) -> bool {
@@ -51,9 +126,10 @@ impl Warehouse for Reader<'_> {
     ) -> BoxFuture<'_, Result<Option<NewException>, metlog_incidents::Error>> {
         Box::pin(async move {
             let range = Range { from: String::new(), to: String::new(), start: time.start, end: time.end };
-            let mut all = exceptions::find(self.run, &range, None).await.map_err(from_engine)?;
+            let run = |sql: String| (self.run)(Prepared::from_text(&sql, None));
+            let mut all = exceptions::find(&run, &range, None).await.map_err(from_engine)?;
             all.retain(|exception| exception.service == service);
-            exceptions::add_history(self.run, &mut all, start..time.start).await.map_err(from_engine)?;
+            exceptions::add_history(&run, &mut all, start..time.start).await.map_err(from_engine)?;
             let new = all.into_iter().find(|exception| exception.first >= time.start);
             Ok(new.map(|exception| NewException { id: exception.id, name: exception.name }))
         })
@@ -61,6 +137,22 @@ impl Warehouse for Reader<'_> {
 }
 
 impl Reader<'_> {
+    /// Judges a time range, and keeps the baselines of what is wrong now.
+    ///
+    /// # Errors
+    /// If the figures cannot be read.
+    pub async fn report(&self, range: &Range, now: Micros) -> Result<Report, metlog_incidents::Error> {
+        let memory = self.baselines.map(|baselines| Arc::clone(&baselines.latest().memory)).unwrap_or_default();
+        let mut report = Report::read(self, range.start..range.end, now, &memory).await?;
+        // A restricted reader's judgement lacks the other services.
+        if let Some((baselines, next)) = self.baselines.zip(report.memory.take())
+            && !self.user.is_restricted()
+        {
+            baselines.replace(next, report.system.observed.end);
+        }
+        Ok(report)
+    }
+
     /// The incidents that last at the end of a range, or ended in it.
     ///
     /// # Errors
@@ -69,16 +161,35 @@ impl Reader<'_> {
         let now = chrono::Utc::now().timestamp_micros();
         // A range that ended a moment ago means the present, whose queries are cached.
         let now = if (now - MINUTE..now).contains(&range.end) { range.end } else { now };
-        let report = Report::read(self, range.start..range.end, now).await;
-        let incidents = report.and_then(|report| report.trace_error.map_or(Ok(report.incidents), Err));
+        let report = self.report(range, now).await;
+        let incidents = report.and_then(|report| {
+            let histogram_error = report.histogram_error.filter(|_| report.may_lack_known_incident);
+            report.trace_error.or(histogram_error).map_or(Ok(report.incidents), Err)
+        });
         incidents.map_err(|error| {
             Error::new(if error.is_temporary { ErrorKind::Storage } else { ErrorKind::Request }, error.message)
         })
     }
 }
 
+impl Prepared {
+    /// The query with its table of incidents, if it names that, and the incidents in it.
+    ///
+    /// # Errors
+    /// If they cannot be read.
+    pub async fn with_incidents(&self, reader: &Reader<'_>) -> Result<(Prepared, Vec<Incident>), Error> {
+        let sql = &self.filled.sql;
+        if self.timing.is_some() || !parameter::names(sql).contains(&PARAMETER) {
+            return Ok((self.clone(), Vec::new()));
+        }
+        let found = reader.incidents(&self.range).await?;
+        let filled = parameter::fill_with(sql, |name| (name == PARAMETER).then(|| table(&found)));
+        Ok((Prepared { filled, ..self.clone() }, found))
+    }
+}
+
 /// The SQL that [`PARAMETER`] stands for.
-pub(crate) fn table(incidents: &[Incident]) -> String {
+fn table(incidents: &[Incident]) -> String {
     let row = |incident: &Incident| {
         let texts = [&*incident.cause, &incident.environment, incident.state(), &incident.text()].map(string);
         let until = incident.until.map_or_else(|| "null".to_owned(), timestamp);

@@ -1,12 +1,10 @@
 //! A query as a user wrote it, in SQL or PromQL, and what a worker is sent for it.
 use crate::calendar::Calendar;
 use crate::exceptions::{self, Run};
-use crate::incidents::{self, Reader};
 use crate::parameter::{self, Filled, Value, of_range};
 use crate::range::{Micros, Range};
 use crate::saved::Library;
 use metlog_engine::{Error, Permissions, Query};
-use metlog_incidents::Incident;
 use metlog_promql::Timing;
 
 /// The language of a query.
@@ -114,8 +112,8 @@ pub struct Prepared {
     /// Its text, in either language.
     pub filled: Filled,
     /// `None` for SQL.
-    timing: Option<Result<Timing, Error>>,
-    range: Range,
+    pub(crate) timing: Option<Result<Timing, Error>>,
+    pub(crate) range: Range,
 }
 
 impl Prepared {
@@ -147,18 +145,11 @@ impl Prepared {
         Ok(Prepared { filled, ..self.clone() })
     }
 
-    /// The query with its table of incidents, if it names that, and the incidents in it.
-    ///
-    /// # Errors
-    /// If they cannot be read.
-    pub async fn with_incidents(&self, reader: &Reader<'_>) -> Result<(Prepared, Vec<Incident>), Error> {
-        let sql = &self.filled.sql;
-        if self.timing.is_some() || !parameter::names(sql).contains(&incidents::PARAMETER) {
-            return Ok((self.clone(), Vec::new()));
-        }
-        let found = reader.incidents(&self.range).await?;
-        let filled = parameter::fill_with(sql, |name| (name == incidents::PARAMETER).then(|| incidents::table(&found)));
-        Ok((Prepared { filled, ..self.clone() }, found))
+    /// A query without parameters: PromQL if it has a `timing`, and otherwise SQL.
+    pub(crate) fn from_text(text: &str, timing: Option<Result<Timing, Error>>) -> Prepared {
+        let range = Range { from: String::new(), to: String::new(), start: 0, end: 0 };
+        let filled = if timing.is_some() { parameter::fill_promql(text, &[]) } else { parameter::fill(text, &[]) };
+        Prepared { filled, timing, range }
     }
 
     /// Other SQL, which has no parameters.

@@ -184,10 +184,19 @@ impl RequestContext {
         make: fn(String, &Permissions) -> Query,
     ) -> Result<Query, Error> {
         let library = self.site.alerts.as_ref().map(|alerts| alerts.library().clone()).unwrap_or_default();
-        let reader = Reader { run: &self.runner(), user: &self.rights, is_partial: &crate::partial::is_noted };
-        let prepared = prepared.in_zone(self.calendar()).with_exceptions(reader.run, &library, None).await?;
-        let (prepared, _) = prepared.with_incidents(&reader).await?;
+        let prepared = prepared.in_zone(self.calendar()).with_exceptions(&self.runner(), &library, None).await?;
+        let (prepared, _) = prepared.with_incidents(&self.incident_reader()).await?;
         prepared.query(make, &self.rights)
+    }
+
+    /// The requesting user's way to the incidents.
+    pub(crate) fn incident_reader(&self) -> Reader<'_> {
+        let run = |prepared: Prepared| {
+            let request = self.clone();
+            async move { Ok(request.rows(prepared.query(Query::batches, &request.rights)?).await?.batches) }.boxed()
+        };
+        let baselines = self.site.alerts.as_ref().map(|alerts| alerts.baselines());
+        Reader { run: Box::new(run), user: &self.rights, is_partial: &crate::partial::is_noted, baselines }
     }
 
     /// [`RequestContext::query`], for code that knows nothing of pages.

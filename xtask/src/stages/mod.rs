@@ -136,7 +136,7 @@ pub const STAGES: &[Stage] = &[
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
     Stage { obstacle: lint::missing_advisories, ..full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()) },
     Stage { obstacle: promql::missing_scripts, ..full("promql", Source, &[], |_| promql::test()) },
-    full("cases", Source, &[], |_| run(cargo_test(&["--lib"]).env("METLOG_CASES_FACTOR", "4"))),
+    full("cases", Source, &[], |_| run(cargo_test(&["--lib"]).envs(MORE_CASES))),
     full("toy", Source, &[], |_| toy()),
     full("crates", Source, &[], |_| packages::check()),
     full("targets", Source, &[], |_| packages::check_targets()),
@@ -185,6 +185,9 @@ pub const STAGES: &[Stage] = &[
 fn formatting() -> TaskResult {
     output(&mut cargo(&["fmt", "--all", "--check"])).map(drop)
 }
+
+/// Turns on the random cases that CI has no time for.
+const MORE_CASES: [(&str, &str); 2] = [("METLOG_CASES_FACTOR", "4"), ("METLOG_SCENARIO_SEEDS", "0..300")];
 
 /// The tests with one more table and format than users get; see `xtask/src/tidy/registries.rs`.
 fn toy() -> TaskResult {

@@ -78,9 +78,13 @@ pub(super) fn rows(system: &System, finding: &Finding, more: &str) -> Link {
         (Measure::Messages, _) => messages(&[only(Symptom::MoreErrors, ERRORS)]),
         (Measure::Waits, _) => spans(&["kind=consumer", more]),
         (_, Some(Source::AccessLog)) => messages(&[ACCESSES, more, only(Symptom::Failing, FAILED_ACCESSES)]),
-        (_, Some(Source::Timer(name))) => {
-            during(system, finding, "/series", vec![("find", filter(finding, &[])), ("name", name.clone())])
-        }
+        (_, Some(Source::Timer(name))) => match &system.services[&finding.service].charts {
+            Some(charts) => {
+                let chart = if finding.episode.symptom == Symptom::Slow { &charts.p95 } else { &charts.rates };
+                during(system, finding, "/explore", vec![("promql", chart.clone())])
+            }
+            None => during(system, finding, "/series", vec![("find", filter(finding, &[])), ("name", name.clone())]),
+        },
         _ => spans(&[REQUESTS, more, only(Symptom::Failing, "status=error")]),
     }
 }

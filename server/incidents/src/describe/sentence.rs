@@ -38,15 +38,9 @@ struct Writer<'w> {
     phrases: Vec<Phrase>,
 }
 
-/// Rows were read from `start` on.
-pub(crate) fn write(
-    system: &System,
-    diagnosis: &Diagnosis,
-    evidence: Result<Evidence, Error>,
-    start: Micros,
-) -> Vec<Phrase> {
+pub(crate) fn write(system: &System, diagnosis: &Diagnosis, evidence: Result<Evidence, Error>) -> Vec<Phrase> {
     let mut writer = Writer { system, phrases: Vec::new() };
-    writer.time(diagnosis, start);
+    writer.time(diagnosis);
     let headline = writer.phrases.len();
     writer.clauses(&diagnosis.origins);
     writer.phrases[headline..].iter_mut().for_each(|phrase| phrase.is_headline = true);
@@ -104,9 +98,14 @@ impl Writer<'_> {
         self.say(lead);
         let text = format!("{:02}:{:02} UTC", at.div_euclid(HOUR).rem_euclid(24), at.rem_euclid(HOUR) / MINUTE);
         self.phrases.push(Phrase { text, time: Some(minute_of(at)), ..Phrase::default() });
+        let hours = (self.system.observed.end - at) / HOUR;
+        if hours >= 24 {
+            self.say(&format!(" ({hours} hours ago)"));
+        }
     }
 
-    fn time(&mut self, diagnosis: &Diagnosis, start: Micros) {
+    fn time(&mut self, diagnosis: &Diagnosis) {
+        let start = diagnosis.origins[0].worst().finding.read_from;
         let since = diagnosis.since();
         match latest(diagnosis.origins.iter().map(Trouble::until)) {
             Some(until) => {

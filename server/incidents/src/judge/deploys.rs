@@ -1,6 +1,7 @@
 //! Deploys: where a service's spans or messages began to name another version.
 use super::activity::{Seen, Sender, sum_by};
 use super::figures::Micros;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A version has ended once it is silent for this long, and for this many of its usual gaps. By chance, about one gap
@@ -9,7 +10,7 @@ const SILENCE_MIN: Micros = 120_000_000;
 const GAPS: Micros = 8;
 
 /// A change of version.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Deploy {
     /// Its service.
     pub service: String,

@@ -85,7 +85,7 @@ impl Figures {
 
     pub(crate) fn quantile(&self, rank: f64) -> Option<f64> {
         let mut bins = self.bins.clone();
-        bins.sort_by(|one, two| one.ms.total_cmp(&two.ms));
+        bins.sort_unstable_by(|one, two| one.ms.total_cmp(&two.ms));
         // The sums are rounded, and a rank that falls between two bins must not depend on how.
         let mut left = (rank - 1e-10) * bins.iter().map(|bin| bin.count).sum::<f64>();
         let at_rank = bins.into_iter().find(|bin| {

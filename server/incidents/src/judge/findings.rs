@@ -1,14 +1,20 @@
 //! Judges each operation, call and queue of each service against its own past, in each environment.
+use super::deploys::Deploy;
 use super::figures::{Figures, Micros, Minutes, during, merged};
-use super::rules::{self, Bad, CALM, Episode, Symptom};
+use super::rules::{self, Bad, CALM, Episode, Judged, Known, Symptom};
 use super::silence;
 use super::system::{Operations, Sent, System};
 use metlog_model::time::{MINUTE, minute_of};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// An incident is explained by this much of its beginning, so its sentence stays the same afterwards.
 pub(crate) const FIRST: Micros = 5 * MINUTE;
+/// A younger episode is judged anew each time, since late rows may still change it.
+pub(super) const SETTLED: Micros = 15 * MINUTE;
+/// The limit of an operation with too short a past, in ms. It is stored, and JSON has no infinity.
+const NO_LIMIT: f64 = 1e15;
 /// An episode is forgotten if no request has come for this long, since nothing says whether it lasts.
 const FORGOTTEN: Micros = 30 * MINUTE;
 /// Queues exist to absorb bursts, so a shorter wait is never a symptom. In ms.
@@ -17,11 +23,22 @@ const WAIT_MIN: f64 = 10_000.0;
 const MISSED_SHARE: f64 = 0.25;
 const NEARLY_ALL: f64 = 0.8;
 /// The words by which health checks and scrapes are known.
-const PROBES: [&str; 10] =
-    ["health", "healthz", "healthcheck", "livez", "liveness", "ready", "readyz", "readiness", "ping", "metrics"];
+pub(crate) const PROBES: [&str; 11] = [
+    "health",
+    "healthz",
+    "healthcheck",
+    "livez",
+    "liveness",
+    "ready",
+    "readyz",
+    "readiness",
+    "ping",
+    "metrics",
+    "prometheus",
+];
 
 /// Which figures of a service are meant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Measure {
     Requests,
     /// Its calls to the peer at this place.
@@ -31,7 +48,7 @@ pub(crate) enum Measure {
 }
 
 /// What one operation did in the first minutes of an episode.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     pub(crate) criterion: Bad,
     pub(crate) all: f64,
@@ -41,7 +58,7 @@ pub(crate) struct Outcome {
 }
 
 /// An episode of one operation of a service, or of all together.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Finding {
     pub(crate) service: String,
     pub(crate) measure: Measure,
@@ -54,12 +71,37 @@ pub(crate) struct Finding {
     pub(crate) outcomes: BTreeMap<String, Outcome>,
     /// The number of failures in its first minutes, or the ms by which the slow requests exceeded their limit.
     pub(crate) harm: f64,
+    /// The share of bad requests before it. With the criteria in `outcomes`, this is its baseline.
+    pub(crate) usual: f64,
+    /// From when rows had been read when it was found.
+    pub(crate) read_from: Micros,
+    /// The deploy that an earlier judgement blamed.
+    pub(crate) deploy: Option<Deploy>,
 }
 
 impl Finding {
     fn new(service: &str, measure: Measure, episode: Episode) -> Finding {
         let service = service.to_owned();
-        Finding { service, measure, environment: None, operation: None, episode, outcomes: BTreeMap::new(), harm: 0.0 }
+        Finding {
+            service,
+            measure,
+            environment: None,
+            operation: None,
+            episode,
+            outcomes: BTreeMap::new(),
+            harm: 0.0,
+            usual: 0.0,
+            read_from: 0,
+            deploy: None,
+        }
+    }
+
+    fn is_of_same_series(&self, other: &Finding) -> bool {
+        self.service == other.service
+            && self.measure == other.measure
+            && self.environment == other.environment
+            && self.operation == other.operation
+            && self.episode.symptom == other.episode.symptom
     }
 
     pub(crate) fn first_minutes(&self) -> Range<Micros> {
@@ -101,29 +143,94 @@ impl Finding {
     }
 }
 
-/// All findings, in the order of their [rank](Finding::rank).
-pub(crate) fn find(system: &System) -> Vec<Finding> {
+/// All findings, in the order of their [rank](Finding::rank). `recalled` are those of earlier judgements, the
+/// oldest first.
+pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
     let end = system.observed.end;
     let mut findings = Vec::new();
     for (service, sent) in &system.services {
-        let mut own = bad_requests(service, Measure::Requests, &sent.requests, end);
-        own.extend(bad_requests(service, Measure::Waits, &sent.waits, end));
+        findings.extend(bad_requests(service, Measure::Requests, &sent.requests, end));
+        findings.extend(bad_requests(service, Measure::Waits, &sent.waits, end));
         if !system.is_partial {
-            own.extend(silences(service, sent, &system.observed));
+            // Scrapes may be a minute apart, and one may fail.
+            let is_clear = |it: &Finding| it.episode.until.unwrap_or(end) - it.episode.since > CALM;
+            let silences = silences(service, sent, &system.observed);
+            findings.extend(silences.into_iter().filter(|it| sent.charts.is_none() || is_clear(it)));
         }
-        // Errors in the log are no news while something else is wrong.
-        let mut logging = rules::more_errors(&sent.messages, &system.observed);
-        logging.retain(|episode| !own.iter().any(|other| other.episode.overlaps(episode)));
-        findings.extend(own);
-        findings.extend(logging.into_iter().map(|episode| Finding::new(service, Measure::Messages, episode)));
+        findings.extend(more_errors(service, sent, &system.observed, None));
     }
     for (at, peer) in system.peers.iter().enumerate() {
         for (caller, calls) in &peer.calls {
             findings.extend(bad_requests(caller, Measure::Calls(at), calls, end));
         }
     }
+    findings.iter_mut().for_each(|finding| finding.read_from = system.read_from);
+    for earlier in recalled {
+        let Some(resumed) = resume(system, earlier) else { continue };
+        findings.retain(|it| !it.is_of_same_series(earlier) || it.episode.time().end <= earlier.episode.time().start);
+        findings.extend(resumed.into_iter().map(|it| match it.episode.since {
+            since if since != earlier.episode.since => Finding { read_from: system.read_from, ..it },
+            since if since < system.read_from => Finding { episode: it.episode, ..earlier.clone() },
+            _ => Finding { read_from: earlier.read_from, deploy: earlier.deploy.clone(), ..it },
+        }));
+    }
+    // Errors in the log are no news while something else is wrong with the service.
+    let mut logging = Vec::from_iter(findings.extract_if(.., |it| it.episode.symptom == Symptom::MoreErrors));
+    logging.retain(|logged| {
+        let mut own = findings.iter().filter(|it| it.service == logged.service);
+        !own.any(|it| !matches!(it.measure, Measure::Calls(_)) && it.episode.overlaps(&logged.episode))
+    });
+    findings.extend(logging);
     findings.sort_by_key(Finding::rank);
     findings
+}
+
+/// An earlier finding as it is now, and those of its series after it, all by its baseline. `None` if the rows no longer
+/// bear it out.
+fn resume(system: &System, earlier: &Finding) -> Option<Vec<Finding>> {
+    let Finding { ref service, measure, episode, usual, .. } = *earlier;
+    let known = Some(Known { episode, usual });
+    let sent = system.services.get(service)?;
+    let operations = match (episode.symptom, measure) {
+        (Symptom::Silent, _) => return resume_silence(system, sent, earlier),
+        (_, Measure::Messages) => return Some(more_errors(service, sent, &system.observed, known)),
+        (_, Measure::Requests) => &sent.requests,
+        (_, Measure::Waits) => &sent.waits,
+        (_, Measure::Calls(peer)) => system.peers[peer].calls.get(service)?,
+    };
+    let symptom = episode.symptom;
+    let environment = earlier.environment.as_ref()?;
+    let operations = by_environment(operations).remove(environment)?.into_iter().map(|(name, minutes)| {
+        let kept = earlier.outcomes.get(name).map(|it| it.criterion).filter(|it| *it != Bad::SlowerThan(NO_LIMIT));
+        (name, (minutes, kept.unwrap_or_else(|| criterion(symptom, minutes))))
+    });
+    let end = system.observed.end;
+    let series = Series { service, measure, environment, symptom, operations: operations.collect(), end };
+    Some(series.findings(earlier.operation.as_ref(), known))
+}
+
+fn resume_silence(system: &System, sent: &Sent, earlier: &Finding) -> Option<Vec<Finding>> {
+    let missed = sent.requests.iter().filter(|(it, _)| {
+        let is_meant = |own: &String| *own == it.environment && earlier.is_about(&it.name) && !is_probe(&it.name);
+        earlier.environment.as_ref().is_none_or(is_meant)
+    });
+    let mut minutes =
+        if earlier.measure == Measure::Messages { sent.messages.clone() } else { merged(missed.map(|(_, it)| it)) };
+    minutes.retain(|_, figures| figures.last > earlier.episode.since);
+    let until = minutes.values().next().map(|figures| figures.first);
+    if until.is_some_and(|until| until - earlier.episode.since < SETTLED) {
+        return None;
+    }
+    let mut episodes = vec![Episode { until, ..earlier.episode }];
+    if let Some(until) = until.filter(|_| !system.is_partial) {
+        episodes.extend(silence::silent(&minutes, &(until..system.observed.end)));
+    }
+    Some(episodes.into_iter().map(|episode| Finding { episode, deploy: None, ..earlier.clone() }).collect())
+}
+
+fn more_errors(service: &str, sent: &Sent, observed: &Range<Micros>, known: Option<Known>) -> Vec<Finding> {
+    let Judged { episodes, usual } = rules::more_errors(&sent.messages, observed, known);
+    episodes.into_iter().map(|episode| Finding { usual, ..Finding::new(service, Measure::Messages, episode) }).collect()
 }
 
 /// The operations of one environment, by name.
@@ -151,9 +258,9 @@ fn bad_requests(service: &str, measure: Measure, operations: &Operations, end: M
             let operations = named.iter().map(|(name, minutes)| (*name, (*minutes, criterion(symptom, minutes))));
             let series = Series { service, measure, environment, symptom, operations: operations.collect(), end };
             // Together they show a fault that is spread too thinly to show in any one.
-            findings.extend(series.findings(None));
+            findings.extend(series.findings(None, None));
             if named.len() > 1 {
-                findings.extend(named.keys().flat_map(|name| series.findings(Some(name))));
+                findings.extend(named.keys().flat_map(|name| series.findings(Some(name), None)));
             }
         }
     }
@@ -161,7 +268,7 @@ fn bad_requests(service: &str, measure: Measure, operations: &Operations, end: M
 }
 
 fn criterion(symptom: Symptom, minutes: &Minutes) -> Bad {
-    let limit = || rules::slow_ms(minutes).unwrap_or(f64::INFINITY);
+    let limit = || rules::slow_ms(minutes, Micros::MIN).unwrap_or(NO_LIMIT);
     match symptom {
         Symptom::Slow => Bad::SlowerThan(limit()),
         Symptom::Behind => Bad::SlowerThan(limit().max(WAIT_MIN)),
@@ -181,7 +288,7 @@ struct Series<'s> {
 
 impl Series<'_> {
     /// Judges one operation, or all but the health checks.
-    fn findings(&self, operation: Option<&String>) -> Vec<Finding> {
+    fn findings(&self, operation: Option<&String>, known: Option<Known>) -> Vec<Finding> {
         let has_only_probes = operation.is_none() && self.operations.keys().all(|name| is_probe(name));
         let is_judged = |name: &String| operation.map_or_else(|| has_only_probes || !is_probe(name), |it| it == name);
         let judged = Vec::from_iter(self.operations.iter().filter(|(name, _)| is_judged(name)).map(|(_, it)| *it));
@@ -191,7 +298,7 @@ impl Series<'_> {
             (Symptom::Failing, _) => rules::OF_CALLS,
             _ => rules::OF_SLOW,
         };
-        let mut episodes = rules::judge(self.symptom, &judged, shares, self.end);
+        let Judged { mut episodes, usual } = rules::judge(self.symptom, &judged, shares, self.end, known);
         if let Some(lasting) = episodes.last_mut().filter(|episode| episode.until.is_none()) {
             let minutes = merged(judged.iter().map(|(minutes, _)| *minutes));
             // A call or an operation may be given up, as by a rollback. A service without requests has not recovered.
@@ -202,7 +309,7 @@ impl Series<'_> {
                 episodes.pop();
             }
         }
-        episodes.into_iter().map(|episode| self.finding(operation, episode)).collect()
+        episodes.into_iter().map(|episode| Finding { usual, ..self.finding(operation, episode) }).collect()
     }
 
     fn finding(&self, operation: Option<&String>, episode: Episode) -> Finding {

@@ -164,7 +164,7 @@ impl Diagnosis {
 
     /// The deploy that brought it. If only one service calls its cause, a deploy of that one counts too, but only at
     /// the same time: a new version may have a wrong address or password.
-    pub(crate) fn deploy<'s>(&self, system: &'s System) -> Option<&'s Deploy> {
+    pub(crate) fn deploy<'s>(&'s self, system: &'s System) -> Option<&'s Deploy> {
         self.origins.iter().find_map(|origin| {
             let finding = &origin.worst().finding;
             let deploy = releases::deploy(system, finding)?;

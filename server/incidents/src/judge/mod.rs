@@ -3,13 +3,14 @@
 //! A `system` has `figures` by minute. `findings` judges each of its operations and calls against its own past, with
 //! `rules` and `silence`. For each onset, a `sample` of traces is split into parts, and `blame` finds the node with
 //! most of the lost time or of the failures. `incidents` joins the findings that have the same cause, and `releases`
-//! ties them to the `deploys` in the versions' `activity`.
+//! ties them to the `deploys` in the versions' `activity`. `memory` keeps findings for the next judgement.
 pub mod activity;
 pub(crate) mod blame;
 pub mod deploys;
 pub mod figures;
 pub(crate) mod findings;
 pub(crate) mod incidents;
+pub(crate) mod memory;
 pub(crate) mod onsets;
 pub(crate) mod releases;
 pub(crate) mod rules;

@@ -23,6 +23,8 @@ pub(crate) struct Onset {
     pub(crate) findings: Vec<usize>,
     pub(crate) before: Range<Micros>,
     pub(crate) during: Range<Micros>,
+    /// True if all its findings are silences, so that traces need only tell who sent their last requests.
+    pub(crate) is_silence: bool,
 }
 
 /// The spans of one operation of a finding, or of all its operations.
@@ -35,6 +37,7 @@ pub(crate) struct Suspect<'f> {
 /// `findings` have the worst first.
 pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
     let has_traces = |finding: &Finding| match finding.measure {
+        _ if is_lone_silence(finding, findings) => false,
         Measure::Requests => system.services.get(&finding.service).is_some_and(|sent| sent.source == Source::Spans),
         Measure::Calls(_) => true,
         Measure::Waits | Measure::Messages => false,
@@ -45,11 +48,21 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
     while let Some(worst) = left.first().copied().filter(|_| onsets.len() < ONSETS_MAX) {
         let together = Vec::from_iter(left.extract_if(.., |at| (start(*at) - start(worst)).abs() <= TOGETHER));
         let first = together.iter().map(|at| start(*at)).fold(start(worst), Micros::min);
+        let last = together.iter().map(|at| start(*at)).fold(first, Micros::max);
+        let is_silence = together.iter().all(|at| findings[*at].episode.symptom == Symptom::Silent);
         // The first bad requests may be too few to begin an episode, and lie in the minute before.
-        let before = first - MINUTE - BEFORE..first - MINUTE;
-        onsets.push(Onset { findings: together, before, during: first..system.observed.end.min(start(worst) + FIRST) });
+        let before = if is_silence { first - MINUTE..last + MINUTE } else { first - MINUTE - BEFORE..first - MINUTE };
+        let during = first..system.observed.end.min(start(worst) + FIRST);
+        onsets.push(Onset { findings: together, before, during, is_silence });
     }
     onsets
+}
+
+/// Only an outage of another service at the same time could explain a silence.
+fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
+    let mut outages = all.iter().filter(|other| other.service != finding.service && other.episode.symptom.is_outage());
+    finding.episode.symptom == Symptom::Silent
+        && outages.all(|other| (other.episode.since - finding.episode.since).abs() > TOGETHER)
 }
 
 impl Onset {

@@ -43,7 +43,10 @@ fn changes<'s>(system: &'s System, finding: &Finding) -> impl Iterator<Item = &'
 }
 
 /// The deploy whose version has the finding, while the version before it does not.
-pub(crate) fn deploy<'s>(system: &'s System, finding: &Finding) -> Option<&'s Deploy> {
+pub(crate) fn deploy<'s>(system: &'s System, finding: &'s Finding) -> Option<&'s Deploy> {
+    if finding.deploy.is_some() {
+        return finding.deploy.as_ref();
+    }
     let sent = system.services.get(&finding.service)?;
     let time = finding.first_minutes();
     let recent =

@@ -5,6 +5,7 @@
 //! usual share, which comes from the best parts of the past so that an incident does not become its own baseline.
 use super::figures::{Figures, Micros, Minutes};
 use metlog_model::time::{MINUTE, minute_of};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -40,7 +41,7 @@ const ARRIVAL_MAX: Micros = 2 * MINUTE;
 const IMAGINED_MESSAGES: f64 = 100.0;
 
 /// What is wrong, the worst first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Symptom {
     /// Unusually many requests or calls fail.
     Failing,
@@ -73,7 +74,7 @@ impl Symptom {
 }
 
 /// A time in which something had a symptom.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Episode {
     /// What was wrong.
     pub symptom: Symptom,
@@ -133,15 +134,18 @@ impl Tally {
         Tally { at: figures.first, all: figures.stored, bad: bad * stored, excess: excess * stored, longest }
     }
 
+    fn and(self, other: Tally) -> Tally {
+        Tally {
+            at: self.at,
+            all: self.all + other.all,
+            bad: self.bad + other.bad,
+            excess: self.excess + other.excess,
+            longest: self.longest.max(other.longest),
+        }
+    }
+
     fn sum(tallies: &[Tally]) -> Tally {
-        let add = |sum: Tally, one: Tally| Tally {
-            at: sum.at,
-            all: sum.all + one.all,
-            bad: sum.bad + one.bad,
-            excess: sum.excess + one.excess,
-            longest: sum.longest.max(one.longest),
-        };
-        tallies.iter().copied().reduce(add).unwrap_or_default()
+        tallies.iter().copied().reduce(Tally::and).unwrap_or_default()
     }
 
     fn share(self) -> f64 {
@@ -196,17 +200,38 @@ fn usual_share(tallies: &[Tally]) -> Option<f64> {
     (count > 0).then(|| usual.expected_share() + usual.bad.sqrt() / usual.all)
 }
 
-/// The episodes in which unusually many requests were bad, up to the time `end`.
-fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) -> Vec<Episode> {
-    let usual = usual_share(tallies).unwrap_or(1.0).max(USUAL_MIN).min(shares.always);
+/// What an earlier judgement found, when it could still see the good past.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Known {
+    pub(super) episode: Episode,
+    /// The share of bad requests before it.
+    pub(super) usual: f64,
+}
+
+/// The episodes of some requests, and the usual share of bad ones that they were compared with.
+#[derive(Debug, Default)]
+pub(super) struct Judged {
+    pub(super) episodes: Vec<Episode>,
+    pub(super) usual: f64,
+}
+
+/// The episodes in which unusually many requests were bad, up to the time `end`. A `known` one is the first of them.
+fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros, known: Option<Known>) -> Judged {
+    let from = known.map_or(Micros::MIN, |it| minute_of(it.episode.until.unwrap_or(it.episode.since)));
+    let tallies = &tallies[tallies.partition_point(|tally| tally.at < from)..];
+    let usual = known.map(|it| it.usual).or_else(|| usual_share(tallies));
+    let usual = usual.unwrap_or(1.0).max(USUAL_MIN).min(shares.always);
     let bar = (FACTOR * usual).clamp(shares.least, shares.always);
-    let mut episodes: Vec<Episode> = Vec::new();
+    let mut episodes = Vec::from_iter(known.map(|it| it.episode));
     // The first minute of the current episode, or of the calm after the last one.
     let mut start = 0;
     for now in 0..tallies.len() {
-        let candidates = start.max((now + 1).saturating_sub(MINUTES_MAX))..=now;
-        let latest = candidates.map(|first| (first, Tally::sum(&tallies[first..=now])));
-        let most_surprising = |one: &(usize, f64), two: &(usize, f64)| one.1.total_cmp(&two.1);
+        let earliest = start.max((now + 1).saturating_sub(MINUTES_MAX));
+        let latest = (earliest..=now).rev().scan(Tally::default(), |later, first| {
+            *later = tallies[first].and(*later);
+            Some((first, *later))
+        });
+        let most_surprising = |one: &(usize, f64), two: &(usize, f64)| one.1.total_cmp(&two.1).then(one.0.cmp(&two.0));
         let Some(episode) = episodes.last_mut().filter(|episode| episode.until.is_none()) else {
             if tallies[now].bad == 0.0 {
                 continue;
@@ -226,8 +251,9 @@ fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) ->
         }
         // A few stray errors must not keep a far worse episode open. One or two such minutes may be luck.
         let is_stray = |first: usize, tally: Tally| {
-            let is_far_better = FAR_BETTER * tally.share() < Tally::sum(&tallies[start..first]).share();
-            now - first >= 2 && is_far_better && surprise(tally, usual) < DIFFERS
+            now - first >= 2
+                && surprise(tally, usual) < DIFFERS
+                && FAR_BETTER * tally.share() < Tally::sum(&tallies[start..first]).share()
         };
         let good = latest.filter(|(first, tally)| *first > start && (tally.share() < bar || is_stray(*first, *tally)));
         let change = |first: usize, tally| surprise(tally, Tally::sum(&tallies[start..first]).expected_share());
@@ -238,19 +264,15 @@ fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) ->
             start = first;
         }
     }
-    episodes
-}
-
-/// The [`episodes`] that begin after the first minute. What was bad from the start has no better past to be compared
-/// with, and so is no change.
-fn changes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) -> Vec<Episode> {
-    let mut episodes = episodes(symptom, tallies, shares, end);
-    episodes.retain(|episode| episode.since > tallies[0].at);
-    episodes
+    // What was bad from the start has no better past to be compared with, and so is no change.
+    if shares.always >= 1.0 && known.is_none() {
+        episodes.retain(|episode| episode.since > tallies[0].at);
+    }
+    Judged { episodes, usual }
 }
 
 /// What makes a request bad.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Bad {
     Failed,
     /// In ms.
@@ -273,32 +295,61 @@ impl Bad {
 
 /// The episodes of some operations together. Each has its own measure of a bad request, so that more requests to one
 /// that has always been slow are no slowdown.
-pub(super) fn judge(symptom: Symptom, operations: &[(&Minutes, Bad)], shares: Shares, end: Micros) -> Vec<Episode> {
+pub(super) fn judge(
+    symptom: Symptom,
+    operations: &[(&Minutes, Bad)],
+    shares: Shares,
+    end: Micros,
+    known: Option<Known>,
+) -> Judged {
+    let bad = operations.iter().flat_map(|(minutes, bad)| minutes.values().map(|figures| bad.count(figures)));
+    if known.is_none() && bad.sum::<f64>() < BAD_MIN {
+        return Judged::default();
+    }
+    let mut judged = episodes(symptom, &tallies(operations, Micros::MIN), shares, end, known);
+    if let Some(lasting) = judged.episodes.last_mut().filter(|episode| episode.until.is_none())
+        && let Some(worse) = worsening(lasting, operations, Shares { always: 1.0, ..shares }, end)
+    {
+        *lasting = Episode { milder_since: Some(lasting.time().start), ..worse };
+    }
+    judged
+}
+
+/// The episode within a lasting one in which far more requests are bad, or slow ones take far longer.
+fn worsening(lasting: &Episode, operations: &[(&Minutes, Bad)], shares: Shares, end: Micros) -> Option<Episode> {
+    // Its first minutes may be only partly bad, so they are nothing to compare with.
+    let from = minute_of(lasting.since) + CALM;
+    let find = |operations: &[(&Minutes, Bad)]| {
+        let settled = tallies(operations, from);
+        let worse = episodes(lasting.symptom, &settled, shares, end, None).episodes.pop()?;
+        (worse.until.is_none() && worse.since >= settled[0].at + CALM).then_some(worse)
+    };
+    let with_higher_limits = operations.iter().map(|&(minutes, bad)| match (bad, slow_ms(minutes, from)) {
+        (Bad::SlowerThan(old), Some(new)) => (minutes, Bad::SlowerThan(old.max(new))),
+        _ => (minutes, bad),
+    });
+    match find(operations) {
+        None if lasting.symptom == Symptom::Slow => find(&Vec::from_iter(with_higher_limits)),
+        worse => worse,
+    }
+}
+
+/// A tally for each minute with requests, from a time on.
+fn tallies(operations: &[(&Minutes, Bad)], from: Micros) -> Vec<Tally> {
     let mut by_minute: BTreeMap<Micros, Vec<(&Figures, Bad)>> = BTreeMap::new();
     for (minutes, bad) in operations {
-        minutes.iter().for_each(|(at, figures)| by_minute.entry(*at).or_default().push((figures, *bad)));
+        minutes.range(from..).for_each(|(at, figures)| by_minute.entry(*at).or_default().push((figures, *bad)));
     }
-    let tallies = Vec::from_iter(by_minute.values().map(|operations| {
+    Vec::from_iter(by_minute.values().map(|operations| {
         let all = Figures::sum(operations.iter().map(|(figures, _)| *figures));
         let sum = |part: fn(Bad, &Figures) -> f64| operations.iter().map(|(figures, bad)| part(*bad, figures)).sum();
         Tally::new(&all, sum(Bad::count), sum(Bad::excess))
-    }));
-    let find = if shares.always < 1.0 { episodes } else { changes };
-    let mut found = find(symptom, &tallies, shares, end);
-    if let Some(lasting) = found.last_mut().filter(|episode| episode.until.is_none()) {
-        // Its first minutes may be only partly bad, so they are nothing to compare with.
-        let settled = &tallies[tallies.partition_point(|tally| tally.at < lasting.since + CALM)..];
-        let worse = changes(symptom, settled, Shares { always: 1.0, ..shares }, end).pop();
-        if let Some(worse) = worse.filter(|worse| worse.until.is_none() && worse.since >= settled[0].at + CALM) {
-            *lasting = Episode { milder_since: Some(lasting.since), ..worse };
-        }
-    }
-    found
+    }))
 }
 
-/// The duration beyond which a request is slow, in ms; `None` if too few have one.
-pub(crate) fn slow_ms(requests: &Minutes) -> Option<f64> {
-    let minutes = Vec::from_iter(requests.values());
+/// The duration beyond which a request is slow, in ms, by the requests from a time on; `None` if too few have one.
+pub(crate) fn slow_ms(requests: &Minutes, from: Micros) -> Option<f64> {
+    let minutes = Vec::from_iter(requests.range(from..).map(|(_, figures)| figures));
     let periods = periods(minutes.iter().map(|figures| figures.stored));
     let periods = Vec::from_iter(periods.into_iter().map(|period| Figures::sum(minutes[period].iter().copied())));
     // A slowdown may fill nearly all of the past.
@@ -320,11 +371,11 @@ pub(crate) fn is_far_slower(now: &Figures, once: &Figures) -> bool {
     now.stored.min(once.stored) >= PERIOD_REQUESTS_MIN && once.p95().is_some_and(is_slower)
 }
 
-pub(super) fn more_errors(messages: &Minutes, observed: &Range<Micros>) -> Vec<Episode> {
+pub(super) fn more_errors(messages: &Minutes, observed: &Range<Micros>, known: Option<Known>) -> Judged {
     let tally = |at: Micros| {
         let (count, bad) = messages.get(&at).map_or((0.0, 0.0), |figures| (figures.count, figures.errors));
         Tally { at, all: count + IMAGINED_MESSAGES, bad, ..Tally::default() }
     };
     let minutes = (minute_of(observed.start)..observed.end).step_by(MINUTE as usize);
-    changes(Symptom::MoreErrors, &Vec::from_iter(minutes.map(tally)), OF_MESSAGES, observed.end)
+    episodes(Symptom::MoreErrors, &Vec::from_iter(minutes.map(tally)), OF_MESSAGES, observed.end, known)
 }

@@ -1,19 +1,29 @@
 //! All that is known of the services and of what they call, by minute.
 use super::deploys::Deploy;
 use super::figures::{Figures, Micros, Minutes, merged};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Where a service's requests come from.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
     /// Its request spans.
     #[default]
     Spans,
     /// The lines of its access log.
     AccessLog,
-    /// The samples of the timer with this name.
+    /// The samples of the timer or histogram with this name.
     Timer(String),
+}
+
+/// PromQL for charts of a service's requests.
+#[derive(Debug, Clone)]
+pub struct Charts {
+    /// Their rates by status.
+    pub rates: String,
+    /// The 95th percentile of their durations.
+    pub p95: String,
 }
 
 /// Requests or calls of one kind.
@@ -34,6 +44,8 @@ pub struct Sent {
     pub source: Source,
     /// True if that source cannot tell which requests failed.
     pub lacks_statuses: bool,
+    /// What shows that source, if it is a histogram of Prometheus's.
+    pub charts: Option<Charts>,
     /// Its messages, whose errors are those of that severity.
     pub messages: Minutes,
     /// How long a sample of its jobs waited in a queue, by the minute in which they began to run.
@@ -44,7 +56,7 @@ pub struct Sent {
 }
 
 /// What a span says about its peer. Any part may be empty.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Target {
     pub(crate) store: String,
     pub(crate) queue: String,
@@ -89,6 +101,8 @@ impl Peer {
 /// The services and their peers.
 #[derive(Debug, Clone, Default)]
 pub struct System {
+    /// From when rows were read.
+    pub read_from: Micros,
     /// From the first row that was read to the time that is judged. A service that has long been slow has older rows.
     pub observed: Range<Micros>,
     /// True if rows may be missing, so that nothing can be called silent.

@@ -3,7 +3,6 @@
 //! over.
 use super::traces;
 use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
-use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure};
 use crate::judge::rules::{Bad, Symptom};
 use crate::judge::system::{Peer, Source, System};
@@ -49,13 +48,8 @@ pub(crate) struct Attribute {
     bad: f64,
 }
 
-/// An exception is new if it did not occur from `start` on.
-pub(crate) async fn read(
-    warehouse: &dyn Warehouse,
-    system: &System,
-    finding: &Finding,
-    start: Micros,
-) -> Result<Evidence, Error> {
+/// An exception is new if it did not occur in the past that the finding was compared with.
+pub(crate) async fn read(warehouse: &dyn Warehouse, system: &System, finding: &Finding) -> Result<Evidence, Error> {
     let has_errors = matches!(finding.episode.symptom, Symptom::Failing | Symptom::MoreErrors);
     if let Measure::Calls(peer) = finding.measure {
         let error = if has_errors { error(warehouse, &system.peers[peer], finding).await? } else { None };
@@ -65,8 +59,8 @@ pub(crate) async fn read(
     let mut time = finding.first_minutes();
     time.start -= 2 * MINUTE;
     let exception = async {
-        if has_errors && time.start > start {
-            warehouse.new_exception(finding.service.clone(), time, start).await
+        if has_errors && time.start > finding.read_from {
+            warehouse.new_exception(finding.service.clone(), time, finding.read_from).await
         } else {
             Ok(None)
         }
@@ -122,7 +116,7 @@ async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Findin
             })),
             own(Table::Spans, REQUESTS)?,
             string(finding.environment.as_deref().unwrap_or_default()),
-            some_traces(REQUESTS_MAX, operations.iter().map(|(_, outcome)| outcome.stored).sum())
+            some_traces("trace_id", REQUESTS_MAX, operations.iter().map(|(_, outcome)| outcome.stored).sum())
         ),
     };
     let sql = format!(

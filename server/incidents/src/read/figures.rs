@@ -18,17 +18,8 @@ pub(super) fn of_span(is_timed: &str, chosen: &Chosen) -> String {
     )
 }
 
-/// The same but `service` and `environment` for a message, given SQL for whether it is an error, and for its duration.
-pub(super) fn of_message(is_error: &str, nanos: Option<&str>) -> String {
-    let nanos = nanos.unwrap_or("cast(null as bigint)");
-    format!(
-        "'' as span_name, timestamp, 1.0 as weight, ({is_error}) as is_error, \
-         {nanos} as duration_nanos, true as is_timed"
-    )
-}
-
 /// A row for each bucket of time, service, environment, operation and combination of further `keys`. `rows` is a query
-/// with these, and the columns of [`of_span`] or [`of_message`]. Each row also has the time of its `first_success`.
+/// with these, and the columns of [`of_span`]. Each row also has the time of its `first_success`.
 pub(super) fn sql(rows: &str, keys: &[&str], chosen: &Chosen, bucket: Micros) -> String {
     let keys = [&["service", "environment"], keys].concat().join(", ");
     let seconds = bucket / SECOND;
@@ -43,15 +34,18 @@ pub(super) fn sql(rows: &str, keys: &[&str], chosen: &Chosen, bucket: Micros) ->
     );
     let sums = "sum(n) as n, sum(errors) as errors, sum(stored) as stored, sum(stored_errors) as stored_errors, \
          min(earliest) as earliest, max(latest) as latest, min(first_success) as first_success";
-    let by_operation = format!(
-        "select {keys}, {} as operation, at, bin, {sums}, round(sum(mean * stored) / sum(stored), 6) as mean \
-         from ({bins}) group by {keys}, operation, at, bin",
-        chosen.operation()
-    );
+    let by_operation = match chosen.operation() {
+        None => bins,
+        Some(operation) => format!(
+            "select *, operation as span_name from ( \
+               select {keys}, {operation} as operation, at, bin, {sums}, sum(mean * stored) / sum(stored) as mean \
+               from ({bins}) group by {keys}, operation, at, bin)"
+        ),
+    };
     format!(
-        "select {keys}, operation, at, {sums}, \
-           string_agg(concat(mean, ':', n), ' ') filter (where bin is not null) as bins \
-         from ({by_operation}) group by {keys}, operation, at"
+        "select {keys}, span_name, at, {sums}, \
+           string_agg(concat(round(mean, 6), ':', n), ' ') filter (where bin is not null) as bins \
+         from ({by_operation}) group by {keys}, span_name, at"
     )
 }
 
@@ -64,7 +58,7 @@ pub(super) struct Counted {
 }
 
 impl Counted {
-    pub(super) fn from_row(row: &Row<'_>) -> Result<Counted, Error> {
+    pub(super) fn from_row(row: &Row<'_>, chosen: &Chosen) -> Result<Counted, Error> {
         let bin = |text: &str| {
             let (ms, count) = text.split_once(':')?;
             Some(Bin { ms: ms.parse().ok()?, count: count.parse().ok()? })
@@ -78,8 +72,10 @@ impl Counted {
             last: row.time("latest")?,
             bins: row.text("bins")?.split(' ').filter_map(bin).collect(),
         };
-        let operation = Operation { environment: row.text("environment")?, name: row.text("operation")? };
-        Ok(Counted { service: row.text("service")?, operation, at: row.time("at")?, figures })
+        let service = row.text("service")?;
+        let name = Some(row.text("span_name")?).filter(|name| chosen.contains(&service, name)).unwrap_or_default();
+        let operation = Operation { environment: row.text("environment")?, name };
+        Ok(Counted { service, operation, at: row.time("at")?, figures })
     }
 
     pub(super) fn add_to(&self, operations: &mut Operations) {

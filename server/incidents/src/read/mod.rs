@@ -1,9 +1,10 @@
 //! The queries, which all go through a `warehouse`.
 //!
-//! `system` reads the `figures` of all services by minute: of their `operations`, `peers`, `queues` and `timers`.
-//! `traces` and `evidence` run only if something is wrong, and read only its first minutes.
+//! `system` reads the `figures` of all services by minute: of their `operations`, `peers`, `queues`, `timers` and
+//! `histograms`. `traces` and `evidence` run only if something is wrong, and read only its first minutes.
 pub(crate) mod evidence;
 mod figures;
+mod histograms;
 mod operations;
 pub(crate) mod peers;
 mod queues;

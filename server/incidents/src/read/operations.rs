@@ -1,9 +1,12 @@
 //! Chooses the operations that are judged by themselves. The others of a service are judged together, which keeps the
 //! figures few even if every span has a name of its own.
-use super::warehouse::{Error, Warehouse, one_of, select, within};
+use super::warehouse::{Error, Warehouse, condition, one_of, select, within};
 use crate::judge::figures::Micros;
-use metlog_model::time::MINUTE;
-use std::collections::BTreeMap;
+use crate::judge::memory::Memory;
+use crate::requests::{CALLS, REQUESTS};
+use metlog_model::table::Table;
+use metlog_model::time::{MINUTE, minute_of};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// An operation with fewer spans has too little of a past.
@@ -13,66 +16,123 @@ const ROWS_MAX: f64 = 40_000.0;
 const TEXT_BYTES_MAX: usize = 24_000;
 /// A service with more names than this has IDs in them.
 const NAMES_MAX: usize = 1_000;
+/// A longer name would take much room in the rows of each minute.
+const NAME_BYTES_MAX: usize = 500;
 const COUNTED_MAX: usize = 20_000;
 
+/// The requests or the calls of one name.
+#[derive(Default)]
 struct Counted {
     service: String,
     name: String,
+    is_request: bool,
+    is_call: bool,
     spans: f64,
     jobs: f64,
+    /// From its first span to its last.
+    minutes: f64,
 }
 
-/// The operations of some spans. By default, none is judged by itself.
-#[derive(Debug, Default)]
-pub(super) struct Chosen {
-    /// Each is a service, a space and a name.
-    operations: Vec<String>,
-    services_with_ids: Vec<String>,
-    /// The number of producers' and consumers' spans.
-    pub(super) jobs: f64,
+impl Counted {
+    /// How many rows of figures it may have.
+    fn rows(&self) -> f64 {
+        self.spans.min(self.minutes)
+    }
 }
 
-impl Chosen {
-    /// Those among the spans of a time that meet a condition.
+/// What kinds of spans a time has. No query is run for those that it lacks.
+pub(super) struct Census {
+    pub(super) has_spans: bool,
+    pub(super) has_calls: bool,
+    pub(super) requests: Chosen,
+    pub(super) calls: Chosen,
+}
+
+impl Census {
     pub(super) async fn read(
         warehouse: &dyn Warehouse,
         time: &Range<Micros>,
-        condition: &str,
-    ) -> Result<Chosen, Error> {
+        memory: &Memory,
+    ) -> Result<Census, Error> {
         let sql = format!(
-            "select service, name, count(*) as spans, count(*) filter (where kind in ('producer', 'consumer')) as jobs \
-             from spans where {} and {condition} group by 1, 2 order by spans desc, 1, 2 limit {COUNTED_MAX}",
+            "select service, case when is_request or is_call then name else '' end as span_name, is_request, is_call, \
+               count(*) as spans, count(*) filter (where kind in ('producer', 'consumer')) as jobs, \
+               min(timestamp) as earliest, max(timestamp) as latest \
+             from (select service, name, kind, timestamp, {} as is_request, {CALLS} as is_call from spans where {}) \
+             group by 1, 2, 3, 4 order by spans desc, 1, 2 limit {COUNTED_MAX}",
+            condition(Table::Spans, REQUESTS)?,
             within(time)
         );
         let counted = select(warehouse, sql, |row| {
             Ok(Counted {
                 service: row.text("service")?,
-                name: row.text("name")?,
+                name: row.text("span_name")?,
+                is_request: row.flag("is_request")?,
+                is_call: row.flag("is_call")?,
                 spans: row.number("spans")?,
                 jobs: row.number("jobs")?,
+                minutes: ((row.time("latest")? - minute_of(row.time("earliest")?)) / MINUTE + 1) as f64,
             })
         });
-        Ok(Chosen::new(&counted.await?, ((time.end - time.start) / MINUTE) as f64))
+        let counted = counted.await?;
+        let is_cut = counted.len() == COUNTED_MAX;
+        let remembered = memory.operations();
+        let choose = |is_wanted: fn(&&Counted) -> bool| {
+            Chosen::new(Vec::from_iter(counted.iter().filter(is_wanted)), is_cut, &remembered)
+        };
+        Ok(Census {
+            has_spans: !counted.is_empty(),
+            has_calls: is_cut || counted.iter().any(|it| it.is_call),
+            requests: choose(|it| it.is_request),
+            calls: choose(|it| it.is_call),
+        })
     }
+}
 
-    /// `counted` has the busiest first.
-    fn new(counted: &[Counted], minutes: f64) -> Chosen {
+/// The operations of some spans. By default, none is judged by itself.
+#[derive(Debug, Default)]
+pub(super) struct Chosen {
+    /// The names of each service.
+    operations: BTreeMap<String, BTreeSet<String>>,
+    services_with_ids: Vec<String>,
+    /// True if a query would return too many rows unless it added up the other operations itself.
+    is_crowded: bool,
+    /// The number of producers' and consumers' spans.
+    pub(super) jobs: f64,
+}
+
+impl Chosen {
+    /// `counted` has the busiest first, and lacks the rarest if it `is_cut`.
+    fn new(mut counted: Vec<&Counted>, is_cut: bool, remembered: &BTreeSet<(&String, &String)>) -> Chosen {
+        let jobs = counted.iter().map(|it| it.jobs).sum();
         let mut names: BTreeMap<&String, usize> = BTreeMap::new();
-        counted.iter().for_each(|it| *names.entry(&it.service).or_default() += 1);
+        for it in counted.iter().copied() {
+            *names.entry(&it.service).or_default() += 1;
+        }
         names.retain(|_, count| *count > NAMES_MAX);
-        let mut operations = Vec::new();
+        counted.retain(|it| !names.contains_key(&it.service));
+        let is_crowded = is_cut
+            || counted.iter().any(|it| it.name.len() > NAME_BYTES_MAX)
+            || counted.iter().map(|it| it.rows()).sum::<f64>() > ROWS_MAX;
+        let is_remembered = |it: &Counted| remembered.contains(&(&it.service, &it.name));
+        counted.retain(|it| it.spans >= SPANS_MIN || is_remembered(it));
+        counted.sort_by_key(|it| !is_remembered(it));
+        let mut operations: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         let mut rows = 0.0;
         let mut bytes = 0;
-        for it in counted.iter().filter(|it| it.spans >= SPANS_MIN && !names.contains_key(&it.service)) {
-            let operation = format!("{} {}", it.service, it.name);
-            if rows < ROWS_MAX && bytes + operation.len() <= TEXT_BYTES_MAX {
-                rows += it.spans.min(minutes);
-                bytes += operation.len();
-                operations.push(operation);
+        for it in counted {
+            let length = it.service.len() + it.name.len() + 1;
+            if !is_crowded || (rows < ROWS_MAX && bytes + length <= TEXT_BYTES_MAX) {
+                rows += it.rows();
+                bytes += length;
+                operations.entry(it.service.clone()).or_default().insert(it.name.clone());
             }
         }
-        let jobs = counted.iter().map(|it| it.jobs).sum();
-        Chosen { operations, services_with_ids: names.into_keys().cloned().collect(), jobs }
+        Chosen { operations, services_with_ids: names.into_keys().cloned().collect(), is_crowded, jobs }
+    }
+
+    pub(super) fn contains(&self, service: &str, name: &str) -> bool {
+        self.operations.get(service).is_some_and(|names| names.contains(name))
     }
 
     /// The SQL for the name by which spans are first counted. It rarely changes, so those counts stay cached.
@@ -83,9 +143,15 @@ impl Chosen {
         format!("case when {} then '' else name end", one_of("service", &self.services_with_ids))
     }
 
-    /// The SQL for the operation of such a count, which has the columns `service` and `span_name`.
-    pub(super) fn operation(&self) -> String {
-        format!("case when {} then span_name else '' end", one_of("concat(service, ' ', span_name)", &self.operations))
+    /// The SQL for the operation of such a count, which has the columns `service` and `span_name`; `None` if the counts
+    /// are few enough to be returned as they are.
+    pub(super) fn operation(&self) -> Option<String> {
+        let pairs = self
+            .operations
+            .iter()
+            .flat_map(|(service, names)| names.iter().map(move |name| format!("{service} {name}")));
+        let is_chosen = self.is_crowded.then(|| one_of("concat(service, ' ', span_name)", pairs))?;
+        Some(format!("case when {is_chosen} then span_name else '' end"))
     }
 }
 
@@ -95,16 +161,21 @@ mod tests {
 
     #[test]
     fn rare_names_and_names_with_ids_are_not_judged_alone() {
-        let counted =
-            |service: &str, name: String, spans| Counted { service: service.to_owned(), name, spans, jobs: 0.0 };
+        let counted = |service: &str, name: String, spans| Counted {
+            service: service.to_owned(),
+            name,
+            spans,
+            minutes: 180.0,
+            ..Counted::default()
+        };
         let mut all = Vec::from_iter((0..2_000).map(|id| counted("users", format!("GET /{id}"), 900.0)));
         all.extend([
             counted("web", "x".repeat(70_000), 600.0),
             counted("web", "GET /".into(), 500.0),
             counted("web", "GET /rare".into(), 3.0),
         ]);
-        let chosen = Chosen::new(&all, 180.0);
-        assert_eq!(chosen.operations, ["web GET /"]);
+        let chosen = Chosen::new(all.iter().collect(), false, &BTreeSet::new());
+        assert_eq!(chosen.operations, BTreeMap::from([("web".to_owned(), BTreeSet::from(["GET /".to_owned()]))]));
         assert_eq!(chosen.services_with_ids, ["users"]);
     }
 }

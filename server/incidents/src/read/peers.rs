@@ -6,14 +6,12 @@ use super::operations::Chosen;
 use super::warehouse::{Error, Row, Warehouse, one_of, select, timestamp, within};
 use crate::judge::figures::Micros;
 use crate::judge::system::{Peer, Target};
+use crate::requests::CALLS;
 use metlog_model::sql::string;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
-/// The spans that are calls. Node reports a client that cannot connect only with a root span of its own.
-pub(super) const CALLS: &str =
-    "(kind in ('client', 'producer') or (name = 'tcp.connect' and parent_span_id = '' and status = 'error'))";
 /// Where a span says what it calls, in today's conventions of OpenTelemetry and in older ones.
 const STORE: &str = "coalesce(attributes['db.system.name'], attributes['db.system'], '')";
 const QUEUE: &str = "coalesce(attributes['messaging.system'], '')";
@@ -125,7 +123,7 @@ pub(super) async fn read(
     let spans = calls(&figures::of_span("true", chosen), &condition);
     let rows = select(warehouse, figures::sql(&spans, &["store", "queue", "host", "port"], chosen, bucket), |row| {
         let first_success = row.optional_time("first_success")?;
-        Ok(Called { target: Target::from_row(row)?, counted: Counted::from_row(row)?, first_success })
+        Ok(Called { target: Target::from_row(row)?, counted: Counted::from_row(row, chosen)?, first_success })
     });
     let rows = rows.await?;
     let names = names(&rows.iter().map(|row| row.target.clone()).collect());

@@ -1,4 +1,5 @@
-//! How long jobs waited in queues: from the start of a producer's span to that of the consumer's span below it.
+//! How long jobs waited in queues: from the start of a producer's span to that of the consumer's span, which links
+//! to it or is its child.
 use super::warehouse::{Error, Warehouse, select, some_traces, within};
 use crate::judge::figures::{Figures, Micros};
 use crate::judge::system::{Operation, System};
@@ -9,6 +10,11 @@ use std::ops::Range;
 
 /// Of more producers' and consumers' spans, a sample is read.
 const SPANS_MAX: f64 = 20_000.0;
+/// The IDs of a job's producer, on either side of the queue. Of a batch, the first job counts.
+const PRODUCER_TRACE: &str =
+    "case when kind = 'producer' then trace_id else coalesce(links[1]['trace_id'], trace_id) end";
+const PRODUCER_SPAN: &str =
+    "case when kind = 'producer' then span_id else coalesce(links[1]['span_id'], parent_span_id) end";
 
 /// A job's way into its queue, or out of it.
 struct Passage {
@@ -28,11 +34,11 @@ pub(super) async fn add_waits(
 ) -> Result<(), Error> {
     // A job that is delivered again has waited only until its first delivery.
     let sql = format!(
-        "select concat(trace_id, case when kind = 'producer' then span_id else parent_span_id end) as job, \
+        "select concat({PRODUCER_TRACE}, {PRODUCER_SPAN}) as job, \
            kind = 'consumer' as is_consumer, service, {ENVIRONMENT_OF_SPAN} as environment, name, min(timestamp) as at \
          from spans where {} and kind in ('producer', 'consumer') and {} group by 1, 2, 3, 4, 5",
         within(time),
-        some_traces(SPANS_MAX, spans)
+        some_traces(PRODUCER_TRACE, SPANS_MAX, spans)
     );
     let passages = select(warehouse, sql, |row| {
         let operation = Operation { environment: row.text("environment")?, name: row.text("name")? };

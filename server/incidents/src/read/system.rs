@@ -1,14 +1,15 @@
-//! Reads all services' spans, calls, messages, access logs and request timers.
+//! Reads all services' spans, calls, messages, access logs, request timers and histograms.
 //!
 //! Each query is grouped by minute, and its range begins and ends at whole hours. So it is the same from one time to
 //! the next, and the engine's cache of aggregates leaves only new objects to be read.
 use super::figures::{self, Counted};
-use super::operations::Chosen;
+use super::operations::{Census, Chosen};
 use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
-use super::{peers, queues, timers};
+use super::{histograms, peers, queues, timers};
 use crate::judge::activity::{Seen, Sender};
 use crate::judge::deploys::{self, Deploy};
 use crate::judge::figures::{Figures, Micros};
+use crate::judge::memory::Memory;
 use crate::judge::rules;
 use crate::judge::system::{Operation, Operations, Source, System};
 use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS, access_nanos};
@@ -23,14 +24,21 @@ use std::ops::Range;
 /// The past that is read is twice the time range, within these limits, and back to a whole hour.
 const PAST_MIN: Micros = 2 * HOUR;
 const PAST_MAX: Micros = 6 * HOUR;
+/// A range that ended less than this long ago is about the present.
+const RECENT: Micros = 5 * MINUTE;
 /// To notice a slowdown that fills all of that, a glimpse of this length is taken this long before it.
 const GLIMPSE: Micros = 10 * MINUTE;
 const GLIMPSES: [Micros; 2] = [3 * HOUR, 12 * HOUR];
 
 pub(crate) struct Observed {
     pub(crate) system: System,
-    /// From when rows were read.
-    pub(crate) start: Micros,
+    /// True if the present was compared with the shortest past, as it is for alerts. Only such a judgement is
+    /// remembered, so that nobody is paged because of the time range that somebody else looked at.
+    pub(crate) is_routine: bool,
+    /// True if a better past than the one that was read has been looked for in vain.
+    pub(crate) has_searched: bool,
+    /// Why histograms could not be read.
+    pub(crate) histogram_error: Option<Error>,
     /// Those of the time range; `None` if it reaches back further than what was read.
     pub(crate) deploys: Option<Vec<Deploy>>,
 }
@@ -43,10 +51,10 @@ struct Versioned {
 }
 
 impl Versioned {
-    fn from_row(row: &Row<'_>) -> Result<Versioned, Error> {
+    fn from_row(row: &Row<'_>, chosen: &Chosen) -> Result<Versioned, Error> {
         Ok(Versioned {
-            counted: Counted::from_row(row)?,
-            version: row.text("version")?,
+            counted: Counted::from_row(row, chosen)?,
+            version: version::without_prefix(&row.text("version")?).to_owned(),
             is_request: row.flag("is_request")?,
         })
     }
@@ -58,23 +66,35 @@ impl Versioned {
     }
 }
 
-pub(crate) async fn read(warehouse: &dyn Warehouse, range: &Range<Micros>, now: Micros) -> Result<Observed, Error> {
+pub(crate) async fn read(
+    warehouse: &dyn Warehouse,
+    range: &Range<Micros>,
+    now: Micros,
+    memory: &Memory,
+) -> Result<Observed, Error> {
     let before = (2 * range.start - range.end).max(range.start.min(0));
     let end = range.end.min(now);
     let start = (end - (end - before).clamp(PAST_MIN, PAST_MAX)).div_euclid(HOUR) * HOUR;
     // Only a range in the past has rows after its end.
     let time = start..if end == now { end.div_euclid(HOUR) * HOUR + HOUR } else { end };
     let in_time = within(&time);
-    let is_request = condition(Table::Spans, REQUESTS)?;
-    let (requests, calls) =
-        try_join!(Chosen::read(warehouse, &time, &is_request), Chosen::read(warehouse, &time, peers::CALLS))?;
-    let (mut spans, mut messages, mut accesses, mut peers, timers) = try_join!(
-        select(warehouse, of_spans(&in_time, &requests)?, Versioned::from_row),
-        select(warehouse, of_messages(&in_time)?, Versioned::from_row),
-        select(warehouse, of_accesses(&in_time)?, Counted::from_row),
-        peers::read(warehouse, &in_time, None, &calls, MINUTE),
+    let unnamed = Chosen::default();
+    let traced = async {
+        let census = Census::read(warehouse, &time, memory).await?;
+        let (spans, peers) = try_join!(
+            only_if(census.has_spans, read_spans(warehouse, &in_time, &census.requests)),
+            only_if(census.has_calls, peers::read(warehouse, &in_time, None, &census.calls, MINUTE)),
+        )?;
+        Ok::<_, Error>((census, spans, peers))
+    };
+    let (traced, mut messages, mut accesses, timers, histograms) = try_join!(
+        traced,
+        select(warehouse, of_messages(&in_time)?, |row| Versioned::from_row(row, &unnamed)),
+        select(warehouse, of_accesses(&in_time)?, |row| Counted::from_row(row, &unnamed)),
         timers::read(warehouse, &in_time),
+        histograms::names(warehouse, &in_time),
     )?;
+    let (Census { requests, calls, .. }, mut spans, mut peers) = traced;
     // A sender's clock may be ahead.
     spans.retain(|row| row.counted.at < end);
     messages.retain(|row| row.counted.at < end);
@@ -84,19 +104,30 @@ pub(crate) async fn read(warehouse: &dyn Warehouse, range: &Range<Micros>, now: 
     }
 
     let deploys_from = |from: Micros| deploys::between(&senders(&spans, from), &senders(&messages, from), from);
-    let mut system = System { peers, deploys: deploys_from(start), ..System::default() };
+    let mut system = System { read_from: start, peers, deploys: deploys_from(start), ..System::default() };
     add_rows(&mut system, &spans, &messages, &accesses);
     timers::add(warehouse, &mut system.services, &timers, end);
+    let histogram_error = histograms::add(warehouse, &mut system, &histograms, end, end == now).await.err();
     system.observed = first_row(&system, &spans).min(end)..end;
     if requests.jobs > 0.0 && calls.jobs > 0.0 {
         queues::add_waits(warehouse, &mut system, &time, requests.jobs + calls.jobs).await?;
     }
-    add_better_past(warehouse, &mut system, &requests, start).await?;
+    let has_searched =
+        memory.searched_before == Some(start) || add_better_past(warehouse, &mut system, &requests, start).await?;
     system.is_partial = warehouse.is_partial();
 
-    let mut deploys = deploys_from(before);
-    deploys.retain(|deploy| deploy.at >= range.start);
-    Ok(Observed { system, start, deploys: (before >= start).then_some(deploys) })
+    let deploys = (before >= start)
+        .then(|| Vec::from_iter(deploys_from(before).into_iter().filter(|deploy| deploy.at >= range.start)));
+    let is_routine = now - end < RECENT && end - before <= PAST_MIN;
+    Ok(Observed { system, is_routine, has_searched, histogram_error, deploys })
+}
+
+async fn only_if<T>(is_needed: bool, rows: impl Future<Output = Result<Vec<T>, Error>>) -> Result<Vec<T>, Error> {
+    if is_needed { rows.await } else { Ok(Vec::new()) }
+}
+
+async fn read_spans(warehouse: &dyn Warehouse, wanted: &str, chosen: &Chosen) -> Result<Vec<Versioned>, Error> {
+    select(warehouse, of_spans(wanted, chosen)?, |row| Versioned::from_row(row, chosen)).await
 }
 
 fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned], accesses: &[Counted]) {
@@ -129,13 +160,13 @@ fn first_row(system: &System, spans: &[Versioned]) -> Micros {
 }
 
 /// Reads further back for the operations that used to be far quicker than at the `start` of what was read, so that a
-/// long slowdown does not become usual.
+/// long slowdown does not become usual even if nothing remembers it. Returns true if it looked, and found none.
 async fn add_better_past(
     warehouse: &dyn Warehouse,
     system: &mut System,
     chosen: &Chosen,
     start: Micros,
-) -> Result<(), Error> {
+) -> Result<bool, Error> {
     let mut recent: BTreeMap<(String, Operation), Figures> = BTreeMap::new();
     for (service, sent) in system.services.iter().filter(|(_, sent)| sent.source == Source::Spans) {
         for (operation, minutes) in &sent.requests {
@@ -144,14 +175,14 @@ async fn add_better_past(
         }
     }
     recent.retain(|_, figures| figures.stored > 0.0);
+    let mut is_in_vain = !recent.is_empty();
     let key = |row: &Versioned| (row.counted.service.clone(), row.counted.operation.clone());
     for from in GLIMPSES.map(|earlier| start - earlier) {
         if recent.is_empty() {
             break;
         }
         let mut slowed: BTreeMap<(String, Operation), Figures> = BTreeMap::new();
-        let glimpse =
-            select(warehouse, of_spans(&within(&(from..from + GLIMPSE)), chosen)?, Versioned::from_row).await?;
+        let glimpse = read_spans(warehouse, &within(&(from..from + GLIMPSE)), chosen).await?;
         for row in glimpse.iter().filter(|row| row.is_request) {
             slowed.entry(key(row)).or_default().add(&row.counted.figures);
         }
@@ -159,51 +190,51 @@ async fn add_better_past(
         if slowed.is_empty() {
             continue;
         }
+        is_in_vain = false;
         recent.retain(|key, _| !slowed.contains_key(key));
         let services = one_of("service", BTreeSet::from_iter(slowed.keys().map(|(service, _)| service)));
-        let sql = of_spans(&format!("{} and {services}", within(&(from..start))), chosen)?;
-        let mut past = select(warehouse, sql, Versioned::from_row).await?;
+        let mut past = read_spans(warehouse, &format!("{} and {services}", within(&(from..start))), chosen).await?;
         past.retain(|row| slowed.contains_key(&key(row)));
         system.deploys.extend(deploys::between(&senders(&past, from), &[], from));
         add_rows(system, &past, &[], &[]);
     }
-    Ok(())
+    Ok(is_in_vain)
 }
 
 fn of_spans(wanted: &str, chosen: &Chosen) -> Result<String, Error> {
     let is_request = condition(Table::Spans, REQUESTS)?;
     let columns = figures::of_span(&is_request, chosen);
     let rows = format!(
-        "select {} as raw_version, {is_request} as is_request, {columns} from spans where {wanted}",
+        "select {} as version, {is_request} as is_request, {columns} from spans where {wanted}",
         version::OF_SPAN
     );
-    Ok(by_version(&rows, chosen))
+    Ok(figures::sql(&rows, &["version", "is_request"], chosen, MINUTE))
 }
 
+/// It has the columns of [`of_spans`], but needs only one aggregate, since messages have no durations.
 fn of_messages(time: &str) -> Result<String, Error> {
-    let rows = format!(
-        "select {OF_MESSAGE} as service, {} as environment, {} as raw_version, false as is_request, {} \
-         from messages where {time}",
+    Ok(format!(
+        "select *, n as stored, errors as stored_errors, '' as span_name, '' as bins, false as is_request from ( \
+           select {OF_MESSAGE} as service, {} as environment, {} as version, \
+             time_bucket(interval '60 seconds', timestamp) as at, count(*) as n, \
+             count(*) filter (where {}) as errors, min(timestamp) as earliest, max(timestamp) as latest \
+           from messages where {time} group by 1, 2, 3, 4)",
         version::environment_of_message(),
         version::of_message(),
-        figures::of_message(&condition(Table::Messages, ERRORS)?, None)
-    );
-    Ok(by_version(&rows, &Chosen::default()))
+        condition(Table::Messages, ERRORS)?
+    ))
 }
 
 /// Access logs have a query of their own, since their durations are in no stored tally.
 fn of_accesses(time: &str) -> Result<String, Error> {
     let rows = format!(
-        "select {OF_MESSAGE} as service, '' as environment, {} from messages where {time} and {}",
-        figures::of_message(&condition(Table::Messages, FAILED_ACCESSES)?, Some(&access_nanos())),
+        "select {OF_MESSAGE} as service, '' as environment, '' as span_name, timestamp, 1.0 as weight, \
+           {} as is_error, {} as duration_nanos, true as is_timed from messages where {time} and {}",
+        condition(Table::Messages, FAILED_ACCESSES)?,
+        access_nanos(),
         condition(Table::Messages, ACCESSES)?
     );
     Ok(figures::sql(&rows, &[], &Chosen::default(), MINUTE))
-}
-
-fn by_version(rows: &str, chosen: &Chosen) -> String {
-    let figures = figures::sql(rows, &["raw_version", "is_request"], chosen, MINUTE);
-    format!("select *, {} as version from ({figures})", version::normalised("raw_version"))
 }
 
 /// What each version sent from a time on.

@@ -2,7 +2,7 @@
 use super::warehouse::{Error, Row, Warehouse, one_of, select};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes};
 use crate::judge::system::{Operation, Operations, Sent, Source};
-use metlog_filter::service::{OWNER_TAGS, rules};
+use metlog_filter::service::{OWNER_TAGS, prefixes, rules};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The series that can stand in for request spans. Merging the sketches of all others would be most of the work.
@@ -11,6 +11,8 @@ const OF_REQUESTS: &str = "kind in ('timer', 'counter') and (name ilike '%reques
 /// A series' HTTP status: a tag, or the end of its name, as in `response.503` and `response.5xx`.
 const STATUS: &str = "coalesce(tags['http.response.status_code'], tags['http.status_code'], tags['status_code'], \
      tags['status'], tags['code'], split_part(name, '.', -1))";
+/// A name with one of these parts is about what a service calls.
+const OF_CALLEES: [&str; 7] = ["client", "db", "sql", "cache", "redis", "upstream", "outgoing"];
 /// More of them are not named one by one.
 const NAMES_MAX: usize = 100;
 /// The quantiles that stand for a timer's samples in a minute, each with the share of them that it stands for.
@@ -79,13 +81,18 @@ pub(super) async fn read(warehouse: &dyn Warehouse, time: &str) -> Result<Vec<Wi
 /// Gives each service without other requests those of its busiest timer.
 pub(super) fn add(warehouse: &dyn Warehouse, services: &mut BTreeMap<String, Sent>, windows: &[Window], end: Micros) {
     let mut by_owner: BTreeMap<&str, Vec<&Window>> = BTreeMap::new();
+    let stems = BTreeSet::from_iter(windows.iter().filter_map(|window| stem(warehouse, &window.name)));
     for window in windows.iter().filter(|window| window.at < end) {
         let tags = OWNER_TAGS.into_iter().zip(window.tags.iter().map(String::as_str));
         let named = rules().named_for_series(&window.name, tags.filter(|(_, value)| !value.is_empty()));
-        // The start of a name is a service only if something else says so.
-        let known = rules().of_series(&window.name, []).filter(|owner| services.contains_key(*owner));
+        let known = prefixes(&window.name).filter(|owner| services.contains_key(*owner));
+        let mut owners = BTreeSet::from_iter(named.chain(known));
+        if owners.is_empty() && stem(warehouse, &window.name).is_some() {
+            // The shortest joins `shop.api.request_time` with `shop.response.500`.
+            owners.extend(prefixes(&window.name).find(|prefix| stems.contains(prefix)));
+        }
         // A visible series may also be tagged with somebody else's service.
-        for owner in BTreeSet::from_iter(named.chain(known)).into_iter().filter(|owner| warehouse.may_see(owner)) {
+        for owner in owners.into_iter().filter(|owner| warehouse.may_see(owner)) {
             by_owner.entry(owner).or_default().push(window);
         }
     }
@@ -106,6 +113,16 @@ pub(super) fn add(warehouse: &dyn Warehouse, services: &mut BTreeMap<String, Sen
             sent.lacks_statuses = !has_own_statuses && counters.is_empty();
         }
     }
+}
+
+/// The service that a name alone suggests, such as `shop` for `shop.http.request`.
+fn stem<'n>(warehouse: &dyn Warehouse, name: &'n str) -> Option<&'n str> {
+    let is_own_name = |prefix: &&str| {
+        let part = prefix.rsplit('.').next().unwrap_or(prefix).to_ascii_lowercase();
+        part != "http" && !part.contains("request") && !part.contains("response")
+    };
+    let stem = prefixes(name).take_while(is_own_name).filter(|prefix| warehouse.may_see(prefix)).last();
+    stem.filter(|_| !name.split(['.', '_']).any(|part| OF_CALLEES.contains(&part)))
 }
 
 /// A timer of a time is preferred to one of a size.

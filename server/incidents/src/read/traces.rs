@@ -1,5 +1,5 @@
 //! Reads the traces that explain an onset: some with its bad spans, and some with the same operations before it.
-use super::peers::{CALLS, target_columns};
+use super::peers::target_columns;
 use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
 use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure};
@@ -7,7 +7,7 @@ use crate::judge::onsets::{Onset, Suspect};
 use crate::judge::rules::Bad;
 use crate::judge::sample::{Role, Sample, Span};
 use crate::judge::system::{System, Target};
-use crate::requests::REQUESTS;
+use crate::requests::{CALLS, REQUESTS};
 use crate::version::ENVIRONMENT_OF_SPAN;
 use futures::try_join;
 use metlog_model::sql::string;
@@ -54,8 +54,8 @@ pub(crate) async fn samples(
     }
     let services = one_of("service", services);
     let (before, during) = try_join!(
-        whole_traces(warehouse, system, &onset.before, &services, &usual),
-        whole_traces(warehouse, system, &onset.during, &services, &bad),
+        whole_traces(warehouse, system, &onset.before, &services, &usual, onset.is_silence),
+        whole_traces(warehouse, system, &onset.during, &services, &bad, onset.is_silence),
     )?;
     let before = Sample::new(system, before, &Sample::default());
     let during = Sample::new(system, during, &before);
@@ -90,14 +90,18 @@ pub(super) fn has_name(finding: &Finding, operation: &str) -> String {
     }
 }
 
-/// The query for the spans that meet a condition, with what they are and what they call.
-fn classified(wanted: &str) -> Result<String, Error> {
+/// The query for the spans that meet a condition, with what they are and what they call. The latter takes reading all
+/// their attributes, and says nothing about a silence.
+fn classified(wanted: &str, is_silence: bool) -> Result<String, Error> {
+    let call = match is_silence {
+        true => "'' as statement, '' as store, '' as queue, '' as host, '' as port".to_owned(),
+        false => format!("{STATEMENT} as statement, {}", target_columns()),
+    };
     Ok(format!(
         "select trace_id, span_id, parent_span_id, timestamp, service, name, kind, status, duration_nanos, \
-           {ENVIRONMENT_OF_SPAN} as environment, {STATEMENT} as statement, {} as is_request, {CALLS} as is_call, {} \
+           {ENVIRONMENT_OF_SPAN} as environment, {} as is_request, {CALLS} as is_call, {call} \
          from spans where {wanted}",
-        condition(Table::Spans, REQUESTS)?,
-        target_columns()
+        condition(Table::Spans, REQUESTS)?
     ))
 }
 
@@ -108,6 +112,7 @@ async fn whole_traces(
     time: &Range<Micros>,
     services: &str,
     conditions: &[String],
+    is_silence: bool,
 ) -> Result<Vec<Span>, Error> {
     if conditions.is_empty() {
         return Ok(Vec::new());
@@ -117,7 +122,7 @@ async fn whole_traces(
     let sql = format!(
         "select right(trace_id, 1) as digit{} from ({}) group by 1",
         String::from_iter(columns),
-        classified(&format!("{} and {services}", within(time)))?
+        classified(&format!("{} and {services}", within(time)), is_silence)?
     );
     let ids: Vec<Vec<String>> =
         select(warehouse, sql, |row| (0..conditions.len()).map(|at| row.text(&format!("id{at}"))).collect()).await?;
@@ -130,11 +135,16 @@ async fn whole_traces(
     let wanted = format!("{} and {}", within(&(time.start - MINUTE..time.end + MINUTE)), one_of("trace_id", &ids));
     let sql = format!(
         "select distinct * from ({}) order by trace_id, timestamp, span_id limit {SPANS_MAX}",
-        classified(&wanted)?
+        classified(&wanted, is_silence)?
     );
     let mut peers = BTreeMap::new();
     for (at, peer) in system.peers.iter().enumerate() {
         peers.extend(peer.targets.iter().map(|target| (target, at)));
+    }
+    // A client must still be told from a server that shares its span's ID, whatever it calls.
+    let unknown = Target::default();
+    if is_silence && !peers.is_empty() {
+        peers.insert(&unknown, 0);
     }
     select(warehouse, sql, |row| span(row, &peers)).await
 }

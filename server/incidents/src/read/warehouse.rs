@@ -39,6 +39,10 @@ pub trait Warehouse: Sync {
     /// Runs SQL.
     fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
 
+    /// Evaluates PromQL at each minute from `first` to `last`, which gives the columns `time`, `series` and `value`.
+    fn promql(&self, expression: String, first: Micros, last: Micros)
+    -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
+
     /// True if any result so far lacked rows.
     fn is_partial(&self) -> bool;
 
@@ -103,8 +107,13 @@ pub(super) async fn select<T>(
     sql: String,
     read: impl Fn(&Row<'_>) -> Result<T, Error>,
 ) -> Result<Vec<T>, Error> {
+    rows(&warehouse.query(sql).await?, read)
+}
+
+/// Makes a value of each row.
+pub(super) fn rows<T>(batches: &[RecordBatch], read: impl Fn(&Row<'_>) -> Result<T, Error>) -> Result<Vec<T>, Error> {
     let mut values = Vec::new();
-    for batch in warehouse.query(sql).await? {
+    for batch in batches {
         let mut columns = Vec::new();
         for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
             let wanted = match column.data_type() {
@@ -150,9 +159,9 @@ pub(super) fn one_of(expression: &str, texts: impl IntoIterator<Item = impl AsRe
 
 /// The SQL condition for at most about `wanted` of so many spans, in whole traces. The share is a power of two, so that
 /// the query rarely changes and stays cached.
-pub(super) fn some_traces(wanted: f64, spans: f64) -> String {
+pub(super) fn some_traces(trace_id: &str, wanted: f64, spans: f64) -> String {
     match (spans / wanted).log2().ceil().clamp(0.0, 16.0) as u32 {
         0 => "true".to_owned(),
-        halvings => format!("right(trace_id, 4) < '{:04x}'", 0x1_0000 >> halvings),
+        halvings => format!("right({trace_id}, 4) < '{:04x}'", 0x1_0000 >> halvings),
     }
 }

@@ -4,7 +4,7 @@
 //! `instances` finds threshold breaches in its rows, `state` decides what is
 //! pending, firing or resolved, and `payload` formats that as Alertmanager does. These are pure; time is an argument.
 //! In the tasks of `runner`, `evaluation` runs the rules by their `schedule`, and `notify` sends each `receiver` what
-//! is due and no `silence` holds back. `state_file` persists the state, and `saved` adds the rules that users saved.
+//! is due and no `silence` holds back. `saved` adds the rules that users saved.
 //! A rule's `route` names its receivers, and `pacing` spaces the requests to each.
 //!
 //! **Invariants.** An alert is recorded before it is posted, and is resent until its receiver accepts it, even after a
@@ -27,7 +27,6 @@ mod schedule;
 mod shared;
 mod silence;
 mod state;
-mod state_file;
 #[cfg(test)]
 mod tests;
 mod window;

@@ -7,9 +7,10 @@ use super::schedule::Schedule;
 use super::shared::NotificationLog;
 use super::silence::Known;
 use super::state::{Alert, OUTAGE, RuleState, State};
-use super::state_file;
+use crate::incidents::Baselines;
 use crate::range::Micros;
 use crate::saved::Library;
+use crate::state_file;
 use crate::statement::Prepared;
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
@@ -85,6 +86,7 @@ pub struct Alerts {
     /// Locked before `state`.
     pub(super) silences: Mutex<Known>,
     pub(super) log: OnceLock<NotificationLog>,
+    pub(super) baselines: Baselines,
 }
 
 impl std::fmt::Debug for Alerts {
@@ -116,7 +118,8 @@ impl Alerts {
         let receivers = Receivers::new(&config, receivers)?;
         let receivers = watch::Sender::new(receivers);
         let notifying = Mutex::default();
-        let saved = state_file::read(&config.state);
+        let saved = state_file::read(&config.state).unwrap_or_else(State::new);
+        let baselines = Baselines::from_file(config.state.with_extension("incidents.json"));
         let rules = read_folder(&config.rules).unwrap_or_default().valid;
         let mut state = saved.clone();
         state.upgrade(&rules);
@@ -138,6 +141,7 @@ impl Alerts {
             rules,
             silences,
             log,
+            baselines,
         })
     }
 

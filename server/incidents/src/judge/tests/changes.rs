@@ -69,6 +69,19 @@ fn an_old_failure_that_gets_worse_is_dated_anew() {
 }
 
 #[test]
+fn a_slowdown_that_gets_far_slower_is_dated_anew() {
+    for onset in onsets().step_by(7) {
+        let recording = traffic(onset + 3 * MINUTE, |recording, _, at| {
+            let steps = [20 * MINUTE, onset].iter().filter(|step| at >= **step).count();
+            record(requests(recording, ""), at, [30.0, 300.0, 3_000.0][steps], false);
+        });
+        let [incident] = &recording.incidents()[..] else { panic!("{:?}", found(&recording)) };
+        assert!((incident.since() - onset).abs() <= MINUTE);
+        assert_eq!(incident.worst.finding.episode.milder_since, Some(20 * MINUTE));
+    }
+}
+
+#[test]
 fn a_hotfix_is_not_blamed_whether_or_not_it_helps() {
     for (onset, helps) in onsets().flat_map(|onset| [(onset, true), (onset, false)]) {
         let fixed = onset + 40 * SECOND;

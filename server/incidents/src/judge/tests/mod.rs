@@ -1,5 +1,7 @@
 //! The rules' tests, and what they share.
 mod changes;
+mod long;
+mod quiet;
 mod recording;
 mod scenarios;
 mod shop;
@@ -7,8 +9,20 @@ mod shop;
 use super::deploys::Deploy;
 use super::figures::{Micros, Minutes};
 use super::incidents::{Diagnosis, Trouble};
-use super::system::Operation;
+use super::system::{Operation, System};
 use recording::Recording;
+
+/// The seeds that `METLOG_SCENARIO_SEEDS` names, as in `1000..1300`, or else so many from 0 on.
+fn seeds(count: u64) -> std::ops::Range<u64> {
+    let Ok(named) = std::env::var("METLOG_SCENARIO_SEEDS") else { return 0..count };
+    let (first, end) = named.split_once("..").unwrap();
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
+/// A second of the minute. Sixty seeds in a row have each once, and a few have some of each quarter.
+fn second(seed: u64) -> Micros {
+    (seed * 23 % 60) as Micros * metlog_model::time::SECOND
+}
 
 /// SplitMix64.
 #[derive(Clone)]
@@ -51,18 +65,21 @@ fn deploy(service: &str, at: Micros) -> Deploy {
 
 /// Each incident as `origins > effects + companions`, in the order of their names.
 fn found(recording: &Recording) -> Vec<String> {
-    let system = &recording.system;
+    in_words(&recording.system, &recording.incidents())
+}
+
+fn in_words(system: &System, incidents: &[Diagnosis]) -> Vec<String> {
     let names = |troubles: &[Trouble], mark: &str| -> String {
         troubles.iter().map(|trouble| format!(" {mark}{}", system.name(&trouble.node))).collect()
     };
-    let words = |incident: Diagnosis| {
+    let words = |incident: &Diagnosis| {
         let origin = &incident.origins[0];
         let deploy = if incident.deploy(system).is_some() { " deployed" } else { "" };
         let over = if incident.until().is_some() { " over" } else { "" };
         let others = names(&incident.effects, "> ") + &names(&incident.companions, "+ ");
         format!("{:?}{}{deploy}{others}{over}", origin.symptoms(), names(&incident.origins, ""))
     };
-    let mut all = Vec::from_iter(recording.incidents().into_iter().map(words));
+    let mut all = Vec::from_iter(incidents.iter().map(words));
     all.sort();
     all
 }

@@ -1,6 +1,6 @@
 //! Turns spans into figures and samples as the queries do, so that the rules can be tested without an engine.
 use crate::judge::blame::{Comparison, Verdict};
-use crate::judge::figures::{Figures, Micros, Minutes};
+use crate::judge::figures::{Bin, Figures, Micros, Minutes};
 use crate::judge::findings;
 use crate::judge::incidents::{self, Diagnosis, Explained};
 use crate::judge::onsets::{self, Suspect};
@@ -14,13 +14,21 @@ use std::rc::Rc;
 /// Adds a request to a bin that is about as wide as those of the query.
 pub(super) fn record(minutes: &mut Minutes, at: Micros, ms: f64, has_failed: bool) {
     let ms = ((10.0 * ms.ln()).round() / 10.0).exp();
-    let mut row = Figures::from_row(at, ms, has_failed);
     let minute = minutes.entry(minute_of(at)).or_default();
-    if let Some(bin) = minute.bins.iter_mut().find(|bin| bin.ms == ms) {
-        bin.count += 1.0;
-        row.bins.clear();
+    match minute.bins.binary_search_by(|bin| bin.ms.total_cmp(&ms)) {
+        Ok(place) => minute.bins[place].count += 1.0,
+        Err(place) => minute.bins.insert(place, Bin { ms, count: 1.0 }),
     }
-    minute.add(&row);
+    let errors = f64::from(u8::from(has_failed));
+    minute.add(&Figures {
+        count: 1.0,
+        errors,
+        stored: 1.0,
+        stored_errors: errors,
+        first: at,
+        last: at,
+        bins: Vec::new(),
+    });
 }
 
 #[derive(Clone, Default)]
@@ -74,7 +82,7 @@ impl Recording {
 
     pub(super) fn incidents(&self) -> Vec<Diagnosis> {
         let system = &self.system;
-        let findings = findings::find(system);
+        let findings = findings::find(system, &[]);
         let unexplained = findings.iter().cloned().map(|finding| Explained { finding, verdict: Verdict::default() });
         let mut explained = Vec::from_iter(unexplained);
         for onset in onsets::choose(system, &findings) {

@@ -3,12 +3,13 @@
 use super::recording::{Recording, record};
 use super::shop::Fault::{Dead, Fails, LacksCpu, Repeated, Slow, SlowNetwork};
 use super::shop::{Fault, Shop};
-use super::{Random, deploy, found, requests};
+use super::{Random, deploy, in_words, requests, second, seeds};
 use crate::judge::figures::Micros;
+use crate::judge::incidents::Diagnosis;
 use metlog_model::time::{MINUTE, SECOND, minute_of};
 
-/// One for each second of the minute in which a fault can begin.
-const SEEDS: &str = "0..60";
+/// The full tier has 300.
+const SEEDS: u64 = 6;
 const PASSING_MIN: f64 = 0.98;
 
 /// Faults, the seconds for which they have lasted, and the incidents.
@@ -42,12 +43,17 @@ struct Trial {
 
 impl Trial {
     #[track_caller]
-    fn expect(&mut self, recording: &Recording, expected: &[&str]) {
-        let found = found(recording);
+    fn expect(&mut self, recording: &Recording, expected: &[&str]) -> Vec<Diagnosis> {
+        let incidents = recording.incidents();
+        let found = in_words(&recording.system, &incidents);
         if found != expected {
             let line = std::panic::Location::caller().line();
             self.mistakes.push(format!("seed {}, line {line}: {found:?} instead of {expected:?}", self.seed));
+            for it in incidents.iter().flat_map(Diagnosis::troubles).flat_map(|trouble| &trouble.findings) {
+                println!("  at {}: {:?} because of {:?}", recording.system.observed.end, it.finding, it.verdict.cause);
+            }
         }
+        incidents
     }
 
     fn expect_near(&mut self, time: Option<Micros>, expected: Micros, tolerance: Micros) {
@@ -59,8 +65,8 @@ impl Trial {
     fn lasting_faults(&mut self, healthy: &Shop) {
         for (faults, seconds, expected) in FAULTS {
             let recording = healthy.after(seconds * SECOND, faults).recording;
-            self.expect(&recording, expected);
-            recording.incidents().iter().for_each(|it| self.expect_near(Some(it.since()), healthy.now(), 2 * MINUTE));
+            let incidents = self.expect(&recording, expected);
+            incidents.iter().for_each(|it| self.expect_near(Some(it.since()), healthy.now(), 2 * MINUTE));
         }
         for (fault, expected) in [
             (Fails("stock", 0.3), "{Failing} stock deployed > api + nginx"),
@@ -75,9 +81,9 @@ impl Trial {
     fn recoveries(&mut self, healthy: &Shop) {
         let broken = healthy.after(8 * MINUTE, &[Fails("stock", 0.1), Slow("stock", 0.3)]);
         let mended = broken.after(5 * MINUTE, &[]).recording;
-        self.expect(&mended, &["{Failing, Slow} stock > api + nginx over"]);
+        let incidents = self.expect(&mended, &["{Failing, Slow} stock > api + nginx over"]);
         self.expect_near(
-            mended.incidents().first().and_then(|it| it.origins[0].until()).map(minute_of),
+            incidents.first().and_then(|it| it.origins[0].until()).map(minute_of),
             minute_of(broken.now()),
             MINUTE,
         );
@@ -146,13 +152,11 @@ impl Trial {
 
 #[test]
 fn nearly_all_seeds_pass_every_scenario() {
-    let seeds = std::env::var("METLOG_SCENARIO_SEEDS").unwrap_or_else(|_| SEEDS.to_owned());
-    let (first, end) = seeds.split_once("..").unwrap();
-    let [first, end]: [u64; 2] = [first, end].map(|seed| seed.parse().unwrap());
+    let seeds = seeds(SEEDS);
     let mut passed = 0;
-    for seed in first..end {
+    for seed in seeds.clone() {
         let mut trial = Trial { seed, mistakes: Vec::new() };
-        let healthy = Shop::new(seed).after(60 * MINUTE + (seed % 60) as i64 * SECOND, &[]);
+        let healthy = Shop::new(seed).after(60 * MINUTE + second(seed), &[]);
         trial.lasting_faults(&healthy);
         trial.recoveries(&healthy);
         trial.earlier_events(&healthy);
@@ -162,6 +166,6 @@ fn nearly_all_seeds_pass_every_scenario() {
             None => passed += 1,
         }
     }
-    println!("{passed} of the seeds {seeds} passed");
-    assert!(f64::from(passed) >= PASSING_MIN * (end - first) as f64);
+    println!("{passed} of the seeds {seeds:?} passed");
+    assert!(f64::from(passed) >= PASSING_MIN * seeds.count() as f64);
 }

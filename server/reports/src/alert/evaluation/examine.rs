@@ -149,7 +149,7 @@ impl Examination<'_> {
     async fn new_exceptions(&self, start: Micros) -> Vec<Exception> {
         let query = self.rule.prepare(self.now);
         let range = Range { from: String::new(), to: String::new(), start, end: self.now };
-        let run = |sql: String| self.rows(query.with_sql(&sql), Arc::default()).boxed();
+        let run = |sql: String| self.alerts.rows(query.with_sql(&sql), self.user, Arc::default()).boxed();
         exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }
 
@@ -161,21 +161,29 @@ impl Examination<'_> {
         is_settled: bool,
         incidents: &Mutex<Vec<Incident>>,
     ) -> Result<Vec<RecordBatch>, Error> {
-        let run = |sql: String| self.rows(query.with_sql(&sql), Arc::clone(gap)).boxed();
+        let run = |sql: String| self.alerts.rows(query.with_sql(&sql), self.user, Arc::clone(gap)).boxed();
         let whole = query.with_exceptions(&run, self.alerts.library(), self.backlogs_since()).await?;
-        let reader = Reader { run: &run, user: self.user, is_partial: &|| !is_settled || gap.get().is_some() };
+        let reader = Reader {
+            run: Box::new(|query| self.alerts.rows(query, self.user, Arc::clone(gap)).boxed()),
+            baselines: Some(self.alerts.baselines()),
+            user: self.user,
+            is_partial: &|| !is_settled || gap.get().is_some(),
+        };
         let (whole, found) = whole.with_incidents(&reader).await?;
         *lock(incidents) = found;
-        self.rows(whole, Arc::clone(gap)).await
+        self.alerts.rows(whole, self.user, Arc::clone(gap)).await
     }
+}
 
+impl Alerts {
     /// Runs a query, and notes in `gap` why its result is partial.
-    fn rows(
+    pub(super) fn rows(
         &self,
         query: Prepared,
+        user: &Permissions,
         gap: Arc<OnceLock<String>>,
     ) -> impl Future<Output = Result<Vec<RecordBatch>, Error>> + Send + use<> {
-        let running = (self.alerts.run_query)(query, self.user.clone());
+        let running = (self.run_query)(query, user.clone());
         async move {
             let batches = running.await.map_err(|why| Error::new(ErrorKind::Storage, why))?;
             let unmarked = |batch| MaybePartial::from_marked(batch).report(|why| _ = gap.set(why.to_owned()));

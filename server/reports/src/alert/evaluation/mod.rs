@@ -1,5 +1,6 @@
 //! Reads the rules, evaluates those that are due side by side, and records what they find.
 mod examine;
+mod rounds;
 
 use super::details::Details;
 use super::receiver::DEFAULT_RECEIVER;

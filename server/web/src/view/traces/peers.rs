@@ -1,11 +1,9 @@
 //! The databases, caches, queues and outside hosts that services call, and links to those calls.
 use crate::part::measure;
-use crate::partial;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_incidents::Peer;
 use metlog_model::time::{MINUTE, SECOND};
-use metlog_reports::incidents::Reader;
 use metlog_reports::range::Range;
 
 /// Each bucket of time offers one call by which to tell a host from a service, so a range is cut into about so many.
@@ -17,7 +15,7 @@ pub(in crate::view) async fn dependencies(
     range: &Range,
     caller: Option<&str>,
 ) -> Result<Vec<Peer>, ViewError> {
-    let reader = Reader { run: &request.runner(), user: &request.rights, is_partial: &partial::is_noted };
+    let reader = request.incident_reader();
     let bucket = MINUTE.max(range.bucket_seconds(BUCKETS) * SECOND);
     Ok(metlog_incidents::dependencies(&reader, range.start..range.end, caller, bucket).await?)
 }

@@ -14,7 +14,6 @@ use crate::text::visible;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use maud::{Markup, html};
 use metlog_incidents::{Incident, PAGE, Report};
-use metlog_reports::incidents::Reader;
 use metlog_reports::number::counted;
 use std::sync::Arc;
 
@@ -23,8 +22,8 @@ const INCIDENTS_MAX: usize = 8;
 const RECOVERED_MAX: usize = 3;
 
 async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
-    let reader = Reader { run: &request.runner(), user: &request.rights, is_partial: &partial::is_noted };
-    Ok(Arc::new(Report::read(&reader, request.range.start..request.range.end, request.now).await?))
+    let reader = request.incident_reader();
+    Ok(Arc::new(reader.report(&request.range, request.now).await?))
 }
 
 /// The sentences of some incidents. So many `more` are left out.
@@ -64,7 +63,9 @@ impl Health {
     /// True if all services could be judged, and none has an incident now.
     pub(in crate::view) async fn is_well(&self) -> bool {
         let is_over = |report: Arc<Report>| report.incidents.iter().all(|incident| incident.until.is_some());
-        self.report().await.is_ok_and(|report| !report.system.is_partial && is_over(report))
+        self.report()
+            .await
+            .is_ok_and(|report| !report.system.is_partial && report.histogram_error.is_none() && is_over(report))
     }
 
     /// A sentence for each incident. If the services cannot be judged, their card says why.
@@ -87,11 +88,16 @@ impl Health {
 
     pub(in crate::view) async fn services(self) -> Result<Markup, ViewError> {
         let report = self.report().await?;
-        if report.system.services.is_empty() {
+        if report.system.services.is_empty() && report.histogram_error.is_none() {
             let advice = "A service appears when it sends a message or a span.";
             return Ok(block::empty("No services in the last hours of this time range.", advice));
         }
-        Ok(table::services(&self.request, &report))
+        Ok(html! {
+            (table::services(&self.request, &report))
+            @if let Some(error) = &report.histogram_error {
+                p.note { "Services may be missing, since histograms could not be read: " (visible(&error.message)) }
+            }
+        })
     }
 
     /// The card, which is left out if there are none.

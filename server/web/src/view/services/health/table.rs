@@ -93,8 +93,7 @@ impl<'l> Line<'l> {
 
     /// The figures of the earlier minutes in which nothing was wrong, and the seconds that they cover.
     fn usual(&self, minutes: &Minutes) -> (Figures, f64) {
-        let is_in =
-            |episode: &Episode, at: Micros| minute_of(episode.since) <= at && at < episode.until.unwrap_or(Micros::MAX);
+        let is_in = |episode: &Episode, at: Micros| (minute_of(episode.time().start)..episode.time().end).contains(&at);
         let earlier = (self.periods[1].start..self.periods[1].end).step_by(MINUTE as usize);
         let calm = Vec::from_iter(earlier.filter(|at| !self.episodes.iter().any(|episode| is_in(episode, *at))));
         (Figures::sum(calm.iter().filter_map(|at| minutes.get(at))), 60.0 * calm.len() as f64)
@@ -107,7 +106,7 @@ impl<'l> Line<'l> {
     /// The figures for each point of a small chart, and the seconds that they cover.
     fn points(&self) -> Vec<(Figures, f64)> {
         let end = self.periods[0].end;
-        let start = minute_of(self.request.range.start.min(end - CHARTED_MIN)).max(self.report.start);
+        let start = minute_of(self.request.range.start.min(end - CHARTED_MIN)).max(self.report.system.read_from);
         let step = ((end - start) / MINUTE + POINTS_MAX - 1) / POINTS_MAX * MINUTE;
         let point = |at: Micros| {
             let figures = Figures::sum(self.minutes.range(at..at + step).map(|(_, figures)| figures));
@@ -147,7 +146,11 @@ impl<'l> Line<'l> {
     fn of_service(&self, name: &str) -> Markup {
         let Some(sent) = self.report.system.services.get(name) else { return html! {} };
         let service = Service { periods: self.periods.clone(), ..Service::new(self.request, name) };
-        let links = |are_failed, sort| service.request_links(&sent.source, "", are_failed, sort);
+        let links = |are_failed, sort: &str| match &sent.charts {
+            Some(charts) if sort.is_empty() => service.links("/explore", &[("promql", &charts.rates)]),
+            Some(charts) => service.links("/explore", &[("promql", &charts.p95)]),
+            None => service.request_links(&sent.source, "", are_failed, sort),
+        };
         let failed = (!sent.lacks_statuses).then(|| links(true, ""));
         let errors = Figures::sum(sent.messages.range(self.periods[0].start..).map(|(_, figures)| figures)).errors;
         let (usual, seconds) = self.usual(&sent.messages);

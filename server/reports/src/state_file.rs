@@ -1,28 +1,29 @@
-//! Keeps the alerts' state in a file, across restarts.
-use super::state::State;
+//! Keeps the state of alerts or incidents in a file, across restarts.
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::io::Write;
 use std::path::Path;
 
-/// A missing file yields an empty state; an unreadable one is kept alongside.
-pub fn read(file: &Path) -> State {
+/// `None` if the file is missing or unreadable. A corrupt one is kept alongside.
+pub fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
     let text = match std::fs::read(file) {
         Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return State::new(),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
         Err(error) => {
-            tracing::error!(%error, file = %file.display(), "cannot read the alert state");
-            return State::new();
+            tracing::error!(%error, file = %file.display(), "cannot read the state");
+            return None;
         }
     };
     serde_json::from_slice(&text).unwrap_or_else(|error| {
         let aside = file.with_extension("unreadable");
-        tracing::error!(%error, file = %file.display(), aside = %aside.display(), "the alert state is corrupt and was set aside");
+        tracing::error!(%error, file = %file.display(), aside = %aside.display(), "corrupt state was set aside");
         let _ = std::fs::rename(file, aside);
-        State::new()
+        None
     })
 }
 
 /// Writes atomically: either the old or the new state survives, whatever happens.
-pub fn write(file: &Path, state: &State) -> std::io::Result<()> {
+pub fn write(file: &Path, state: &impl Serialize) -> std::io::Result<()> {
     let text = serde_json::to_vec(state)?;
     // A server without a listener has no data directory yet.
     file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
