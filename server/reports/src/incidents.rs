@@ -1,5 +1,5 @@
-//! Incidents for reports and alerts: a reader's way to them, the file of their baselines, the table `:incidents`, and the
-//! rule that tells of them.
+//! Incidents for reports and alerts: a reader's way to them, the file of their baselines, the table `:incidents`, and
+//! the rule that tells of them.
 use crate::exceptions;
 use crate::parameter;
 use crate::range::{Micros, Range, timestamp};
