@@ -7,7 +7,7 @@ use super::report::Report;
 use super::settings::Cutoffs;
 use crate::catalog::State;
 use crate::error::{Error, Result};
-use crate::iceberg::{ManifestFile, Transaction};
+use crate::iceberg::{ManifestFile, RECEIVED_AT, Transaction};
 use crate::layout::Day;
 use crate::read::Catalog;
 use metlog_model::object_path::Partition;
@@ -115,6 +115,10 @@ impl Exporter<'_> {
     fn digest(&self, table: Table, day: Day, hours: &[Hour]) -> Option<u32> {
         let outline = self.outlines.days.get(&(table, day))?;
         let mut text = String::new();
+        // A manifest without this column's bounds has another digest, and so is written again.
+        if table.schema().index_of(RECEIVED_AT).is_ok() {
+            text.push_str(RECEIVED_AT);
+        }
         for state in hours.iter().map(|hour| outline.hour(*hour)) {
             if state.pending_since.is_some() {
                 return None;

@@ -49,6 +49,16 @@ pub(super) fn source<T: DeserializeOwned>(file: &[u8]) -> Option<T> {
     serde_json::from_slice(reader.avro_header().get(SOURCE_KEY)?).ok()
 }
 
+/// The `records` that a file was encoded with.
+pub(super) fn records<T: DeserializeOwned>(file: &[u8]) -> Option<Vec<T>> {
+    let mut writer = arrow::json::ArrayWriter::new(Vec::new());
+    for batch in arrow_avro::reader::ReaderBuilder::new().build(file).ok()? {
+        writer.write(&batch.ok()?).ok()?;
+    }
+    writer.finish().ok()?;
+    serde_json::from_slice(&writer.into_inner()).ok()
+}
+
 /// Like the library's container format, but its header is the schema's whole metadata.
 #[derive(Debug)]
 struct Container {

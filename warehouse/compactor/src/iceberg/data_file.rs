@@ -1,4 +1,5 @@
 //! What Iceberg records about one object, taken from its footer.
+use super::schema::RECEIVED_AT;
 use crate::error::Result;
 use crate::read::Object;
 use crate::storage::Storage;
@@ -19,6 +20,9 @@ pub(super) struct DataFile {
     pub(super) rows: Option<i64>,
     /// Its first and last time. They must be exact: Spark answers `min` and `max` with them.
     pub(super) times: Option<(i64, i64)>,
+    /// The same for [`RECEIVED_AT`]. It is read back from the manifest's entry.
+    #[serde(skip)]
+    pub(super) received: Option<(i64, i64)>,
 }
 
 impl DataFile {
@@ -30,6 +34,7 @@ impl DataFile {
             e_tag: object.meta.e_tag.clone(),
             hour: object.path.partition.hour().map(|hour| hour.0),
             rows: footer.as_ref().map(|footer| footer.file_metadata().num_rows()),
+            received: footer.as_ref().and_then(|footer| time_range(footer, RECEIVED_AT)),
             times: footer.and_then(|footer| time_range(&footer, object.path.table.definition().time)),
         })
     }

@@ -31,9 +31,47 @@ pub(crate) struct ManifestFile {
     pub(super) bytes: u64,
 }
 
+/// The lowest or highest time in a column.
+#[derive(Serialize, Deserialize)]
+struct Bound {
+    /// The column's ID.
+    key: usize,
+    /// Little-endian bytes, in hexadecimal.
+    value: String,
+}
+
+/// What is read back of a manifest's entry.
+#[derive(Deserialize)]
+struct Entry {
+    data_file: Bounds,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Bounds {
+    lower_bounds: Vec<Bound>,
+    upper_bounds: Vec<Bound>,
+}
+
+/// The files of a manifest; `None` if it is damaged or another program wrote it.
+pub(super) fn decode_manifest(schema: &TableSchema, manifest: &[u8]) -> Option<Vec<DataFile>> {
+    let received = |bounds: &[Bound]| {
+        let bound = bounds.iter().find(|bound| Some(bound.key) == schema.received_id)?;
+        Some(i64::from_le_bytes(hex::decode(&bound.value).ok()?.try_into().ok()?))
+    };
+    let mut files: Vec<DataFile> = avro::source(manifest)?;
+    for (file, Entry { data_file }) in files.iter_mut().zip(avro::records::<Entry>(manifest)?) {
+        file.received = received(&data_file.lower_bounds).zip(received(&data_file.upper_bounds));
+    }
+    Some(files)
+}
+
 /// Encodes a manifest of these files. `url` is the warehouse's.
 pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile]) -> Result<Bytes, ArrowError> {
-    let bounds = |time: i64| json!([{"key": schema.time_id, "value": hex::encode(time.to_le_bytes())}]);
+    let bounds = |file: &DataFile, end: fn((i64, i64)) -> i64| {
+        let ranges = std::iter::once((schema.time_id, file.times?)).chain(schema.received_id.zip(file.received));
+        Some(ranges.map(|(key, range)| Bound { key, value: hex::encode(end(range).to_le_bytes()) }).collect::<Vec<_>>())
+    };
     let entry = |file: &DataFile| {
         let hour = file.hour.map(Hour);
         json!({"status": ADDED, "data_file": {
@@ -45,8 +83,8 @@ pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile
             "file_size_in_bytes": file.size,
             // It is optional, but PyIceberg's `inspect.entries()` fails without it.
             "column_sizes": [],
-            "lower_bounds": file.times.map(|(first, _)| bounds(first)),
-            "upper_bounds": file.times.map(|(_, last)| bounds(last)),
+            "lower_bounds": bounds(file, |(first, _)| first),
+            "upper_bounds": bounds(file, |(_, last)| last),
         }})
     };
     let header = [

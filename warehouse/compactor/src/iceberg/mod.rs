@@ -11,6 +11,7 @@ mod metadata;
 mod schema;
 
 pub(crate) use manifest::ManifestFile;
+pub(crate) use schema::RECEIVED_AT;
 
 use crate::error::{Error, Result};
 use crate::layout::Day;
@@ -149,12 +150,16 @@ impl Transaction {
         let first = first.path.partition.hour();
         let last = last.path.partition.hour();
         let old = self.manifest(first.map(Day::from));
-        let old_files: Vec<DataFile> = match old {
-            Some(old) => self.get(&old.name).await?.and_then(|bytes| avro::source(&bytes)).unwrap_or_default(),
-            None => Vec::new(),
+        let stored = match old {
+            Some(old) => self.get(&old.name).await?,
+            None => None,
         };
+        let old_files = stored.and_then(|bytes| manifest::decode_manifest(&self.schema, &bytes)).unwrap_or_default();
+        let lacks_bounds =
+            |file: &DataFile| self.schema.received_id.is_some() && file.times.is_some() && file.received.is_none();
         let storage = &self.storage;
-        let known = &old_files.iter().map(|it| (&*it.key, it)).collect::<HashMap<_, _>>();
+        let known =
+            &old_files.iter().filter(|file| !lacks_bounds(file)).map(|it| (&*it.key, it)).collect::<HashMap<_, _>>();
         let files = stream::iter(objects).map(|object| async move {
             match known.get(storage.key(&object.meta.location)).filter(|file| file.describes(&object.meta)) {
                 Some(file) => Ok((*file).clone()),

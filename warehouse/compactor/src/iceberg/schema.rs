@@ -13,6 +13,9 @@ pub(super) const LAST_PARTITION_ID: usize = FIRST_PARTITION_ID + PARTITION_COLUM
 /// have failed on an ID that both have. So the column whose IDs would begin there uses the second half of its range.
 const FIRST_ID_AFTER_PARTITIONS: usize = FIRST_PARTITION_ID + IDS_PER_COLUMN / 2;
 
+/// The column by whose bounds a job finds late rows. Not every table has it.
+pub(crate) const RECEIVED_AT: &str = "received_at";
+
 #[derive(Debug)]
 pub(super) struct TableSchema {
     pub(super) json: Value,
@@ -20,6 +23,8 @@ pub(super) struct TableSchema {
     pub(super) last_id: usize,
     /// The ID of the column that partitions the table.
     pub(super) time_id: usize,
+    /// The ID of [`RECEIVED_AT`].
+    pub(super) received_id: Option<usize>,
 }
 
 impl TableSchema {
@@ -45,6 +50,7 @@ impl TableSchema {
             name_mapping: fields.iter().map(Node::mapping).collect(),
             last_id,
             time_id: column_id(schema.index_of(time)?),
+            received_id: schema.index_of(RECEIVED_AT).ok().map(column_id),
         })
     }
 }
