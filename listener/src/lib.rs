@@ -228,8 +228,7 @@ impl Listener {
         pipeline.ingest.admission.replace(&pipeline.config, &options.rules);
         let states = SinkStates::default();
         let intake = Threads::default();
-        let origins = options.cors_origins.clone().into();
-        let submit = Submit::new(&pipeline, first_of_requests, intake.end_flag(), sampling.clone(), origins);
+        let submit = Submit::new(&pipeline, first_of_requests, intake.end_flag(), sampling.clone(), &options);
         let active = pipeline.active.clone();
         let following = runtime.spawn(sampling.follow(move || active.subscribe()));
         let problems = Arc::<Problems>::default();

@@ -211,6 +211,11 @@ impl Aggregator {
         self.open.values
     }
 
+    /// The open window's serial number, if it holds more than this many values.
+    pub(crate) fn window_beyond(&self, values: u64) -> Option<u64> {
+        (self.open.values > values).then_some(self.open.serial)
+    }
+
     /// True if the open window holds values or losses. Repeated gauges do not count: every window may have some.
     pub(crate) fn has_open_data(&self) -> bool {
         let mut slots = self.cut.iter().flat_map(|part| &part.slots).chain(&self.part.slots);

@@ -127,6 +127,8 @@ pub struct Options {
     pub repeats_gauges: bool,
     /// With any, the listener is a gateway at its `http` addresses. A token's `loggers` are the names of its hosts.
     pub gateway_tokens: Vec<submit::SubmitToken>,
+    /// True if requests over the network are acknowledged only once the store has their rows.
+    pub acknowledges_stored: bool,
     /// How long the program waits for [`Listener::deliver_received`](crate::Listener::deliver_received).
     pub stop_timeout: Option<Duration>,
 }

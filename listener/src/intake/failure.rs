@@ -6,6 +6,9 @@ use std::time::Duration;
 /// Retry delay while the listener is stopping.
 const STOPPING_WAIT: Duration = Duration::from_secs(5);
 
+/// Requests wait for the store, and it fails. [`Unavailable`] is released, so only the delay can tell this cause apart.
+pub const NOT_STORING: Unavailable = Unavailable::Full(Duration::from_secs(5));
+
 /// Why no part of a request was accepted. It can be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unavailable {
@@ -43,6 +46,7 @@ pub enum Failure {
 fn cause(unavailable: &Unavailable) -> &'static str {
     match unavailable {
         Unavailable::Busy(_) => "too many concurrent requests",
+        Unavailable::Full(_) if *unavailable == NOT_STORING => "the warehouse cannot be written",
         Unavailable::Full(_) => "the journal is full",
         Unavailable::Stopping => "the listener is stopping",
     }

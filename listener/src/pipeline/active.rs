@@ -49,6 +49,8 @@ pub(super) struct Slot {
     /// Set while it takes a request whose sender is told about each item.
     pub items: Option<Items>,
     pub buffers: Buffers,
+    /// The serial number of the open window, if the batch may have values in it.
+    pub window: Option<u64>,
 }
 
 impl Slot {
@@ -61,6 +63,7 @@ impl Slot {
             moved: Vec::new(),
             items: None,
             buffers: Buffers::default(),
+            window: None,
         }
     }
 

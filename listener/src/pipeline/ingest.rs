@@ -47,6 +47,8 @@ pub enum IngestOutcome {
 /// What a batch had.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contents {
+    /// The serial number of the window that may have values of it.
+    pub window: Option<u64>,
     pub counts: Totals,
     /// From [`Ingest::offer_items`] only: the index and reason of each rejected item.
     pub rejected: Vec<(usize, &'static str)>,
@@ -235,6 +237,7 @@ impl Ingest {
         }
         let appended = self.append_all(&mut slot, context, &mut unrecorded);
         slot.shrink();
+        let window = slot.window.take();
         let rejected = slot.items.take().map(Items::rejected).unwrap_or_default();
         if matches!(appended, Appended::Refused) && retry != Retry::Never {
             // What was rejected will be rejected again on retry; once is enough.
@@ -245,7 +248,7 @@ impl Ingest {
         self.counters.add(&mut counts, &unrecorded);
         self.active.cut_if_full(slot);
         counts.accept_filtered();
-        let contents = Contents { counts, rejected };
+        let contents = Contents { window, counts, rejected };
         match appended {
             // Its sender must not be told that all of it is on disk.
             Appended::UpTo(_) if unrecorded.dropped > 0 && retry != Retry::Never => IngestOutcome::Dropped,
@@ -403,8 +406,10 @@ impl Ingest {
         // Under the journal's lock, so that of two identical requests at once, the second finds the first.
         let find = |digest| self.active.ordered.lock().senders.requests.find(digest, original, received_at);
         let first = request.and_then(find).or_else(|| digest.and_then(find));
-        if let Some(position) = first.filter(|position| !self.syncer.has_failed(*position)) {
+        let may_be_lost = |position| self.syncer.has_failed(position) || self.active.outbox.may_have_refused(position);
+        if let Some(position) = first.filter(|position| !may_be_lost(*position)) {
             drop(journal);
+            slot.window = self.active.ordered.lock().aggregator.window_beyond(0);
             self.count_rejected(
                 &[(DUPLICATE, slot.messages())],
                 slot.sources.first().copied().flatten(),
@@ -413,7 +418,7 @@ impl Ingest {
             );
             return Some(position);
         }
-        let Slot { builder, decoded, scratch, sources, items, .. } = slot;
+        let Slot { builder, decoded, scratch, sources, items, window, .. } = slot;
         if let Err(error) = journal.append(builder, received_at) {
             drop(journal);
             self.writer.failure.began(format_args!("dropping messages: {error}"));
@@ -430,10 +435,15 @@ impl Ingest {
         }
         let facts_before = decoded.counts.facts;
         let mut observe = |index, decoded: &Decoded| items.iter_mut().for_each(|items| items.observe(index, decoded));
+        let values_before = ordered.aggregator.open_values();
         ordered::enter_observed(&record, builder.input(), &mut ordered, scratch, decoded, &mut observe);
+        *window = window.or(ordered.aggregator.window_beyond(values_before));
         drop(ordered);
         if ordered::decode_observed(&record, scratch, decoded, observe) {
-            ordered::settle(&record, &mut self.active.ordered.lock(), decoded);
+            let mut ordered = self.active.ordered.lock();
+            let values_before = ordered.aggregator.open_values();
+            ordered::settle(&record, &mut ordered, decoded);
+            *window = window.or(ordered.aggregator.window_beyond(values_before));
         }
         if let Some(digest) = digest.filter(|_| decoded.counts.facts == facts_before) {
             self.active.ordered.lock().senders.requests.remove(digest);

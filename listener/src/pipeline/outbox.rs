@@ -18,6 +18,7 @@ use metlog_sink::Batch;
 use metlog_sink::graphite::Queue;
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 use tokio::sync::watch;
@@ -62,6 +63,10 @@ pub struct Outbox {
     queues: OnceLock<Queues>,
     acknowledging: Ranked<()>,
     progress: watch::Sender<()>,
+    /// Requests wait until the store has the segments below this number; 0 if none ever has.
+    awaited_below: AtomicU64,
+    /// The journal's position when a segment that requests may have waited for was last set aside.
+    refused_up_to: AtomicU64,
     /// Shared by the disk work of deliveries, which outlives an aborted task; a stop takes it to wait for that work.
     pub delivering: Arc<tokio::sync::RwLock<()>>,
 }
@@ -78,6 +83,8 @@ impl Outbox {
             queues: OnceLock::new(),
             acknowledging: Ranked::new(Rank::Acknowledging, ()),
             progress: watch::Sender::new(()),
+            awaited_below: AtomicU64::new(0),
+            refused_up_to: AtomicU64::new(0),
             delivering: Arc::default(),
         }
     }
@@ -101,6 +108,29 @@ impl Outbox {
     /// The number of the active segment.
     pub fn active_segment(&self) -> u64 {
         self.segments.lock().active().map_or(0, |segment| segment.number)
+    }
+
+    /// Asks for the active segment to be stored soon, and returns its number.
+    pub fn await_active(&self) -> u64 {
+        let number = self.active_segment();
+        self.awaited_below.fetch_max(number + 1, Ordering::SeqCst);
+        number
+    }
+
+    /// True if a request waits for the active segment.
+    pub(super) fn is_active_awaited(&self) -> bool {
+        let below = self.awaited_below.load(Ordering::SeqCst);
+        below > 0 && self.active_segment() < below
+    }
+
+    /// True if the store has every sealed segment.
+    pub(super) fn is_store_idle(&self) -> bool {
+        self.segments.lock().unstored().all(|segment| segment.sealed.is_none())
+    }
+
+    /// True if an awaited append that ends at `position` may have been set aside instead of stored.
+    pub fn may_have_refused(&self, position: u64) -> bool {
+        self.refused_up_to.load(Ordering::SeqCst) >= position.max(1)
     }
 
     /// Changes whenever a sink may have something to do.
@@ -236,6 +266,9 @@ impl Outbox {
         if set_aside || unreadable > 0 {
             // So that health reports it no later than the ledger does.
             self.quota.measure();
+            if self.awaited_below.load(Ordering::SeqCst) > 0 && self.is_store(sink) {
+                self.refused_up_to.store(self.writer.journal.lock().position(), Ordering::SeqCst);
+            }
         }
         // Concurrent acknowledgements from two sinks must not overwrite each other's receipts.
         let acknowledging = self.acknowledging.lock();

@@ -20,6 +20,9 @@ const SEAL_AGAIN: i64 = 1_000_000;
 const SMALL_ROWS_BYTES: u64 = 8 << 20;
 const SMALL_AGE_MIN: i64 = 5_000_000;
 
+/// A segment that a request waits for is sealed at this age in µs, which limits what the store charges.
+const AWAITED_AGE_MIN: i64 = 1_000_000;
+
 /// Ends the active segment.
 #[derive(Debug)]
 pub struct Sealer {
@@ -63,12 +66,19 @@ impl Sealer {
             return true;
         }
         let age = now.steady - self.begun_at.load(Ordering::Relaxed);
+        // A slow store gets larger segments instead of a growing queue.
+        if age >= AWAITED_AGE_MIN && self.active.outbox.is_active_awaited() && self.active.outbox.is_store_idle() {
+            return true;
+        }
         let saves_memory = self.saves_memory && memory.held >= SMALL_ROWS_BYTES;
         (age >= roll.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && saves_memory)
     }
 
     /// When the segment gets old, in monotonic µs; never if it is old already, and so waits for content.
     pub(super) fn due_at(&self, now: Now) -> i64 {
+        if self.active.outbox.is_active_awaited() {
+            return now.steady;
+        }
         let due = self.begun_at.load(Ordering::Relaxed) + self.config.journal.roll_after.as_micros() as i64;
         if due > now.steady || self.active.fill().has_content { due } else { i64::MAX }
     }

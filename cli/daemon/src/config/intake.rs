@@ -19,6 +19,8 @@ pub fn read(listener: &mut Section<'_>) -> Options {
     options.syslog_time_zone = Some(listener.read("syslog_time_zone", zone).unwrap_or_else(host_zone));
     let series_max = listener.read("remote_write_series_max", values::integer(1..=100_000_000));
     options.remote_write_series_max = Some(series_max.unwrap_or(1_000_000) as usize);
+    let moments = [("journaled", false), ("stored", true)];
+    options.acknowledges_stored = listener.read("acknowledge", values::choice(&moments)).unwrap_or(false);
     options
 }
 

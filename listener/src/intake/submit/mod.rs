@@ -2,14 +2,16 @@
 //!
 //! One sync serves all waiters (`pipeline/sync.rs`). A request that cannot be accepted now is refused with a retry
 //! delay. What all requests share is here too: the memory of unfinished bodies (`uploads`), the queue of those that
-//! wait for memory (`turns`), and the log of those that were not allowed (`denials`).
+//! wait for memory (`turns`) or for the store (`storing`), and the log of those that were not allowed (`denials`).
 pub(super) mod denials;
+mod storing;
 pub(super) mod turns;
 pub(super) mod uploads;
 
 use super::cors::Origins;
-use super::failure::{Failure, Unavailable};
+use super::failure::{Failure, NOT_STORING, Unavailable};
 use super::former::FormerFields;
+use crate::config::Options;
 use crate::config::scale::{is_small, scaled};
 use crate::journal::record::code;
 use crate::ledger::Totals;
@@ -24,6 +26,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use storing::Storing;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use turns::Turns;
 use uploads::Uploads;
@@ -61,15 +64,19 @@ pub(super) struct Unsynced<T> {
     outcome: T,
     /// `None` if nothing was journaled.
     position: Option<u64>,
+    /// See [`Contents::window`].
+    window: Option<u64>,
 }
 
 impl<T> Unsynced<T> {
     fn of(outcome: IngestOutcome, report: impl FnOnce(Contents) -> T) -> Result<Unsynced<T>, Unavailable> {
         match outcome {
             IngestOutcome::Journaled { position, contents } => {
-                Ok(Unsynced { outcome: report(contents), position: Some(position) })
+                Ok(Unsynced { window: contents.window, outcome: report(contents), position: Some(position) })
             }
-            IngestOutcome::NothingToJournal(contents) => Ok(Unsynced { outcome: report(contents), position: None }),
+            IngestOutcome::NothingToJournal(contents) => {
+                Ok(Unsynced { outcome: report(contents), position: None, window: None })
+            }
             IngestOutcome::Dropped | IngestOutcome::TryAgain => Err(FULL),
         }
     }
@@ -130,6 +137,8 @@ impl Room {
 pub struct Submit {
     pub(super) ingest: Arc<Ingest>,
     syncer: Arc<Syncer>,
+    /// Set if requests are answered only once the store has their rows.
+    storing: Option<Arc<Storing>>,
     /// The first worker that serves requests.
     first_worker: usize,
     next_worker: Arc<AtomicUsize>,
@@ -153,11 +162,11 @@ pub struct Submit {
 
 impl Submit {
     pub(crate) fn new(
-        pipeline: &Pipeline,
+        pipeline: &Arc<Pipeline>,
         first_worker: usize,
         end: Arc<AtomicBool>,
         sampling: Arc<Sampling>,
-        cors_origins: Origins,
+        options: &Options,
     ) -> Submit {
         let bytes_max = scaled(&pipeline.config.budget, BYTES_MAX);
         let memory = Arc::new(Semaphore::new(bytes_max));
@@ -165,6 +174,7 @@ impl Submit {
         Submit {
             ingest: pipeline.ingest.clone(),
             syncer: pipeline.syncer.clone(),
+            storing: options.acknowledges_stored.then(|| Arc::new(Storing::new(pipeline.clone()))),
             first_worker,
             next_worker: Arc::default(),
             input: None,
@@ -182,7 +192,7 @@ impl Submit {
             end,
             sampling,
             reads: Arc::default(),
-            cors_origins,
+            cors_origins: options.cors_origins.clone().into(),
         }
     }
 
@@ -264,12 +274,17 @@ impl Submit {
     }
 
     /// Runs `journal`, which ends with an append such as [`Submit::journal`], on a thread that may block, and returns
-    /// once that is on disk.
+    /// once that is on disk, or in the store if that is configured.
     pub(super) async fn submit_with<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
         &self,
         mut room: Room,
         journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced<T>, E> + Send + 'static,
     ) -> Result<T, E> {
+        // What the process submits itself, such as a scrape, has no sender who could try elsewhere.
+        let storing = self.storing.as_ref().filter(|_| self.input.is_some());
+        if storing.is_some_and(|storing| storing.is_stalled()) {
+            return Err(NOT_STORING.into());
+        }
         let this = self.clone();
         let thread = self.threads.clone().acquire_owned().await.map_err(|_| Unavailable::Stopping)?;
         let work = move || {
@@ -282,12 +297,19 @@ impl Submit {
             // waits for it.
             (journaled, room)
         };
-        let (journaled, _room) = tokio::task::spawn_blocking(work).await.map_err(|_| Unavailable::Stopping)?;
-        let Unsynced { outcome, position } = journaled?;
-        if let Some(position) = position
-            && !self.syncer.synced(position).wait().await
-        {
+        let (journaled, mut room) = tokio::task::spawn_blocking(work).await.map_err(|_| Unavailable::Stopping)?;
+        let Unsynced { outcome, position, window } = journaled?;
+        let Some(position) = position else { return Ok(outcome) };
+        if !self.syncer.synced(position).wait().await {
             return Err(FULL.into());
+        }
+        if let Some(storing) = storing {
+            // The request's memory is free for others, but a stop must still wait for its response.
+            let _in_flight = room.permit.split(1);
+            drop(room);
+            if !storing.wait(position, window).await {
+                return Err(NOT_STORING.into());
+            }
         }
         Ok(outcome)
     }

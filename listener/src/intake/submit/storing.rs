@@ -1,0 +1,70 @@
+//! Lets requests wait until the store has their rows. They share a segment, which is sealed early for them.
+use crate::lock;
+use crate::pipeline::Pipeline;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// A store that keeps a request waiting for this long counts as stalled.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
+/// How often a request looks whether its window has closed.
+const WINDOW_POLL: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Clone, Copy)]
+struct Wait {
+    segment: u64,
+    since: Instant,
+}
+
+/// The requests that wait for the store.
+#[derive(Debug)]
+pub struct Storing {
+    pipeline: Arc<Pipeline>,
+    /// It stays when its client gives up.
+    oldest: Mutex<Option<Wait>>,
+}
+
+impl Storing {
+    pub fn new(pipeline: Arc<Pipeline>) -> Storing {
+        Storing { pipeline, oldest: Mutex::default() }
+    }
+
+    /// True if further requests should be refused: their clients would give up, and each retry would add a copy.
+    pub fn is_stalled(&self) -> bool {
+        let oldest = *lock(&self.oldest);
+        oldest.is_some_and(|wait| wait.since.elapsed() >= STALLED_AFTER && !self.has_passed(wait.segment))
+    }
+
+    /// Waits for a request that is journaled up to `position`, and may have added values to a `window`. Returns false
+    /// if the store may have refused it.
+    ///
+    /// There is no time limit: the rows will be stored anyway, so an error would only make the client send them twice.
+    pub async fn wait(&self, position: u64, window: Option<u64>) -> bool {
+        let Pipeline { active, outbox, counters, .. } = &*self.pipeline;
+        // Values become rows of the segment in which their window closes.
+        while window.is_some_and(|serial| serial == active.with_ordered(|it| it.aggregator.window_serial())) {
+            tokio::time::sleep(WINDOW_POLL).await;
+        }
+        let mut progress = outbox.watch();
+        let wait = Wait { segment: outbox.await_active(), since: Instant::now() };
+        counters.activity.note();
+        while !self.has_passed(wait.segment) {
+            self.note(wait);
+            if progress.changed().await.is_err() {
+                return false;
+            }
+        }
+        !outbox.may_have_refused(position)
+    }
+
+    fn note(&self, wait: Wait) {
+        let last_stored = self.pipeline.outbox.last_stored();
+        let mut oldest = lock(&self.oldest);
+        if oldest.is_none_or(|oldest| Some(oldest.segment) <= last_stored) {
+            *oldest = Some(wait);
+        }
+    }
+
+    fn has_passed(&self, segment: u64) -> bool {
+        self.pipeline.outbox.last_stored() >= Some(segment)
+    }
+}
