@@ -2,11 +2,14 @@
 use metlog_engine::api::sql;
 use metlog_runtime::openapi::Description;
 use metlog_traces::{jaeger, zipkin};
+use serde_json::{Value, json};
 use std::sync::LazyLock;
 
 const PARTS: &[Description] = &[
     crate::alerts::OPENAPI,
     crate::incidents::OPENAPI,
+    metlog_http::ready::OPENAPI,
+    metlog_http::iceberg::OPENAPI,
     sql::OPENAPI,
     metlog_promql::OPENAPI,
     metlog_graphite::OPENAPI,
@@ -14,7 +17,29 @@ const PARTS: &[Description] = &[
     zipkin::OPENAPI,
 ];
 
-static DOCUMENT: LazyLock<String> = LazyLock::new(|| metlog_http::openapi::document(PARTS));
+static DOCUMENT: LazyLock<String> = LazyLock::new(|| {
+    let mut document: Value = serde_json::from_str(&metlog_http::openapi::document(PARTS)).unwrap_or_default();
+    let partial = "Answer even if some rows cannot be read. The header `metlog-partial` then has the reason.";
+    for part in [metlog_graphite::OPENAPI, jaeger::OPENAPI, zipkin::OPENAPI] {
+        add_flag(&mut document, part, "partial", partial);
+    }
+    add_flag(&mut document, metlog_promql::OPENAPI, "strict", "Fail instead of warning if some rows cannot be read.");
+    document.to_string()
+});
+
+/// Adds a parameter that a whole API takes to each of its operations.
+fn add_flag(document: &mut Value, api: Description, name: &str, description: &str) {
+    let schema = json!({"type": "boolean", "default": false});
+    let flag = json!({"name": name, "in": "query", "description": description, "schema": schema});
+    for (path, item) in api.to_json()["paths"].as_object().into_iter().flatten() {
+        for method in ["get", "post"].into_iter().filter(|method| item.get(method).is_some()) {
+            match &mut document["paths"][path][method]["parameters"] {
+                Value::Array(parameters) => parameters.push(flag.clone()),
+                none => *none = json!([flag]),
+            }
+        }
+    }
+}
 
 /// The OpenAPI description that `/api` serves, as JSON.
 pub fn openapi_document() -> &'static str {
@@ -25,7 +50,6 @@ pub fn openapi_document() -> &'static str {
 mod tests {
     use super::*;
     use metlog_http::openapi::parts;
-    use serde_json::Value;
 
     fn document() -> Value {
         serde_json::from_str(&DOCUMENT).unwrap()

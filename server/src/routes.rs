@@ -8,11 +8,12 @@ use metlog_engine::Pool;
 use metlog_engine::api::partial::allow_on_request;
 use metlog_engine::api::responses::within_budget;
 use metlog_fleet::Fleet;
-use metlog_http::{Process, error, openapi};
+use metlog_http::{Process, error, iceberg, openapi, ready};
 use metlog_listener::Listener;
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_reports::alert::Alerts;
+use metlog_store::Store;
 use metlog_web::{Site, Watch};
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use std::sync::Arc;
 pub fn router(
     listener: Option<&Listener>,
     fleet: Option<Fleet>,
+    warehouse: Option<Store>,
     site: Site,
     graphite: metlog_graphite::Config,
 ) -> Router {
@@ -29,6 +31,9 @@ pub fn router(
         Arc::new(Monitored { pool: site.pool.clone(), alerts: site.alerts.clone(), watch: Arc::clone(&site.watch) });
     let mut api = metlog_http::router(listener, fleet, peers, process);
     api = api.merge(openapi::routes(openapi_document)).merge(alerts::routes(site.alerts.clone()));
+    if let Some(warehouse) = warehouse {
+        api = api.merge(ready::routes(warehouse.clone(), listener.cloned())).merge(iceberg::routes(warehouse));
+    }
     if let Some(pool) = &site.pool {
         api = api
             .merge(metlog_traces::router(Arc::clone(pool)))
@@ -63,6 +68,6 @@ async fn not_found() -> Response {
     error::response(
         StatusCode::NOT_FOUND,
         "request",
-        "no such path; available: /api (the OpenAPI description), /api/sql, /api/ledger, /api/fleet, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/files, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, Prometheus's /prometheus/api/v1/query and others, and Graphite's /render, /metrics/find, /tags, /functions",
+        "no such path; available: /api (the OpenAPI description), /api/sql, /api/ledger, /api/fleet, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/files, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, /ready, /iceberg/v1/config, Prometheus's /prometheus/api/v1/query and others, and Graphite's /render, /metrics/find, /tags, /functions",
     )
 }

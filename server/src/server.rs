@@ -9,6 +9,7 @@ use metlog_fleet::Fleet;
 use metlog_http::access::{LoginForm, protect};
 use metlog_http::{BindError, Config, Ports};
 use metlog_listener::Listener;
+use metlog_store::Store;
 use metlog_web::{LOGIN_POLICY, Library, Notice, Site};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ const ONLY_SPANS: &str = "accepts spans but does not serve queries: configure [a
 pub struct Server {
     ports: Ports,
     fleet: Option<Fleet>,
+    warehouse: Option<Store>,
 }
 
 impl Server {
@@ -28,12 +30,17 @@ impl Server {
     /// # Errors
     /// If an address is in use, or the certificate is unusable.
     pub async fn bind(config: Config) -> Result<Server, BindError> {
-        Ok(Server { ports: Ports::bind(config, login_page).await?, fleet: None })
+        Ok(Server { ports: Ports::bind(config, login_page).await?, fleet: None, warehouse: None })
     }
 
     /// Adds the other listeners of the warehouse to the status and the live tail.
     pub fn with_fleet(self, fleet: Option<Fleet>) -> Server {
         Server { fleet, ..self }
+    }
+
+    /// Adds the readiness check and the Iceberg catalog, and shares logins with the other servers of the warehouse.
+    pub fn with_warehouse(self, warehouse: Option<Store>) -> Server {
+        Server { warehouse, ..self }
     }
 
     /// Its addresses, with their authentication and certificate.
@@ -92,7 +99,11 @@ impl Server {
         if let Some((listener, pool)) = listener.zip(pool.as_ref()) {
             self.serve_zipkin(listener, pool);
         }
-        let routes = crate::routes::router(listener, self.fleet, site, graphite).layer(axum::Extension(library));
+        if let Some(warehouse) = &self.warehouse {
+            self.ports.access().share_sessions(warehouse.clone());
+        }
+        let routes =
+            crate::routes::router(listener, self.fleet, self.warehouse, site, graphite).layer(axum::Extension(library));
         let flight = pool.map(|pool| {
             let access = Arc::clone(self.ports.access());
             let start_session = Arc::new(move |permissions: &Permissions| access.start_session(permissions.clone()).0);

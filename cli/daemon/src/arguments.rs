@@ -137,6 +137,9 @@ pub struct HealthOptions {
     /// Succeed whenever the server responds, even while it drops messages. Use this for liveness probes.
     #[arg(long)]
     pub live: bool,
+    /// Succeed only if `metlog serve` or `metlog up` can read its warehouse.
+    #[arg(long, conflicts_with = "live")]
+    pub ready: bool,
 }
 
 /// `metlog man`.

@@ -114,6 +114,7 @@ pub fn serve(
     warehouse: Store,
     reloader: &Arc<Reloader>,
 ) -> Result<JoinSet<()>, Failure> {
+    server = server.with_warehouse(pool.is_some().then(|| warehouse.clone()));
     ports::follow(server.ports(), config, reloader);
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
     let (warehouse_status, merge_status) =

@@ -79,6 +79,17 @@ const OWN: &[Line] = &[
     ("POST /login", Nothing, "/login user=x&password=y"),
     ("POST /logout", Nothing, "/logout "),
     ("GET /health", Nothing, "/health"),
+    ("GET /ready", Nothing, "/ready"),
+    ("GET /iceberg/v1/config", Refused, "/iceberg/v1/config"),
+    ("GET /iceberg/v1/namespaces", Refused, "/iceberg/v1/namespaces"),
+    ("GET /iceberg/v1/namespaces/{namespace}", Refused, "/iceberg/v1/namespaces/main"),
+    ("GET /iceberg/v1/namespaces/{namespace}/tables", Refused, "/iceberg/v1/namespaces/main/tables"),
+    ("GET /iceberg/v1/namespaces/{namespace}/tables/{table}", Nothing, "/iceberg/v1/namespaces/main/tables/messages"),
+    ("POST /iceberg/v1/namespaces", Nothing, "/iceberg/v1/namespaces"),
+    ("DELETE /iceberg/v1/namespaces/{namespace}", Nothing, "/iceberg/v1/namespaces/main"),
+    ("POST /iceberg/v1/namespaces/{namespace}/tables", Nothing, "/iceberg/v1/namespaces/main/tables"),
+    ("POST /iceberg/v1/namespaces/{namespace}/tables/{table}", Nothing, "/iceberg/v1/namespaces/main/tables/spans"),
+    ("DELETE /iceberg/v1/namespaces/{namespace}/tables/{table}", Nothing, "/iceberg/v1/namespaces/main/tables/spans"),
     ("GET /metrics", Refused, "/metrics"),
 ];
 
@@ -270,8 +281,8 @@ fn described(server: &Server) -> BTreeSet<String> {
     for (path, item) in description["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap() {
             let tags = operation["tags"].as_array();
-            let is_here =
-                |tag: &Value| ["metlog", "prometheus", "graphite", "jaeger", "zipkin"].contains(&tag.as_str().unwrap());
+            let own = ["metlog", "iceberg", "prometheus", "graphite", "jaeger", "zipkin"];
+            let is_here = |tag: &Value| own.contains(&tag.as_str().unwrap());
             if tags.is_some_and(|tags| tags.iter().any(is_here)) {
                 found.insert(format!("{} {path}", method.to_uppercase()));
             }

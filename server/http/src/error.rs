@@ -10,6 +10,11 @@ pub fn response(status: StatusCode, kind: &str, message: &str) -> Response {
     (status, Json(json!({"error": {"kind": kind, "message": message}}))).into_response()
 }
 
+/// An error in the form of Iceberg's REST API.
+pub(crate) fn for_iceberg(status: StatusCode, exception: &str, message: &str) -> Response {
+    (status, Json(json!({"error": {"type": exception, "code": status.as_u16(), "message": message}}))).into_response()
+}
+
 /// An invalid request; `details` is an object with more fields for programs.
 pub fn bad_request(message: &str, mut details: Value) -> Response {
     details["kind"] = "request".into();

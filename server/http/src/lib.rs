@@ -1,4 +1,5 @@
 //! What a listener serves without SQL: authentication, its status, the live tail, and its unstored rows for peers.
+//! Servers add the readiness check and the Iceberg catalog.
 //!
 //! **Invariant.** Every route on an address that exposes data is behind [`access`].
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -9,9 +10,11 @@ pub mod certificate;
 pub mod error;
 mod fleet;
 mod hot;
+pub mod iceberg;
 mod monitoring;
 pub mod openapi;
 mod ports;
+pub mod ready;
 pub mod reload;
 mod routes;
 mod status;

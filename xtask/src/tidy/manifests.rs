@@ -36,7 +36,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("incidents", "model filter"),
     ("reports", "model runtime store read engine promql incidents"),
     ("web", "model read engine traces promql incidents reports"),
-    ("server", "model runtime listener engine graphite traces promql fleet http incidents reports web"),
+    ("server", "model runtime store listener engine graphite traces promql fleet http incidents reports web"),
     ("mesh", "metlog"),
     ("daemon", "model runtime formats metlog store compactor sink logs listener read fleet http mesh"),
     ("agent", "model store listener http daemon"),

@@ -12,8 +12,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::task::unconstrained;
 
-/// Public paths: the health check and login.
-const OPEN_PATHS: [&str; 3] = ["/health", "/login", "/logout"];
+/// Public paths: the health checks and login.
+const OPEN_PATHS: [&str; 4] = ["/health", "/ready", "/login", "/logout"];
 
 /// The page's assets, which are the same for everyone.
 const OPEN_FOLDER: &str = "/assets/";
@@ -35,10 +35,12 @@ pub fn protect(access: &Arc<Access>, routes: Router, address: SocketAddr, is_tls
         let access = Arc::clone(&access);
         let kind = request.headers().get(header::CONTENT_TYPE);
         let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let is_iceberg = request.uri().path().starts_with("/iceberg/");
         async move {
             let response = match respond(&access, request, endpoint, next).await {
                 Ok(response) => response,
                 Err(rejected) if is_grpc => in_grpc(&rejected),
+                Err(rejected) if is_iceberg => in_iceberg(*rejected).await,
                 Err(rejected) => *rejected,
             };
             let mut response = metlog_read::headers::of_api(response).await;
@@ -130,6 +132,20 @@ fn in_grpc(rejected: &Response) -> Response {
     };
     let headers = [("content-type", "application/grpc"), ("grpc-status", code), ("grpc-message", message)];
     headers.into_response()
+}
+
+/// The error in the form that Iceberg's clients can show.
+async fn in_iceberg(rejected: Response) -> Response {
+    let (parts, body) = rejected.into_parts();
+    let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let body: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    let message = body["error"]["message"].as_str().unwrap_or(AuthError::Missing.message());
+    let exception = match parts.status {
+        StatusCode::UNAUTHORIZED => "NotAuthorizedException",
+        _ => "ForbiddenException",
+    };
+    let error = crate::error::for_iceberg(parts.status, exception, message);
+    Response::from_parts(parts, error.into_body())
 }
 
 fn rejection(status: StatusCode, kind: &str, message: &str) -> Box<Response> {

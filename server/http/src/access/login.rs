@@ -60,7 +60,7 @@ async fn form(
     if permissions.is_some() {
         return Redirect::to(path_of(&next)).into_response();
     }
-    // The cookie has outlived its session: the session expired, its user changed, or the server restarted.
+    // The cookie has outlived its session: the session expired or was ended, or its user changed.
     let is_over = credentials::session(&headers, is_tls).is_some();
     page(&access, &next, "", None, is_over)
 }
@@ -92,7 +92,7 @@ async fn log_out(
     headers: HeaderMap,
 ) -> Response {
     if let Some(session) = credentials::session(&headers, is_tls) {
-        access.sessions.end(session);
+        access.log_out(session).await;
     }
     with_cookie(Redirect::to("/login"), &credentials::set_cookie("", is_tls, 0))
 }

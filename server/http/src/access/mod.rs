@@ -1,8 +1,8 @@
 //! Authenticates every request to the addresses that expose data, before anything is served.
 //!
 //! A request must carry a token, a name and password, or a session cookie, or come from a proxy that identifies the
-//! user; otherwise it is refused, except for `/health` and the login itself. If no users, tokens or groups are
-//! configured, anyone who can reach the address can read everything, and the address must be on loopback unless
+//! user; otherwise it is refused, except for `/health`, `/ready` and the login itself. If no users, tokens or groups
+//! are configured, anyone who can reach the address can read everything, and the address must be on loopback unless
 //! `insecure` is set. Saving is then possible only on loopback.
 mod config;
 mod credentials;
@@ -14,6 +14,7 @@ mod origin;
 pub mod password;
 mod policy;
 mod sessions;
+mod shared_sessions;
 pub mod token;
 
 pub use config::{AccessConfig, TlsFiles, Token, User};
@@ -25,11 +26,13 @@ pub use login::{LoginForm, LoginPage};
 use axum::http::HeaderMap;
 use credentials::Authorization;
 use metlog_read::Permissions;
+use metlog_store::Store;
 use password::{PasswordCheck, Passwords};
 use policy::Policy;
 use sessions::Sessions;
+use shared_sessions::SharedSessions;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio::sync::watch;
 
@@ -63,6 +66,7 @@ pub struct Access {
     policy: watch::Sender<Arc<Policy>>,
     passwords: Arc<Passwords>,
     sessions: Sessions,
+    shared_sessions: OnceLock<SharedSessions>,
     hostname: String,
     login_page: LoginPage,
 }
@@ -79,7 +83,19 @@ impl Access {
     pub fn new(config: &AccessConfig, hostname: &str, login_page: LoginPage) -> Arc<Access> {
         let policy = watch::Sender::new(Arc::new(Policy::new(config, &Groups::default(), hostname)));
         let passwords = Arc::new(Passwords::new());
-        Arc::new(Access { policy, passwords, sessions: Sessions::default(), hostname: hostname.to_owned(), login_page })
+        Arc::new(Access {
+            policy,
+            passwords,
+            sessions: Sessions::default(),
+            shared_sessions: OnceLock::new(),
+            hostname: hostname.to_owned(),
+            login_page,
+        })
+    }
+
+    /// Makes logins hold on all servers of this warehouse that have the same users. It needs a runtime.
+    pub fn share_sessions(&self, warehouse: Store) {
+        self.shared_sessions.get_or_init(|| SharedSessions::new(warehouse));
     }
 
     /// Changes who has access. The sessions of a removed credential end, and so does every response in progress whose
@@ -89,6 +105,9 @@ impl Access {
         // Whoever sees the new policy also sees its sessions.
         self.policy.send_modify(|policy| {
             self.sessions.update(|session| next.carry_over(policy, session));
+            if let Some(shared) = self.shared_sessions.get() {
+                shared.end_revoked(policy, &next);
+            }
             *policy = Arc::new(next);
         });
     }
@@ -114,10 +133,16 @@ impl Access {
 
     /// Authenticates a request.
     async fn authenticate(&self, policy: &Policy, caller: &Caller) -> Result<Permissions, AuthError> {
-        if let Some(Authorization::Basic(user, password)) = credentials::authorization(&caller.headers)
-            && policy.is_required()
-        {
-            return self.by_password(policy, &user, &password).await;
+        let authorization = credentials::authorization(&caller.headers);
+        let session = match &authorization {
+            Some(Authorization::Basic(user, password)) if policy.is_required() => {
+                return self.by_password(policy, user, password).await;
+            }
+            Some(Authorization::Bearer(token)) => Some(token.as_str()),
+            _ => credentials::session(&caller.headers, caller.is_tls),
+        };
+        if let Some((shared, session)) = self.shared_sessions.get().zip(session) {
+            shared.refresh(session, policy).await;
         }
         self.identify(policy, caller)
     }
@@ -131,7 +156,9 @@ impl Access {
             let permissions = match authorization {
                 Authorization::Basic(user, _) => policy.user(&user).map(|known| known.permissions.clone()),
                 // Flight SQL's handshake issues a session as the bearer token.
-                Authorization::Bearer(token) => self.by_session(&token).or_else(|| policy.by_token(&token)),
+                Authorization::Bearer(token) => {
+                    self.by_session_under(policy, &token).or_else(|| policy.by_token(&token))
+                }
                 Authorization::Unreadable => None,
             };
             return permissions.ok_or(AuthError::Wrong);
@@ -140,7 +167,7 @@ impl Access {
             return policy.by_proxy(user, headers).ok_or(AuthError::Unknown);
         }
         let session = credentials::session(headers, *is_tls).ok_or(AuthError::Missing)?;
-        self.by_session(session).ok_or(AuthError::Missing)
+        self.by_session_under(policy, session).ok_or(AuthError::Missing)
     }
 
     /// Waits until a caller who got `permissions` under the policy `then` would get others, or none.
@@ -172,14 +199,31 @@ impl Access {
     async fn log_in(&self, user: &str, password: &str) -> Result<(String, u64), AuthError> {
         let then = self.policy();
         let permissions = self.by_password(&then, user, password).await?;
+        if let Some(shared) = self.shared_sessions.get()
+            && let Some(session) = shared.start(user, &then).await
+        {
+            return Ok((session, then.config.session_time.as_secs()));
+        }
         // The user may have been removed while the password was checked, but not while this is borrowed.
         let now = self.policy.borrow();
         Ok(self.start_session_under(&now, now.carry_over(&then, &permissions).ok_or(AuthError::Wrong)?))
     }
 
+    async fn log_out(&self, session: &str) {
+        self.sessions.end(session);
+        if let Some(shared) = self.shared_sessions.get() {
+            shared.end(session, &self.policy()).await;
+        }
+    }
+
     /// The permissions of the session's user.
     pub fn by_session(&self, session: &str) -> Option<Permissions> {
-        self.sessions.permissions(session, Instant::now())
+        self.by_session_under(&self.policy(), session)
+    }
+
+    fn by_session_under(&self, policy: &Policy, session: &str) -> Option<Permissions> {
+        let shared = || self.shared_sessions.get()?.permissions(session, policy);
+        self.sessions.permissions(session, Instant::now()).or_else(shared)
     }
 
     /// True if the request is authenticated by a session cookie.

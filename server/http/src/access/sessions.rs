@@ -1,4 +1,4 @@
-//! Login sessions, kept in memory so that a restart ends them all.
+//! Sessions that only this process knows: Flight SQL's, and logins that cannot be shared.
 use metlog_read::Permissions;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Maximum concurrent sessions; beyond this, the one that expires first is evicted.
-const SESSIONS_MAX: usize = 10_000;
+pub const SESSIONS_MAX: usize = 10_000;
 
 struct Session {
     permissions: Permissions,

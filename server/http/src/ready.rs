@@ -1,0 +1,78 @@
+//! `GET /ready`: whether a load balancer should send queries to this server.
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use metlog_listener::Listener;
+use metlog_read::Permissions;
+use metlog_runtime::openapi::Description;
+use metlog_store::{ONE_COPY_KEY, Store};
+use object_store::ObjectStoreExt;
+use serde_json::json;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
+
+/// The description of this file's route.
+pub const OPENAPI: Description = Description::new(include_str!("ready.json"));
+
+const STORE_WAIT: Duration = Duration::from_secs(3);
+/// Anyone may ask, so a check of the store is reused for this long.
+const REUSE_TIME: Duration = Duration::from_secs(1);
+
+struct Check {
+    ended_at: Instant,
+    problem: Option<String>,
+}
+
+struct Readiness {
+    store: Store,
+    listener: Option<Listener>,
+    last: Mutex<Option<Check>>,
+}
+
+/// The route of a server with this warehouse.
+pub fn routes(store: Store, listener: Option<Listener>) -> Router {
+    let readiness = Arc::new(Readiness { store, listener, last: Mutex::default() });
+    OPENAPI.register(Router::new(), Router::route, [("/ready", get(ready))]).with_state(readiness)
+}
+
+/// As with `/health`, only users who may see everything get the reason.
+async fn ready(permissions: Option<Extension<Permissions>>, State(readiness): State<Arc<Readiness>>) -> Response {
+    let problem = readiness.problem().await;
+    let status = if problem.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let shown = problem.filter(|_| permissions.is_some_and(|permissions| !permissions.is_restricted()));
+    (status, Json(json!({"ok": status.is_success(), "problems": shown.as_slice()}))).into_response()
+}
+
+impl Readiness {
+    async fn problem(&self) -> Option<String> {
+        if self.listener.as_ref().is_some_and(Listener::is_stopping) {
+            return Some("the server is stopping".to_owned());
+        }
+        if self.store.folder.as_ref().is_some_and(|folder| !folder.is_dir()) {
+            return Some("the warehouse's directory is gone".to_owned());
+        }
+        let mut last = self.last.lock().await;
+        if let Some(check) = last.as_ref().filter(|check| check.ended_at.elapsed() < REUSE_TIME) {
+            return check.problem.clone();
+        }
+        let problem = match tokio::time::timeout(STORE_WAIT, read(&self.store)).await {
+            Ok(outcome) => outcome.err().map(|error| format!("the warehouse cannot be read: {error}")),
+            Err(_) => Some(format!("the warehouse has not responded within {STORE_WAIT:?}")),
+        };
+        *last = Some(Check { ended_at: Instant::now(), problem: problem.clone() });
+        problem
+    }
+}
+
+/// A listing costs a dozen reads, but only it tells a missing object from a missing bucket.
+async fn read(store: &Store) -> object_store::Result<()> {
+    match store.objects.head(&store.path(ONE_COPY_KEY)).await {
+        Err(object_store::Error::NotFound { .. }) => {
+            store.objects.list_with_delimiter(Some(&store.prefix)).await.map(drop)
+        }
+        outcome => outcome.map(drop),
+    }
+}
