@@ -155,13 +155,15 @@ impl Transaction {
             None => None,
         };
         let old_files = stored.and_then(|bytes| manifest::decode_manifest(&self.schema, &bytes)).unwrap_or_default();
-        let lacks_bounds =
-            |file: &DataFile| self.schema.received_id.is_some() && file.times.is_some() && file.received.is_none();
+        let has_received_at = self.schema.received_id.is_some();
         let storage = &self.storage;
-        let known =
-            &old_files.iter().filter(|file| !lacks_bounds(file)).map(|it| (&*it.key, it)).collect::<HashMap<_, _>>();
+        let known = &old_files.iter().map(|it| (&*it.key, it)).collect::<HashMap<_, _>>();
         let files = stream::iter(objects).map(|object| async move {
             match known.get(storage.key(&object.meta.location)).filter(|file| file.describes(&object.meta)) {
+                // An entry without these bounds is still right, so an object that cannot be read keeps it.
+                Some(file) if has_received_at && file.times.is_some() && file.received.is_none() => {
+                    Ok(DataFile::read(storage, object).await.unwrap_or_else(|_| (*file).clone()))
+                }
                 Some(file) => Ok((*file).clone()),
                 None => DataFile::read(storage, object).await,
             }
