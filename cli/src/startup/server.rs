@@ -124,8 +124,7 @@ pub fn serve(
         (None, Some(address)) => format!("alerts-serve-{}.json", address.port()),
         _ => "alerts.json".to_owned(),
     });
-    let identity =
-        format!("{} {}", config.listener.hostname, std::path::absolute(&state).unwrap_or_default().display());
+    let identity = identity(config, &state);
     let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
     let library = Library::new(warehouse.objects, warehouse.prefix, warehouse.folder);
     // Outside a fleet, only the receiving server evaluates alerts, so that nobody is notified twice.
@@ -148,6 +147,16 @@ pub fn serve(
     site.watch.follow_warehouse(warehouse_status);
     site.watch.follow_merging(merge_status);
     Ok(server.serve(listener, Site { alerts, ..site }, library, graphite))
+}
+
+/// Tells this server from the others, even from a replica with the same `listener.hostname`.
+fn identity(config: &Config, state: &Path) -> String {
+    let configured = &config.listener.hostname;
+    let state = std::path::absolute(state).unwrap_or_default();
+    match nix::unistd::gethostname() {
+        Ok(actual) if actual != configured.as_str() => format!("{configured} {} {}", actual.display(), state.display()),
+        _ => format!("{configured} {}", state.display()),
+    }
 }
 
 /// Alerts from the owner's report files and from saved reports.

@@ -4,11 +4,11 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
+use futures::TryStreamExt;
 use metlog_listener::Listener;
 use metlog_read::Permissions;
 use metlog_runtime::openapi::Description;
-use metlog_store::{ONE_COPY_KEY, Store};
-use object_store::ObjectStoreExt;
+use metlog_store::{MISSING_KEY, Store};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -58,21 +58,13 @@ impl Readiness {
         if let Some(check) = last.as_ref().filter(|check| check.ended_at.elapsed() < REUSE_TIME) {
             return check.problem.clone();
         }
-        let problem = match tokio::time::timeout(STORE_WAIT, read(&self.store)).await {
+        // Only a listing tells a missing bucket from a missing object. Queries need this one, which is usually empty.
+        let mut listing = self.store.objects.list(Some(&self.store.path(MISSING_KEY)));
+        let problem = match tokio::time::timeout(STORE_WAIT, listing.try_next()).await {
             Ok(outcome) => outcome.err().map(|error| format!("the warehouse cannot be read: {error}")),
             Err(_) => Some(format!("the warehouse has not responded within {STORE_WAIT:?}")),
         };
         *last = Some(Check { ended_at: Instant::now(), problem: problem.clone() });
         problem
-    }
-}
-
-/// A listing costs a dozen reads, but only it tells a missing object from a missing bucket.
-async fn read(store: &Store) -> object_store::Result<()> {
-    match store.objects.head(&store.path(ONE_COPY_KEY)).await {
-        Err(object_store::Error::NotFound { .. }) => {
-            store.objects.list_with_delimiter(Some(&store.prefix)).await.map(drop)
-        }
-        outcome => outcome.map(drop),
     }
 }
