@@ -5,6 +5,7 @@ use crate::peers::{Selection, Selector};
 use crate::permissions::Permissions;
 use crate::scan::hot::{Place, Request, keys};
 use crate::scan::predicate::{self, Predicate};
+use crate::tests::random_cases;
 use crate::trace::find::Search;
 use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
