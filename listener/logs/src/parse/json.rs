@@ -108,3 +108,8 @@ pub fn write_object(fields: &Fields, text: &mut String) {
     let _ = serde::Serializer::collect_map(&mut serde_json::Serializer::new(&mut bytes), fields.iter());
     *text = String::from_utf8(bytes).unwrap_or_default();
 }
+
+/// Where an object seems to begin after other text.
+pub fn start_in(line: &str) -> Option<usize> {
+    line.find("{\"").filter(|at| line[..*at].ends_with([' ', '\t', '|', ':']))
+}

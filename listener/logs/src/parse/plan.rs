@@ -23,6 +23,9 @@ pub struct Plan {
     /// The text of a structured line is another program's whole line.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) has_inner_lines: bool,
+    /// Lines of text end with such a line in JSON.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) has_json_after_header: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) order: Option<Choice<Order>>,
     #[serde(skip_serializing_if = "is_default")]

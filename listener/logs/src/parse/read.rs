@@ -72,7 +72,7 @@ impl Parser {
         self.record.hostname.take_if(|name| name.is_empty());
         self.count_guesses(time, context);
         if let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) {
-            let is_own = stated.is_some() || head.is_some();
+            let is_own = stated.is_some() || head.is_some() || plan.has_json_after_header;
             *observed = Observed {
                 line: text.first_line().to_owned(),
                 head,
@@ -327,7 +327,9 @@ impl Parser {
             // HAProxy usually logs through syslog.
             patterns::read(&record.payload, groups, &mut record.fields);
             *format_name = "syslog";
-            let inner = self.unpack(Outer::Dated, context).1;
+            let needs_time = time.is_none() && !context.is_dated;
+            let (inner_time, inner) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
+            let time = time.or(inner_time.filter(|_| needs_time));
             self.record.payload.push_str(rest);
             // Whatever passes on a program's output gives all of it one of these.
             let is_default = |it: &u8| [Severity::NOTICE, Severity::INFORMATIONAL].map(Severity::number).contains(it);
@@ -376,12 +378,17 @@ impl Parser {
         let is_open = has_more_lines && head.is_some_and(|head| head.severity.is_none());
         let head = if is_open { Head::with_places(&text.lines, &self.times, &context.plan.places) } else { head };
         let head = head.filter(|_| self.format != Format::Lines);
-        let is_message = head.is_some();
+        let after_time = head.and_then(|head| head.after_leading_time(&text.lines));
+        let json = context.plan.has_json_after_header.then(|| json::start_in(first)).flatten();
+        let json = json.filter(|at| Some(*at) != after_time).map(|at| self.unpack(Outer::Header(at), context));
+        let (inner_time, inner_severity) = json.unwrap_or_default();
+        let is_message = head.is_some() || json.is_some();
         let severity = head.and_then(|head| previous.shown.severity(&head));
         previous.in_stack_trace = !is_message && (previous.in_stack_trace || trace::is_part(first));
         let is_expected = context.is_in_container || matches!(self.format, Format::Auto | Format::Lines);
         self.counts.unparsed += u64::from(!is_expected && !previous.in_stack_trace && !first.is_empty());
         let time = head.and_then(|head| self.time_in_head(head, &text.lines, context));
+        let time = time.or(inner_time.filter(|_| !context.is_in_container));
         let inherited = previous.timestamp.map(Stamp::new);
         let inherited = inherited.filter(|_| !is_message && !context.is_in_container);
         if is_message {
@@ -389,12 +396,12 @@ impl Parser {
             // Go's `log`, and many a script, write no level even for a panic.
             let implied = || trace::has_stack_trace(split_first(&text.lines).1).then_some(Severity::ERROR);
             // `kubectl logs --timestamps` puts its time before a program's whole line.
-            let rest = head.and_then(|head| head.after_leading_time(&text.lines));
             let is_structured =
                 |at: &usize| ["{", "level=", "time=", "ts="].iter().any(|it| text.lines[*at..].starts_with(it));
-            let rest = rest.filter(|at| severity.is_none() || is_structured(at));
+            let rest = after_time.filter(|at| json.is_none() && (severity.is_none() || is_structured(at)));
             let inner = rest.and_then(|at| self.unpack(Outer::Text(at), context).1);
-            previous.severity = inner.or_else(|| severity.or_else(implied).map(Severity::number));
+            let stated = inner.or(severity.map(Severity::number)).or(inner_severity);
+            previous.severity = stated.or_else(|| implied().map(Severity::number));
         } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
             previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
             previous.in_stack_trace = true;

@@ -25,6 +25,8 @@ pub struct Places {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimePlace {
     pub columns: usize,
+    /// The checksum of the `key` in `key=TIME`, which may follow any number of columns.
+    key: Option<u32>,
     /// The first and the last character, apart from spaces. `a` stands for any letter or digit.
     ends: [char; 2],
     /// The time is a whole number.
@@ -66,8 +68,15 @@ pub fn times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = 
         let prefix = text[..start].trim_matches(' ');
         let class = |c: Option<char>| c.map_or(' ', |c| if c.is_alphanumeric() { 'a' } else { c });
         let ends = [class(prefix.chars().next()), class(prefix.chars().next_back())];
-        Some((TimePlace { columns: count_columns(prefix), ends, is_number: written.is_none() }, span))
+        let key = key_at_end(prefix).map(|key| crc32c::crc32c(key.as_bytes()));
+        let columns = if key.is_some() { 0 } else { count_columns(prefix) };
+        Some((TimePlace { columns, key, ends, is_number: written.is_none() }, span))
     })
+}
+
+/// The key of a text that ends with `key=` or `key="`.
+pub fn key_at_end(text: &str) -> Option<&str> {
+    text.trim_end_matches('"').strip_suffix('=')?.rsplit([' ', '\t', '|', ',', ';', '[']).next()
 }
 
 /// Seconds, milliseconds, microseconds or nanoseconds since 1970, between 2004 and 2033.

@@ -34,6 +34,8 @@ pub enum Outer {
     Undated,
     /// Its payload has this many bytes of a time before the inner line.
     Text(usize),
+    /// Its payload has this many bytes of any other header, and so stays whole. It may need the time.
+    Header(usize),
 }
 
 impl Inner {
@@ -46,7 +48,7 @@ impl Inner {
         times: &TimeReader,
         context: Context<'_>,
     ) -> Found {
-        let start = if let Outer::Text(start) = outer { start } else { 0 };
+        let start = if let Outer::Text(start) | Outer::Header(start) = outer { start } else { 0 };
         let (line, rest) = split_first(&record.payload[start..]);
         // This is how a program tells rsyslog that JSON follows.
         let line = line.strip_prefix("@cee:").unwrap_or(line).trim_ascii_start();
@@ -68,7 +70,7 @@ impl Inner {
         }
         let facts = columns::Line::new(&self.record.fields, keys.severity_scale, context.plan.scale.map(|it| it.value));
         let is_inner = |(column, _): &(Column, u8)| match column {
-            Column::Time => outer == Outer::Undated,
+            Column::Time => matches!(outer, Outer::Undated | Outer::Header(_)),
             Column::Hostname | Column::Pid => false,
             _ => true,
         };
@@ -79,7 +81,7 @@ impl Inner {
         access::complete(&mut own.fields);
         own.fields.iter().for_each(|(key, value)| record.fields.push(key, value));
         // A time and pairs are a line of text like any other, which stays whole.
-        if found.has_message && (is_json || start == 0) {
+        if found.has_message && (start == 0 || (is_json && outer == Outer::Text(start))) {
             own.payload.push_str(rest);
             std::mem::swap(&mut record.payload, &mut own.payload);
         }

@@ -58,7 +58,7 @@ fn time_place(message: &Observed) -> Option<String> {
         _ if message.format == "--line-regex" => "in its group".to_owned(),
         (_, Some(0)) => "at the start".to_owned(),
         (_, Some(columns)) => format!("after column {columns}"),
-        _ if message.keyed.is_some() => "in the text".to_owned(),
+        _ if message.keyed.is_some() || message.format == "text" => "in the text".to_owned(),
         _ => format!("as in the format {}", message.format),
     })
 }
@@ -68,7 +68,7 @@ fn level_place(plan: &Plan, message: &Observed) -> Option<String> {
     Some(match (message.keyed.as_ref().map(|it| it.severity_key.as_deref()), plan.places.level) {
         (Some(Some(key)), _) => in_key(key),
         (Some(None), _) => "from the text or other fields".to_owned(),
-        _ if message.format != "text" => "in the header or after it".to_owned(),
+        _ if message.format != "text" || plan.has_json_after_header => "in the header or after it".to_owned(),
         (_, Some(place)) if place.is_before_time => format!("in column {}", place.column + 1),
         (_, Some(place)) => format!("in column {} after the time", place.column + 1),
         (_, None) => "near the start".to_owned(),

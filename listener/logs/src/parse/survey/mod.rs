@@ -102,6 +102,9 @@ impl Parser {
         // A pattern says where everything is.
         if self.pattern.is_none() {
             observe_after(&mut plan, &|plan, messages| keys::decide(plan, messages, &self.keys, clock));
+            observe_after(&mut plan, &|plan, messages| {
+                plan.has_json_after_header = places::have_json_after_header(messages)
+            });
             observe_after(&mut plan, &|plan, messages| plan.places.times = places::for_times(messages, clock));
             observe_after(&mut plan, &|plan, messages| plan.places.level = places::for_level(messages));
         }

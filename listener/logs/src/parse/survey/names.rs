@@ -4,10 +4,10 @@
 const TIME: [&str; 8] = ["timestamp", "time", "datetime", "ts", "date", "epoch", "stamp", "dt"];
 /// The words that go with those, or with `level` and `message`, when the value is that of the line itself.
 #[rustfmt::skip]
-const OWN: [&str; 31] = [
+const OWN: [&str; 32] = [
     "log", "logs", "logged", "event", "record", "entry", "message", "msg", "line", "req", "request", "meta", "metadata",
     "header", "attributes", "fields", "occurred", "emitted", "generated", "at", "utc", "gmt", "local", "iso", "unix",
-    "sec", "ms", "millis", "micros", "ns", "nanos",
+    "sec", "seconds", "ms", "millis", "micros", "ns", "nanos",
 ];
 /// The words for a time that is often that of the line.
 const LIKELY: [&str; 9] =
@@ -74,7 +74,7 @@ pub fn fit_for_time(name: &str) -> Option<Fit> {
 }
 
 pub fn is_for_level(name: &str) -> bool {
-    is_own(&words(name), &["level", "lvl", "lv", "severity", "sev"])
+    is_own(&words(name.rsplit('.').next().unwrap_or(name)), &["level", "lvl", "lv", "severity", "sev"])
 }
 
 pub fn is_for_text(name: &str) -> bool {

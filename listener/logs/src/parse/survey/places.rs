@@ -3,7 +3,7 @@ use super::{Clock, are_in_order, grouped, names};
 use crate::parse::head::examined;
 use crate::parse::head::places::{self, Level, LevelPlace, TimePlace};
 use crate::parse::read::Observed;
-use crate::parse::severity;
+use crate::parse::{json, severity};
 use metlog_model::wire::Severity;
 use std::cmp::Reverse;
 
@@ -22,7 +22,9 @@ struct Sighting {
 
 pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlace> {
     let is_open = |it: &Observed| {
-        matches!(it.format, "text" | "logfmt") && it.time.is_none() && !it.head.is_some_and(|head| head.has_time())
+        matches!(it.format, "text" | "logfmt" | "syslog")
+            && it.time.is_none()
+            && !it.head.is_some_and(|head| head.has_time())
     };
     let open = messages.iter().enumerate().filter(|(_, it)| is_open(it));
     let mut candidates = grouped(open.flat_map(|(at, message)| sightings(at, &message.line, clock)));
@@ -50,10 +52,17 @@ pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlac
 }
 
 fn sightings(message: usize, line: &str, clock: Clock<'_>) -> Vec<(TimePlace, Sighting)> {
-    let text = examined(line);
+    // A time in JSON has its meaning from its key, and not from its place.
+    let text = examined(&line[..json::start_in(line).unwrap_or(line.len())]);
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphabetic());
     let all = places::times(&text, clock.times).map(|(place, span)| {
         let prefix = &text[..span.start];
+        if let Some(key) = places::key_at_end(prefix) {
+            // These two are CEF's and LEEF's.
+            let is_own = names::fit_for_time(key) == Some(names::Fit::Own) || matches!(key, "rt" | "devTime");
+            let time = clock.read(&text[span.start..span.end]).filter(|_| is_own);
+            return (place, Sighting { message, time, follows_words: false });
+        }
         let mut words = prefix.trim_end_matches([' ', ':', '=', '"', '\'', '(']).rsplit(' ');
         let last = words.next().unwrap_or_default();
         let second_last = words.next().unwrap_or_default();
@@ -66,11 +75,16 @@ fn sightings(message: usize, line: &str, clock: Clock<'_>) -> Vec<(TimePlace, Si
             || (is_word(second_last) && names_another(second_last))
             || (place.is_number && (place.columns > 1 || last.ends_with(char::is_lowercase)));
         let time = clock.read(&text[span.start..span.end]).filter(|_| !is_other);
-        let follows_words =
-            (is_lower_case && place.columns > 1 && !is_label) || prefix.trim_end_matches('"').ends_with('=');
+        let follows_words = is_lower_case && place.columns > 1 && !is_label;
         (place, Sighting { message, time, follows_words })
     });
     all.collect()
+}
+
+/// True if most lines are a header without a level, and then JSON.
+pub(super) fn have_json_after_header(messages: &[Observed]) -> bool {
+    let has_json = |it: &&Observed| it.format == "text" && it.severity.is_none() && json::start_in(&it.line).is_some();
+    messages.iter().filter(has_json).count() * 2 > messages.len()
 }
 
 /// `None` if the layouts find the levels already.
@@ -83,13 +97,12 @@ pub(super) fn for_level(messages: &[Observed]) -> Option<LevelPlace> {
     let levels =
         lines.iter().flat_map(|(text, time, known)| places::levels(text, *time).map(|it| (it.place, (it, *known))));
     let known = lines.iter().filter(|(.., severity)| severity.is_some()).count();
-    let is_likely = |(place, found): &(LevelPlace, Vec<(Level<'_>, Option<u8>)>)| {
+    let is_likely = |(_, found): &(LevelPlace, Vec<(Level<'_>, Option<u8>)>)| {
         let new = found.iter().filter(|(_, known)| known.is_none()).count();
         // Lines that have their level elsewhere are another program's.
         let own_lines = lines.len() - (known - (found.len() - new));
-        let tenths = if place.is_letter { 8 } else { 6 };
         new > 0
-            && found.len() * 10 >= own_lines * tenths
+            && found.len() * 10 >= own_lines * 6
             && found.len() * 5 >= lines.len()
             && are_levels(&Vec::from_iter(found.iter().map(|(level, _)| *level)))
     };
@@ -99,7 +112,8 @@ pub(super) fn for_level(messages: &[Observed]) -> Option<LevelPlace> {
 /// False if the words in one place may be parts of sentences, as in `error rate is 0`.
 fn are_levels(levels: &[Level<'_>]) -> bool {
     let is_info = |it: &Level<'_>| it.name.starts_with(['i', 'I']) || it.name == "LOG";
-    let is_in_capitals = |it: &Level<'_>| it.name.len() > 1 && !it.name.contains(char::is_lowercase);
+    let is_in_capitals =
+        |it: &Level<'_>| !it.name.contains(char::is_lowercase) && (it.name.len() > 1 || "DWE".contains(it.name));
     let is_usual = |it: &Level<'_>| [Severity::ERROR, Severity::WARNING].contains(&it.severity) || is_info(it);
     let kinds = grouped(levels.iter().map(|it| (it.severity, ()))).len();
     (levels.len() >= 2 && levels.iter().any(is_info))

@@ -1,11 +1,12 @@
 //! The one grammar of times, for the start of a line, any place in it, and the value of a key:
 //!
 //! ```text
-//! time = [zone] [weekday] date [zone] clock [am | pm] [zone] [year] [zone]  |  clock
+//! time = [zone] [weekday] date [zone] clock [am | pm] [zone] [year] [zone]  |  clock [[zone] date]
 //! ```
 //!
 //! It says what is written and where that ends. Whether such a day exists is for the reader to find out.
 use super::order::{Unordered, with_century};
+use super::scanner::Scanner;
 use metlog_formats::syslog::zones;
 use metlog_model::time::SECOND;
 use std::ops::RangeInclusive;
@@ -17,7 +18,7 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 const AREAS: [&str; 9] = ["Africa", "America", "Asia", "Atlantic", "Australia", "Etc", "Europe", "Indian", "Pacific"];
-/// Before a date, these are more often a name than a zone.
+/// Apart from a clock, these are more often a name than a zone.
 const ZONES_LIKE_WORDS: [&str; 5] = ["WEST", "WET", "CAT", "EAT", "AST"];
 /// No time zone is further from UTC.
 pub const OFFSET_HOURS_MAX: u8 = 14;
@@ -63,7 +64,10 @@ enum Style {
 /// The time at the start of a text.
 pub fn scan(text: &str) -> Option<Written<'_>> {
     let mut scanner = Scanner { text, at: 0 };
-    scanner.attempt(Scanner::date_and_clock).or_else(|| scanner.clock_alone())
+    scanner
+        .attempt(Scanner::date_and_clock)
+        .or_else(|| scanner.attempt(Scanner::clock_and_date))
+        .or_else(|| scanner.clock_alone())
 }
 
 /// The length of a number of seconds since 1970 at the start of a text, if its fraction shows that it is one.
@@ -84,18 +88,12 @@ fn ordered(year: Option<u32>, month: u32, day: u32) -> Date {
     Date::Ordered { year, month, day }
 }
 
-/// A method that fails may have moved on, unless it takes a single byte or literal, or runs in an `attempt`.
-struct Scanner<'t> {
-    text: &'t str,
-    at: usize,
-}
-
 impl<'t> Scanner<'t> {
     fn date_and_clock(&mut self) -> Option<Written<'t>> {
         let starts_with_digit = self.peek()?.is_ascii_digit();
         let mut zone = if starts_with_digit { None } else { self.attempt(Scanner::leading_zone) };
         let has_weekday = !starts_with_digit && self.attempt(Scanner::weekday).is_some();
-        let (mut date, style) = if self.peek()?.is_ascii_digit() { self.number_first() } else { self.month_first() }?;
+        let (mut date, style) = self.date()?;
         let is_spaced = self.separator(style)?;
         if !self.peek()?.is_ascii_digit() {
             zone = Some(self.leading_zone()?);
@@ -112,8 +110,25 @@ impl<'t> Scanner<'t> {
         if self.text.as_bytes()[start + 2] == b'.' {
             zone = self.attempt(Scanner::offset_in_minutes).or(zone);
         }
-        let zone = self.attempt(Scanner::zone).or(zone);
+        let zone = self.attempt(Scanner::zone).or_else(|| self.attempt(Scanner::zone_in_brackets)).or(zone);
         Some(Written { date: Some(date), clock, zone, length: self.at })
+    }
+
+    fn clock_and_date(&mut self) -> Option<Written<'t>> {
+        let clock = self.clock(Style::WithoutYear, true)?;
+        let zone = self.attempt(Scanner::zone);
+        self.spaces()?;
+        self.attempt(Scanner::weekday);
+        let (date, _) = self.date().filter(|(_, style)| *style == Style::Full)?;
+        let zone = zone.or_else(|| self.attempt(Scanner::zone));
+        // A date with a clock of its own belongs to the message.
+        let has_clock = self.has_digits_after_next(2) && self.text.as_bytes().get(self.at + 3) == Some(&b':');
+        let is_whole = self.peek().is_none_or(|next| b" ]:|,\t\n".contains(&next));
+        (is_whole && !has_clock).then_some(Written { date: Some(date), clock, zone, length: self.at })
+    }
+
+    fn date(&mut self) -> Option<(Date, Style)> {
+        if self.peek()?.is_ascii_digit() { self.number_first() } else { self.month_first() }
     }
 
     fn clock_alone(&mut self) -> Option<Written<'t>> {
@@ -139,12 +154,12 @@ impl<'t> Scanner<'t> {
         match self.at - start {
             1 | 2 => self.after_short_number(first, self.at - start),
             4 if first >= 1400 || self.peek() != Some(b' ') => {
-                let separator = self.one_of(b"-/. _")?;
+                let separator = self.one_of(b"-/. _:")?;
                 let is_number = separator != b' ' && self.peek()?.is_ascii_digit();
                 let month = if is_number { self.number(1..=2) } else { self.name(&MONTHS) }?;
                 self.repeated(separator)?;
                 // A line may begin with any number, and then with syslog's time.
-                let is_year = separator != b' ' || (1990..2040).contains(&first);
+                let is_year = !matches!(separator, b' ' | b':') || (1990..2040).contains(&first);
                 is_year.then_some((ordered(Some(first), month, self.number(1..=2)?), Style::Full))
             }
             digits => {
@@ -210,7 +225,7 @@ impl<'t> Scanner<'t> {
     /// What is between a date and its clock. True if that is a space or a `T`.
     fn separator(&mut self, style: Style) -> Option<bool> {
         let has_century = matches!(style, Style::Full | Style::Compact);
-        match self.one_of(if has_century { b" Tt:-_,;|\t" } else { b" " })? {
+        match self.one_of(if has_century { b" Tt:-_,;|\t" } else { b" -|" })? {
             b' ' if has_century && !self.peek()?.is_ascii_digit() => {
                 ["- ", "@ ", "| ", "at ", "-- "].into_iter().find_map(|word| self.literal(word));
             }
@@ -330,8 +345,21 @@ impl<'t> Scanner<'t> {
         is_abbreviation(name).then_some(WrittenZone::Name(name))
     }
 
-    /// A zone and a space, before a date or its clock.
+    /// A zone and any punctuation, before a date or its clock.
     fn leading_zone(&mut self) -> Option<WrittenZone<'t>> {
+        let zone = self.evident_zone()?;
+        (!self.take(|byte| b" \t[]),:|".contains(byte)).is_empty()).then_some(zone)
+    }
+
+    fn zone_in_brackets(&mut self) -> Option<WrittenZone<'t>> {
+        self.byte(b' ');
+        self.one_of(b"([")?;
+        let zone = self.evident_zone()?;
+        self.one_of(b")]").map(|_| zone)
+    }
+
+    /// A zone in an unusual place, where it must not look like anything else.
+    fn evident_zone(&mut self) -> Option<WrittenZone<'t>> {
         let zone = match self.peek()? {
             b'+' | b'-' => self.offset(4..=4)?,
             b'Z' => return None,
@@ -339,9 +367,9 @@ impl<'t> Scanner<'t> {
         };
         let is_likely = match zone {
             WrittenZone::Offset(east) => east % 900 == 0 && east.abs() <= i32::from(OFFSET_HOURS_MAX) * 3_600,
-            WrittenZone::Name(name) => !ZONES_LIKE_WORDS.contains(&name),
+            WrittenZone::Name(name) => !ZONES_LIKE_WORDS.contains(&name) && !name.starts_with(['+', '-']),
         };
-        self.spaces().filter(|()| is_likely).map(|()| zone)
+        is_likely.then_some(zone)
     }
 
     /// `+2`, `+02`, `+0200` or `+02:00`, with this many digits in all.
@@ -369,88 +397,6 @@ impl<'t> Scanner<'t> {
     fn offset_in_minutes(&mut self) -> Option<WrittenZone<'t>> {
         let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
         Some(WrittenZone::Offset(sign * 60 * self.number(3..=3)?.cast_signed()))
-    }
-
-    /// The number, from 1, of the name that is there in any case, whole or shortened to three letters or more.
-    fn name(&mut self, names: &[&str]) -> Option<u32> {
-        let word = self.take(u8::is_ascii_alphabetic).as_bytes();
-        let start = word.first_chunk::<3>()?.map(|letter| letter.to_ascii_lowercase());
-        let (name, number) = names.iter().zip(1..).find(|(name, _)| name.as_bytes().first_chunk() == Some(&start))?;
-        name.as_bytes().get(..word.len())?.eq_ignore_ascii_case(word).then_some(number)
-    }
-
-    /// All digits that are there, if they are this many.
-    #[inline]
-    fn number(&mut self, digits: RangeInclusive<usize>) -> Option<u32> {
-        let start = self.at;
-        let mut number = 0_u32;
-        while let Some(digit) = self.peek().filter(u8::is_ascii_digit) {
-            number = number.wrapping_mul(10).wrapping_add(u32::from(digit - b'0'));
-            self.at += 1;
-        }
-        digits.contains(&(self.at - start)).then_some(number)
-    }
-
-    /// A separator again. A space may be doubled, to pad a day.
-    fn repeated(&mut self, separator: u8) -> Option<()> {
-        if separator == b' ' { self.spaces() } else { self.byte(separator) }
-    }
-
-    fn spaces(&mut self) -> Option<()> {
-        self.byte(b' ')?;
-        while self.byte(b' ').is_some() {}
-        Some(())
-    }
-
-    fn word_end(&self) -> Option<()> {
-        self.peek().is_none_or(|byte| !byte.is_ascii_alphanumeric() && byte != b'_').then_some(())
-    }
-
-    /// `matches` must take only ASCII.
-    #[inline]
-    fn take(&mut self, matches: impl Fn(&u8) -> bool) -> &'t str {
-        let start = self.at;
-        while self.peek().is_some_and(|byte| matches(&byte)) {
-            self.at += 1;
-        }
-        &self.text[start..self.at]
-    }
-
-    #[inline]
-    fn literal(&mut self, expected: &str) -> Option<()> {
-        self.text.as_bytes()[self.at..].starts_with(expected.as_bytes()).then(|| self.at += expected.len())
-    }
-
-    #[inline]
-    fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
-        let next = self.peek()?;
-        bytes.iter().copied().find(|byte| *byte == next).inspect(|_| self.at += 1)
-    }
-
-    #[inline]
-    fn byte(&mut self, expected: u8) -> Option<()> {
-        (self.peek() == Some(expected)).then(|| self.at += 1)
-    }
-
-    #[inline]
-    fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
-    }
-
-    /// True if at least this many digits follow the next byte.
-    fn has_digits_after_next(&self, count: usize) -> bool {
-        self.text.as_bytes().get(self.at + 1..=self.at + count).is_some_and(|it| it.iter().all(u8::is_ascii_digit))
-    }
-
-    /// Goes back if `read` fails.
-    #[inline]
-    fn attempt<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
-        let start = self.at;
-        let found = read(self);
-        if found.is_none() {
-            self.at = start;
-        }
-        found
     }
 }
 

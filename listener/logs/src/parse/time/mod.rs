@@ -1,6 +1,7 @@
 //! Reads times: by the user's format, or else by the `grammar`. Supplies the year and the zone where they are missing.
 mod grammar;
 mod order;
+mod scanner;
 #[cfg(test)]
 mod tests;
 
