@@ -44,6 +44,13 @@ export default async function demo(browser, shared) {
     await clickChart(page, "#payment-errors", at + 30, 1);
     check((await page.locator("#rows").textContent()).includes("PoolTimeout"), "a panel leads to the exceptions");
 
+    await page.goto(`${base}/dashboards`);
+    await page.getByRole("link", { name: "Demo product" }).click();
+    await page.waitForURL(/demo-product/);
+    check(await page.locator(".panel").count() === 7 && await page.locator(".fault, .empty").count() === 0, "each chart of the product has data");
+    check((await page.locator("#users-by-plan .legend li").allTextContents()).join() === "free,plus,business", "users have plans");
+    await browser.judge(page, "demo-product");
+
     for (const from of ["-1h", "-24h"]) {
       await page.goto(`${base}/services?from=${from}`);
       const rows = await page.locator("#all-services tbody tr").allInnerTexts();

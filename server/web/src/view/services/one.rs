@@ -153,6 +153,7 @@ fn links(service: &Service) -> Markup {
     html! {
         p.actions {
             a.button href=(request.link("/messages", &[("filter", &messages)])) { "Logs" }
+            a.button href=(request.link("/messages/chart", &[("filter", &messages)])) { "Chart" }
             a.button href=(request.link("/live", &[("filter", &messages)])) { "Live" }
             a.button href=(service.chart_link("")) { "Metrics" }
             a.button href=(request.link("/traces", &[("filter", &service.rows(""))])) { "Traces" }
