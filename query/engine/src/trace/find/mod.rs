@@ -19,9 +19,9 @@ pub use load::Found;
 pub use outline::{OUTLINE_MAX, Outline};
 pub use red::{Point, Red, RedQuery, Series, span_weight};
 pub use search::{Order, Search};
-pub use services::{Dependency, NO_SERVICE, Operation};
 #[doc(hidden)]
-pub use services::{NO_SERVICE, shown_service};
+pub use services::shown_service;
+pub use services::{Dependency, Operation};
 #[doc(hidden)]
 pub use sql::{literal, within};
 pub use summary::{ServiceCount, Summary};

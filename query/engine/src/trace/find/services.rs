@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SPANS_A_PASS: usize = 12_000_000;
 
 /// Jaeger's name for the service of spans that have none.
-pub const NO_SERVICE: &str = "OTLPResourceNoServiceName";
+pub(super) const NO_SERVICE: &str = "OTLPResourceNoServiceName";
 
 /// The name that Jaeger shows for a value of the `service` column.
 pub fn shown_service(service: &str) -> &str {

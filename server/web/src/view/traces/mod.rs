@@ -24,7 +24,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::route::Route;
 use maud::{Markup, html};
-use metlog_engine::trace::find::{NO_SERVICE, Traces};
+use metlog_engine::trace::find::{Traces, shown_service};
 use metlog_read::filter::term;
 use metlog_reports::chart::all_of;
 use std::sync::Arc;
@@ -60,7 +60,8 @@ fn with(request: &RequestContext, path: &str, changes: &[(&str, &str)]) -> Strin
 
 /// The search in the URL as two filters: for its service and operation, and for its other conditions on spans.
 fn searched(request: &RequestContext) -> [String; 2] {
-    let service = request.get("service").map(|name| term("service", "=", if name == NO_SERVICE { "" } else { name }));
+    let service =
+        request.get("service").map(|name| term("service", "=", if name == shown_service("") { "" } else { name }));
     let among = service.into_iter().chain(request.get("operation").map(|name| term("name", "=", name)));
     let nanos = |key: &str| metlog_traces::jaeger::duration(request.get(key)?).ok();
     let selected = [
