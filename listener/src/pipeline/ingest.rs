@@ -409,7 +409,6 @@ impl Ingest {
         let may_be_lost = |position| self.syncer.has_failed(position) || self.active.outbox.may_have_refused(position);
         if let Some(position) = first.filter(|position| !may_be_lost(*position)) {
             drop(journal);
-            slot.window = self.active.ordered.lock().aggregator.window_beyond(0);
             self.count_rejected(
                 &[(DUPLICATE, slot.messages())],
                 slot.sources.first().copied().flatten(),
