@@ -239,6 +239,14 @@ def test_spans_are_weighted_by_sampling(start_metlog):
         assert top_list(result(metlog, "/traces/chart", **keys)) == {"shop · pay": [value]}
 
 
+def test_a_relative_range_has_all_of_its_first_day(start_metlog):
+    metlog = start_metlog()
+    midnight = int(time.time()) // DAY * DAY - 2 * DAY
+    send(metlog, [midnight - 1, midnight, midnight + DAY - 1])
+    markup = result(metlog, every="1d", **{"from": f"-{int(time.time()) - midnight - DAY // 2}s"})
+    assert chart(markup)["values"][0][0] == 2 and [it["count"] for it in table_in_file(metlog, markup)] == ["2"]
+
+
 def controls(page):
     """What a browser would send of a chart's controls, without the empty ones."""
     page = page.split('class="chart-controls"')[1]

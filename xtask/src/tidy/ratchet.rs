@@ -36,7 +36,7 @@ const HABITS: [Habit; 4] = [
     Habit {
         what: "import cycles between the files of a directory",
         advice: "move what both files need into a third",
-        limit: 50,
+        limit: 49,
         find: cycles::between_files,
     },
 ];

@@ -14,6 +14,9 @@ pub const ROWS_MAX: usize = 100_000;
 pub const EVERY_MIN: i64 = 10;
 /// The windows that end in the time range.
 const WITHIN: &str = "timestamp > :from and timestamp <= :to";
+/// The ms in a line's unit. A line of several units has no value.
+const UNIT_MS: &str =
+    "case when min(unit_ms(tags['unit'])) = max(unit_ms(tags['unit'])) then max(unit_ms(tags['unit'])) end";
 /// What tells one series from another.
 const SERIES: &str = "name, hostname, array_to_string(map_keys(tags), ','), array_to_string(map_values(tags), ',')";
 
@@ -116,7 +119,7 @@ impl Metric {
             (Statistic::Rate, Some(seconds)) => format!("{} / {seconds}", statistic.sql()),
             (Statistic::Rate | Statistic::Count, _) => statistic.sql(),
             (Statistic::Sum, _) if self.sums_gauges() => "sum(share)".to_owned(),
-            _ if self.is_in_ms => format!("{} * max(unit_ms(tags['unit']))", statistic.sql()),
+            _ if self.is_in_ms => format!("{} * {UNIT_MS}", statistic.sql()),
             _ => statistic.sql(),
         };
         Vec::from_iter(self.statistics.iter().map(|it| format!("{} as \"{}\"", value(it), it.name()))).join(", ")

@@ -28,6 +28,9 @@ pub use retention::Retention;
 pub use scraped::{Scraped, scraped_names};
 pub use statistic::Statistic;
 
+use crate::calendar::{Calendar, DAY_SECONDS};
+use crate::number::iso;
+use crate::range::{Micros, Range};
 use crate::statement::{Language, Statement};
 
 /// The table of a report's file that holds a description.
@@ -117,6 +120,28 @@ impl Description {
         }
     }
 
+    /// The time range to read for the one that was chosen. "Last 7 days" begins within a day, whose users would seem
+    /// too few, so a chart of days or weeks has all of its first. A rate ends at the present.
+    pub fn range(&self, chosen: &Range, calendar: Calendar, now: Micros) -> Range {
+        let mut range = chosen.clone();
+        let every = match &self.kind {
+            Kind::Grouped(grouped) if grouped.show == Show::Time => grouped.every,
+            Kind::Retention(retention) => Some(retention.every),
+            _ => None,
+        };
+        let is_relative = chosen.from.trim_start_matches("now").starts_with('-');
+        if let Some(every) = every.filter(|every| is_relative && every % DAY_SECONDS == 0) {
+            range.start = calendar.start(every, chosen.start);
+            range.from = iso(range.start);
+        }
+        let is_rate = matches!(&self.kind, Kind::Grouped(grouped) if matches!(grouped.measure, Measure::Rate));
+        if is_rate && range.start < now && now < range.end {
+            range.end = now;
+            range.to = "now".to_owned();
+        }
+        range
+    }
+
     /// The query for its numbers, with the time range as parameters. It has every group, and no "other".
     pub fn statement(&self) -> Statement {
         let (language, text) = match &self.kind {
@@ -154,7 +179,8 @@ impl Description {
             Kind::Grouped(grouped) => grouped.every.filter(|_| grouped.show == Show::Time),
             Kind::Funnel(funnel) => Some(funnel.within),
             Kind::Metric(metric) => metric.every.filter(|_| metric.is_per_interval()),
-            Kind::Retention(_) | Kind::List(_) | Kind::Scraped(_) => None,
+            Kind::Scraped(scraped) => Some(scraped.increase_seconds),
+            Kind::Retention(_) | Kind::List(_) => None,
         };
         seconds.map(|seconds| seconds.max(60))
     }

@@ -118,7 +118,7 @@ pub struct Scraped {
     matchers: Vec<Matcher>,
     /// The label that tells its lines apart.
     pub by: Option<String>,
-    increase_seconds: i64,
+    pub(super) increase_seconds: i64,
 }
 
 impl Scraped {
@@ -196,12 +196,12 @@ impl Scraped {
         }
     }
 
-    /// The statistic of one name, with rates over this window.
-    fn measured(&self, name: &str, window: &str) -> String {
+    /// The statistic of one name, with rates over `window` and increases over `interval`.
+    fn measured(&self, name: &str, window: &str, interval: &str) -> String {
         let family = name.strip_suffix("_bucket").filter(|_| self.kind == Type::Histogram);
         let series = |ending: &str| self.selector(&family.map_or(name.to_owned(), |it| format!("{it}{ending}")));
         let rate = |ending: &str| format!("rate({}[{window}])", series(ending));
-        let increase = |ending: &str| format!("increase({}[{}s])", series(ending), self.increase_seconds);
+        let increase = |ending: &str| format!("increase({}[{interval}])", series(ending));
         let each = if self.kind == Type::Gauge { series("") } else { rate("") };
         let q = self.statistic.percent().unwrap_or_default() / 100.0;
         match (&self.statistic, self.kind) {
@@ -225,20 +225,20 @@ impl Scraped {
         }
     }
 
-    fn expression(&self, window: &str) -> String {
-        let part = self.measured(&self.name, window);
-        let Some(whole) = self.per.as_ref().map(|per| self.measured(per, window)) else { return part };
+    fn expression(&self, window: &str, interval: &str) -> String {
+        let part = self.measured(&self.name, window, interval);
+        let Some(whole) = self.per.as_ref().map(|per| self.measured(per, window, interval)) else { return part };
         // A counter of failures often has no series until the first one.
         format!("100 * ({part} or 0 * {whole}) / ({whole} != 0)")
     }
 
     pub(super) fn promql(&self) -> String {
-        self.expression("$__rate_interval")
+        self.expression("$__rate_interval", &format!("{}s", self.increase_seconds))
     }
 
     /// A counter whose series have ended is 0.
     pub(super) fn alert_promql(&self, is_zero_a_breach: bool) -> String {
-        let value = self.expression("$__range");
+        let value = self.expression("$__range", "$__range");
         if !is_zero_a_breach || self.kind == Type::Gauge || self.per.is_some() || !self.statistic.is_total() {
             return value;
         }

@@ -1,4 +1,5 @@
 //! Draws a funnel: a bar for each step.
+use super::ONLY_STORED;
 use crate::cell::Cell;
 use crate::part::bars::{link_to, track};
 use crate::part::block;
@@ -8,7 +9,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::chart::{Funnel, all_of};
+use metlog_reports::chart::{Funnel, Source, all_of};
 use metlog_reports::number::{grouped, length};
 use metlog_reports::range::Range;
 
@@ -52,7 +53,9 @@ pub(super) async fn draw(request: &RequestContext, funnel: &Funnel) -> Result<Ma
         } }
         p.note {
             "Distinct values of " code { (visible(&funnel.user.name)) } " that took the steps in this order, within "
-            (length(funnel.within)) " of the first and inside the time range."
+            (length(funnel.within)) " of the first and inside the time range. "
+            "A step leads to all matches of its search."
+            @if events.source == Source::Spans { " " (ONLY_STORED) }
         }
     })
 }

@@ -1,4 +1,5 @@
 //! Draws a measure or a ratio: over time, as a top list, or as numbers.
+use super::ONLY_STORED;
 use super::groups::{Leading, Values};
 use crate::part::bars::{link_to, track};
 use crate::part::block;
@@ -16,17 +17,24 @@ use metlog_model::time::SECOND;
 use metlog_reports::chart::{EVERY_MIN, Grouped, Measure, Show, Source, all_of};
 use metlog_reports::number::span;
 use metlog_reports::parameter::bucket_seconds;
+use metlog_reports::range::Micros;
 
 /// In brackets, since a field may well have the value `other`.
 const OTHER: &str = "(other)";
 
-pub(super) async fn draw(request: &RequestContext, chart: &Grouped, style: &Style) -> Result<Markup, ViewError> {
+/// `period` is the length of the chosen time range, and so how much earlier the previous one is.
+pub(super) async fn draw(
+    request: &RequestContext,
+    chart: &Grouped,
+    style: &Style,
+    period: Micros,
+) -> Result<Markup, ViewError> {
     let lines_per_group = chart.names().len() * (1 + usize::from(chart.has_previous));
     let top = if chart.show == Show::Time { chart.top.min(SERIES_MAX / lines_per_group - 1) } else { chart.top };
     let leading = Leading::read(request, chart, top).await?;
     let drawing = Drawing { request, chart, style: style.or_unit(&chart.unit), leading };
     let drawn = match chart.show {
-        Show::Time => drawing.over_time().await?,
+        Show::Time => drawing.over_time(period).await?,
         Show::Top | Show::Number => drawing.whole_range().await?,
     };
     Ok(match drawn {
@@ -96,17 +104,24 @@ impl Drawing<'_> {
     fn notes(&self) -> Markup {
         let chart = self.chart;
         html! { p.note {
-            @if self.leading.has_others && !chart.by.is_empty() && chart.ranks_by_rows() {
-                "The " (self.leading.groups.len()) " most frequent groups are shown by name. "
+            @if self.leading.has_others && !chart.by.is_empty() && chart.show == Show::Time {
+                "The " (self.leading.groups.len()) @if chart.ranks_by_rows() { " most frequent" } @else { " largest" }
+                " groups are shown by name. "
             }
-            @if self.is_by_list() && chart.events.source == Source::Logs { "A message counts for each of its tokens. " }
+            @if self.is_by_list() && chart.events.source == Source::Logs {
+                "A message counts once for each of its tokens, and not at all without one. "
+            }
+            @if let Some(field) = chart.measure.field() {
+                "Rows without " @if !matches!(chart.measure, Measure::Distinct(_)) { "a number in " }
+                code { (visible(&field.name)) } " are left out. "
+            }
             @if matches!(chart.measure, Measure::Percentiles(..)) { "Percentiles are estimates, within 0.4 %. " }
             @if chart.events.source == Source::Spans { @match chart.measure {
                 Measure::Mean(_) | Measure::Percentiles(..) => "Spans are weighted by sampling probability.",
                 Measure::Count | Measure::Rate | Measure::Sum(_) if chart.is_scaled => {
                     "These are estimates, scaled by sampling probability."
                 }
-                _ => "Only stored spans count, not those that sampling dropped.",
+                _ => (ONLY_STORED),
             } }
         } }
     }
@@ -119,14 +134,14 @@ impl Drawing<'_> {
         chosen.unwrap_or_else(|| bucket_seconds(range).max(least))
     }
 
-    async fn over_time(&self) -> Result<Option<Markup>, ViewError> {
+    async fn over_time(&self, period: Micros) -> Result<Option<Markup>, ViewError> {
         let Drawing { request, chart, leading, style } = self;
         let range = &request.range;
         let seconds = self.bucket_seconds();
         let bucket = seconds * SECOND;
         let calendar = request.calendar();
-        // By whole buckets, so that both periods cut theirs alike.
-        let shift = ((range.end - range.start + bucket / 2) / bucket).max(1);
+        // By whole buckets, so that both periods cut theirs alike. A day of 25 hours is still one.
+        let shift = ((period + bucket - bucket / 20) / bucket).max(1);
         let earlier = |at: i64| {
             let start = calendar.start(seconds, at);
             calendar.shifted(seconds, start, -shift) + (at - start)

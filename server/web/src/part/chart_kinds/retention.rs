@@ -1,4 +1,5 @@
 //! Draws retention: a row for the users who began in each day or week, and a column for each later one.
+use super::ONLY_STORED;
 use crate::part::block;
 use crate::part::measure::percent;
 use crate::query::ViewError;
@@ -6,7 +7,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::time::SECOND;
-use metlog_reports::chart::Retention;
+use metlog_reports::chart::{Retention, Source};
 use metlog_reports::number::grouped;
 use metlog_reports::range::Micros;
 use std::collections::HashMap;
@@ -56,6 +57,7 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
         p.note {
             "Each value of " code { (visible(&retention.user.name)) } " counts for its first " (period)
             " in the time range, in " (calendar.name()) "."
+            @if retention.events.source == Source::Spans { " " (ONLY_STORED) }
             @if starts.iter().copied().any(is_cut) { " * This " (period) " is incomplete." }
         }
     })

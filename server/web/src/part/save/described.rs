@@ -18,6 +18,11 @@ pub(crate) fn borrowed(fields: &[(String, String)]) -> Vec<(&str, &str)> {
     fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
 }
 
+/// The request with the [time range that the chart reads](Description::range).
+pub(crate) fn with_its_range(request: &RequestContext, chart: &Description) -> RequestContext {
+    RequestContext { range: chart.range(&request.range, request.calendar(), request.now), ..request.clone() }
+}
+
 /// The URL of the page whose controls have these keys.
 pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
     let path = match (keys.kind(), Source::from_keys(keys)) {
@@ -72,6 +77,7 @@ pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &
 
 /// The links to its query in the editor, and to its numbers as a file.
 pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
+    let request = with_its_range(request, chart);
     let statement = chart.statement();
     let file = request.link_with_range("/explore/export", &[("format", "spreadsheet"), statement.pair()]);
     html! {

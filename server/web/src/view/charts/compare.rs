@@ -18,7 +18,7 @@ use metlog_reports::number::{counted, grouped};
 
 pub(super) async fn show(request: RequestContext, source: Source) -> Page {
     let mut page = request.page("Compare");
-    page.now(html! { (tabs(&request, source)) (form(&request, source)) });
+    page.now(html! { (tabs(&request, source)) (block::restricted(&request)) (form(&request, source)) });
     page.later("What stands out", async move { table(&request, source).await });
     page
 }
@@ -57,8 +57,8 @@ async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewE
         return Ok(block::empty(&format!("Choose {plural} to compare with the rest."), &advice));
     }
     let Differences { all, seen, is_sample, listed } = differences::read(request, source, &among, &selected).await?;
-    if listed.is_empty() {
-        return Ok(block::empty(&format!("No {plural} in this time range."), ""));
+    if all.selected == 0 {
+        return Ok(block::empty(&format!("No such {plural} in this time range."), ""));
     }
     let share = |part: u64, of: u64| html! { td.n { (percent(part, of)) (track(part as f64 / of.max(1) as f64)) } };
     Ok(html! {

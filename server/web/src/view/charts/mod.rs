@@ -72,9 +72,9 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
 }
 
 fn kinds(request: &RequestContext, keys: &Keys) -> Markup {
-    let [filter, user] = ["filter", "user"].map(|key| (key, keys.get(key).unwrap_or_default()));
+    let kept = keys.only(&["filter", "user", "by", "show", "previous"]);
+    let link = |kind: &str| request.link(&request.path, &Vec::from_iter(kept.clone().with("kind", kind).pairs()));
     html! { nav.switch.kinds aria-label="Kind of chart" { @for (kind, title) in KINDS {
-        a href=(request.link(&request.path, &[("kind", kind), filter, user]))
-            aria-current=[(keys.kind() == kind).then_some("true")] { (title) }
+        a href=(link(kind)) aria-current=[(keys.kind() == kind).then_some("true")] { (title) }
     } } }
 }

@@ -88,6 +88,8 @@ fn table<'k>(entries: impl IntoIterator<Item = (&'k str, Option<Value>)>) -> Tab
 pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String>> {
     super::pasted::adopt(fields).map_err(|error| vec![error.to_string()])?;
     let labels = labels(fields)?;
+    let description = keys(fields).map(|keys| Description::from_keys(&keys)).transpose();
+    let description = description.map_err(|error| vec![error.to_string()])?;
     let text = |name: &str| fields.text(name).map(Value::from);
     let parameter = |name: &str| {
         let field = |key: &str| format!("parameters.{name}.{key}");
@@ -119,8 +121,6 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         ANY => Some(ANY.to_owned()),
         comparison => fields.text("alert.threshold").map(|threshold| format!("{comparison} {threshold}")),
     };
-    let description = keys(fields).map(|keys| Description::from_keys(&keys)).transpose();
-    let description = description.map_err(|error| vec![error.to_string()])?;
     let query = |wanted| (description.is_none() && language(fields) == wanted).then(|| fields.get("sql").trim());
     let file = File {
         title: fields.get("title").trim(),

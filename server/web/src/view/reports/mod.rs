@@ -157,7 +157,9 @@ fn origin(request: &RequestContext, report: &Report) -> Markup {
 
 /// Actions on the report and its result. The time range carries over to Explore as a range.
 fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Statement) -> Markup {
-    let file = |format: &str| request.link_with_range("/explore/export", &[("format", format), query.pair()]);
+    let read = report.description.as_ref().map(|chart| described::with_its_range(request, chart));
+    let read = read.as_ref().unwrap_or(request);
+    let file = |format: &str| read.link_with_range("/explore/export", &[("format", format), query.pair()]);
     let copy = RequestContext { path: format!("{}/copy", request.path), ..request.clone() }.here_with(&[]);
     html! {
         p.actions {
@@ -166,7 +168,7 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Sta
                 a.button href=(copy) { "Save a copy" }
                 a.button href=(request.link("/dashboards", &[("add", &report.name), (ADD_WITH, &panel.parameters_json())])) { "Add to dashboard" }
             }
-            @let in_editor = request.link_with_range("/explore", &[query.pair()]);
+            @let in_editor = read.link_with_range("/explore", &[query.pair()]);
             @if let Some(chart) = &report.description {
                 a.button href=(described::address(request, &chart.keys)) { "Open the chart" }
                 a.button href=(in_editor) { "Show " (query.language.title()) }

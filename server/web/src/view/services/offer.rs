@@ -29,11 +29,11 @@ pub(super) fn of_chart(
     service: &Service,
     source: Option<&Source>,
     subject: Subject,
-    [title, unit]: [&str; 2],
+    title: &str,
 ) -> Result<Markup, ViewError> {
     let title = format!("{title} of {}", service.name);
     let fields = |percentiles: &str| {
-        let keys = describe(service, source, subject, percentiles).with("unit", unit);
+        let keys = describe(service, source, subject, percentiles);
         Description::from_keys(&keys).map(|chart| described::fields(&chart.keys, &title))
     };
     let panel = fields("p50,p95,p99")?;

@@ -103,7 +103,7 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
             let all = series.first().cloned().unwrap_or_default();
             // Percentiles are of the same rows.
             let series = if series.iter().all(|link| *link == all) { Vec::new() } else { series };
-            let offers = offer::of_chart(&service, buckets.source.as_ref(), subject, [title, unit])?;
+            let offers = offer::of_chart(&service, buckets.source.as_ref(), subject, title)?;
             let note = note(&service, buckets.source.as_ref(), subject, &chart).await?;
             Ok(html! { (chart.show_all(current, &Links { bucket, all, series })) (note) (offers) })
         });
