@@ -27,16 +27,14 @@ static DOCUMENT: LazyLock<String> = LazyLock::new(|| {
     document.to_string()
 });
 
-/// Adds a parameter that a whole API takes to each of its operations.
+/// Adds a parameter that a whole API takes to each of its paths.
 fn add_flag(document: &mut Value, api: Description, name: &str, description: &str) {
     let schema = json!({"type": "boolean", "default": false});
     let flag = json!({"name": name, "in": "query", "description": description, "schema": schema});
-    for (path, item) in api.to_json()["paths"].as_object().into_iter().flatten() {
-        for method in ["get", "post"].into_iter().filter(|method| item.get(method).is_some()) {
-            match &mut document["paths"][path][method]["parameters"] {
-                Value::Array(parameters) => parameters.push(flag.clone()),
-                none => *none = json!([flag]),
-            }
+    for (path, _) in api.to_json()["paths"].as_object().into_iter().flatten() {
+        match &mut document["paths"][path]["parameters"] {
+            Value::Array(parameters) => parameters.push(flag.clone()),
+            none => *none = json!([flag]),
         }
     }
 }
