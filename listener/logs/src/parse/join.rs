@@ -242,7 +242,9 @@ impl<P> Channel<P> {
             _ if parser.pattern.is_some() => Guess::Never,
             // A container's output mixes all that its programs print.
             _ if line.text.envelope.is_some() || line.text.prefix.is_some() => Guess::Cautiously,
-            Format::Auto if output.previous.shown == Shown::Nothing => Guess::Cautiously,
+            Format::Auto if output.previous.shown == Shown::Nothing && source.plan.places.times.is_empty() => {
+                Guess::Cautiously
+            }
             Format::Auto => Guess::Always,
             _ => Guess::Never,
         };

@@ -91,7 +91,7 @@ const fn layout(name: &'static str, sequel: Sequel, parts: &'static [Part]) -> L
     Layout { name, parts, sequel }
 }
 
-/// That of a line whose time is where its file's plan says.
+/// That of a line whose time or level is where its file's plan says.
 pub static PLACED: Layout = layout("planned", Sequel::Unknown, &[]);
 
 /// The first that matches wins.

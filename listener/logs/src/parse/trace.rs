@@ -158,8 +158,8 @@ impl Trace {
             _ if !first.has_time() || first.sequel() == Sequel::Apart => false,
             Guess::Never => false,
             _ if first.is_at_least(Severity::ERROR) => true,
-            Guess::Cautiously if !first.head.is_some_and(Head::is_placed) => false,
-            Guess::Cautiously | Guess::Always => !self.follows_blank,
+            Guess::Cautiously => false,
+            Guess::Always => !self.follows_blank,
         };
         (is_text && !has_clock(line)).then(|| self.guessed(first))?
     }

@@ -134,6 +134,10 @@ impl Head {
         let found = is_open.then(|| places::times(&text, times).find(|(place, _)| places.times.contains(place)));
         let mut head = match found.flatten() {
             Some((_, time)) => Head::from_place(&text, with_offset_in_hours(&text, time), known),
+            None if places.is_undated && known.is_none() && !is_sequel => {
+                let severity = places.level?.read(&text, places::NO_TIME)?;
+                return Some(Head { severity: Some(severity), ..Head::new(&PLACED) });
+            }
             None => known?,
         };
         if let Some((place, time)) = places.level.zip(head.time)
@@ -151,11 +155,15 @@ impl Head {
             |it: &places::Level<'_>| COMMON.contains(&it.name) || (it.is_enclosed && USUAL.contains(&it.name));
         let before_time = || places::levels(&text[..time.end], time).find(is_marked).map(|it| it.severity);
         let severity = known.and_then(|known| known.severity).or_else(before_time);
-        head.severity = severity.or_else(|| Some(head.level_after_columns(&text[time.end..], 1)?.0));
+        head.severity = severity.or_else(|| {
+            let rest = &text[time.end..];
+            let as_word = head.level_as_word(after_gap(rest));
+            Some(as_word.or_else(|| head.level_after_columns(rest, 1))?.0)
+        });
         head
     }
 
-    /// True if only a plan has found its time.
+    /// True if only a plan has found it.
     pub fn is_placed(&self) -> bool {
         self.layout.parts.is_empty()
     }

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 const PREFIX_BYTES_MAX: usize = 200;
 /// How many columns on each side of the time may have the level.
 const COLUMNS_MAX: u8 = 10;
+/// Stands in for the time of a line without one.
+pub const NO_TIME: Span = Span { start: 0, end: 0, has_date: false };
 
 /// Where the lines of a file have their time and their level, if no layout says so.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +21,9 @@ pub struct Places {
     pub times: Vec<TimePlace>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<LevelPlace>,
+    /// No line has a time, so the level's column counts from [`NO_TIME`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_undated: bool,
 }
 
 /// What comes before a time.
@@ -48,7 +53,7 @@ pub struct Level<'t> {
     pub place: LevelPlace,
     pub severity: Severity,
     pub name: &'t str,
-    /// It has punctuation on both sides, which a word of a sentence has not.
+    /// It has a key, or punctuation on both sides, which a word of a sentence has not.
     pub is_enclosed: bool,
 }
 
@@ -76,14 +81,18 @@ pub fn times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = 
 
 /// The key of a text that ends with `key=` or `key="`.
 pub fn key_at_end(text: &str) -> Option<&str> {
-    text.trim_end_matches('"').strip_suffix('=')?.rsplit([' ', '\t', '|', ',', ';', '[']).next()
+    text.trim_end_matches('"')
+        .strip_suffix('=')?
+        .rsplit([' ', '\t', '|', ',', ';', '['])
+        .next()
+        .filter(|key| !key.ends_with('='))
 }
 
-/// Seconds, milliseconds, microseconds or nanoseconds since 1970, between 2004 and 2033.
+/// Seconds, milliseconds, microseconds or nanoseconds since 1970, between 2004 and 2033; or `20250304050607`.
 fn whole_number(text: &str, start: usize) -> Option<Span> {
     let rest = &text.as_bytes()[start..];
     let word = &rest[..rest.iter().take_while(|byte| byte.is_ascii_alphanumeric()).count()];
-    let is_time = matches!(word, [b'1', b'1'..=b'9', ..]) && matches!(word.len(), 10 | 13 | 16 | 19);
+    let is_time = matches!((word, word.len()), ([b'1', b'1'..=b'9', ..], 10 | 13 | 16 | 19) | ([b'2', b'0', ..], 14));
     (is_time && word.iter().all(u8::is_ascii_digit)).then_some(Span { start, end: start + word.len(), has_date: true })
 }
 
@@ -117,7 +126,8 @@ fn level(found: Column<'_>, is_before_time: bool, column: u8) -> Option<Level<'_
     let first = Some(first).filter(is_whole).filter(|_| !found.text.starts_with('/'));
     let (name, severity) = last.into_iter().chain(first).find_map(|name| Some((name, severity::from_word(name)?)))?;
     let place = LevelPlace { is_before_time, column, is_letter: name.len() == 1 };
-    Some(Level { place, severity, name, is_enclosed: found.is_enclosed })
+    let has_key = ["level=", "severity="].iter().any(|key| inside.starts_with(key));
+    Some(Level { place, severity, name, is_enclosed: found.is_enclosed || has_key })
 }
 
 pub fn count_columns(text: &str) -> usize {

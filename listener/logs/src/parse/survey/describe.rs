@@ -69,7 +69,7 @@ fn level_place(plan: &Plan, message: &Observed) -> Option<String> {
         (Some(Some(key)), _) => in_key(key),
         (Some(None), _) => "from the text or other fields".to_owned(),
         _ if message.format != "text" || plan.has_json_after_header => "in the header or after it".to_owned(),
-        (_, Some(place)) if place.is_before_time => format!("in column {}", place.column + 1),
+        (_, Some(place)) if place.is_before_time || plan.places.is_undated => format!("in column {}", place.column + 1),
         (_, Some(place)) => format!("in column {} after the time", place.column + 1),
         (_, None) => "near the start".to_owned(),
     })

@@ -5,7 +5,6 @@ use crate::parse::head::Head;
 use crate::parse::keys::Keys;
 use crate::parse::plan::{Choice, Plan};
 use crate::parse::read::{Keyed, Observed};
-use crate::parse::time::since_1970;
 use crate::parse::{columns, severity};
 use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
@@ -73,7 +72,7 @@ fn for_time(mut undated: Vec<&Keyed>, all: usize, clock: Clock<'_>) -> Vec<Choic
 fn read_time(key: &str, value: &str, clock: Clock<'_>) -> Option<i64> {
     const YEAR_2005: i64 = 1_104_537_600 * SECOND;
     let is_time = |time: i64| time >= YEAR_2005 && names::fit_for_time(key).is_some_and(|fit| fit != Fit::Unknown);
-    since_1970(value).is_none_or(is_time).then(|| clock.read(value))?
+    clock.read(value).filter(|time| value.parse::<f64>().is_err() || is_time(*time))
 }
 
 /// The key whose values are levels. Unless its name says so too, nearly all must be, and `info` among them.

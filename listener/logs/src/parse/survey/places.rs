@@ -1,7 +1,7 @@
 //! Chooses the places in lines of text where enough of them have a time or a level.
 use super::{Clock, are_in_order, grouped, names};
 use crate::parse::head::examined;
-use crate::parse::head::places::{self, Level, LevelPlace, TimePlace};
+use crate::parse::head::places::{self, Level, LevelPlace, Places, TimePlace};
 use crate::parse::read::Observed;
 use crate::parse::{json, severity};
 use metlog_model::wire::Severity;
@@ -30,6 +30,8 @@ pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlac
     let mut candidates = grouped(open.flat_map(|(at, message)| sightings(at, &message.line, clock)));
     candidates.sort_by_key(|(_, sightings)| Reverse(sightings.len()));
     let has_other_times = messages.iter().any(|it| it.time.is_some());
+    let clear = candidates.iter().flat_map(|(_, all)| all).filter(|it| it.time.is_some() && !it.follows_words);
+    let most_have_times = clear.count() * 2 > messages.len();
     let mut is_dated = vec![false; messages.len()];
     let mut chosen = Vec::new();
     for (place, mut sightings) in candidates {
@@ -40,6 +42,8 @@ pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlac
         let begins_file = !has_other_times && sightings.first().is_some_and(|it| it.message == 0);
         let is_common = match is_doubtful {
             true => times.len() >= 2 && times.len() * 2 > messages.len(),
+            // A log without times may state when its program was built.
+            false if times.len() < 2 && !has_other_times && !most_have_times => false,
             false => begins_file || times.len() * 10 >= messages.len(),
         };
         if is_common && times.len() * 10 > sightings.len() * 8 && are_in_order(&times) && chosen.len() < TIME_PLACES_MAX
@@ -87,10 +91,17 @@ pub(super) fn have_json_after_header(messages: &[Observed]) -> bool {
     messages.iter().filter(has_json).count() * 2 > messages.len()
 }
 
+pub(super) fn decide_level(places: &mut Places, messages: &[Observed]) {
+    let is_undated = !messages.iter().any(|it| it.head.is_some_and(|head| head.has_time()));
+    places.level = for_level(messages, is_undated);
+    places.is_undated = is_undated && places.level.is_some();
+}
+
 /// `None` if the layouts find the levels already.
-pub(super) fn for_level(messages: &[Observed]) -> Option<LevelPlace> {
+fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
     let texts = messages.iter().filter(|it| it.format == "text");
-    let lines = Vec::from_iter(texts.filter_map(|it| Some((examined(&it.line), it.head?.time?, it.severity))));
+    let time = |it: &Observed| if is_undated { Some(places::NO_TIME) } else { it.head?.time };
+    let lines = Vec::from_iter(texts.filter_map(|it| Some((examined(&it.line), time(it)?, it.severity))));
     if lines.iter().all(|(.., severity)| severity.is_some()) {
         return None;
     }
@@ -101,7 +112,7 @@ pub(super) fn for_level(messages: &[Observed]) -> Option<LevelPlace> {
         let new = found.iter().filter(|(_, known)| known.is_none()).count();
         // Lines that have their level elsewhere are another program's.
         let own_lines = lines.len() - (known - (found.len() - new));
-        new > 0
+        new > usize::from(is_undated)
             && found.len() * 10 >= own_lines * 6
             && found.len() * 5 >= lines.len()
             && are_levels(&Vec::from_iter(found.iter().map(|(level, _)| *level)))

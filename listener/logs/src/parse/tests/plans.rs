@@ -76,6 +76,13 @@ fn a_time_that_a_line_only_mentions_is_not_taken() {
 }
 
 #[test]
+fn a_log_without_times_has_levels_and_is_not_dated_by_its_banner() {
+    let read = planned("Shop 1.2 (2024-01-01 10:00:00)\n12 [main] INFO up\n340 [pool 1] ERROR failed");
+    let found = read.records.iter().map(|it| (it.timestamp, it.severity));
+    assert_eq!(Vec::from_iter(found), [(NOW, 6), (NOW, 6), (NOW, 3)]);
+}
+
+#[test]
 fn dates_in_any_order_are_right_or_reported() {
     let dates = ["%d/%m/%Y", "%m/%d/%Y", "%d.%m.%Y", "%d/%m/%y", "%m/%d/%y", "%y/%m/%d", "%d-%m-%y", "%-m/%-d/%Y"];
     let lines = ["@ saved", "[7] [@] INFO saved", r#"{"time":"@"}"#, r#"{"log_date":"@"}"#];

@@ -84,6 +84,15 @@ pub fn epoch_length(text: &str) -> Option<usize> {
     scanner.word_end().map(|()| scanner.at)
 }
 
+/// `20250304050607`. At the start of a line that could be any number, so [`scan`] does not take it.
+pub fn fourteen_digits(text: &str) -> Option<Written<'_>> {
+    let (date, clock) = text.split_at_checked(8)?;
+    let (date, _) = Scanner { text: date, at: 0 }.number_first().filter(|(_, style)| *style == Style::Compact)?;
+    let mut scanner = Scanner { text: clock, at: 0 };
+    let clock = scanner.clock(Style::Compact, false)?;
+    Some(Written { date: Some(date), clock, zone: None, length: 8 + scanner.at })
+}
+
 fn ordered(year: Option<u32>, month: u32, day: u32) -> Date {
     Date::Ordered { year, month, day }
 }
@@ -231,6 +240,8 @@ impl<'t> Scanner<'t> {
             }
             b' ' | b'T' | b't' => (),
             b',' if self.peek() == Some(b' ') => (),
+            // Erlang writes two.
+            b':' if self.peek() == Some(b':') => self.at += 1,
             _ => return Some(false),
         }
         self.spaces();

@@ -173,7 +173,7 @@ impl TimeReader {
     }
 
     fn by_grammar(&self, text: &str, moment: Moment) -> Option<Stamp> {
-        let written = grammar::scan(text)?;
+        let written = grammar::scan(text).or_else(|| grammar::fourteen_digits(text))?;
         let clock = written.clock?;
         let zone = match &text[written.length..] {
             "" => written.zone,
