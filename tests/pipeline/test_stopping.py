@@ -1,6 +1,7 @@
 """A clean stop delivers what came before the signal, and receives for as long as it waits."""
 
 import json
+import re
 import socket
 import subprocess
 
@@ -8,6 +9,7 @@ import pytest
 import requests
 from metlog_process import Carbon, Receiver, free_port, until
 from reloading import command, sending
+from stub_store import RemoteMetlog, StubStore
 
 
 def message(payload):
@@ -108,3 +110,15 @@ def test_an_invalid_timeout_is_named(binary, tmp_path):
     check = [binary, "check", "--config", tmp_path / "metlog.toml"]
     done = subprocess.run(check, env={"METLOG_STOP_TIMEOUT": "soon"}, capture_output=True, text=True, check=False)
     assert done.returncode == 2 and "METLOG_STOP_TIMEOUT must be a duration" in done.stderr
+
+
+def test_it_receives_while_it_tells_the_fleet_of_its_stop(binary, tmp_path):
+    def send_meanwhile(request):
+        if re.search(rb'"stopped":\s*true', request.body):
+            metlog.send(metlog.metlog, [message("last")])
+
+    with StubStore("s3", send_meanwhile) as store, RemoteMetlog(binary, tmp_path, store.url, store.options()) as metlog:
+        metlog.stop()
+        assert "left in the journal" in metlog.log()
+        metlog.start()
+        assert metlog.sql("select distinct payload from messages") == [{"payload": "last"}]
