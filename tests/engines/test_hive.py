@@ -123,8 +123,12 @@ def test_idioms_and_recipes_give_equal_results(binary, hive, start_metlog):
         for statement in split_statements(subprocess.check_output(ddl, text=True)):
             hive(statement)
         for sql in [*idioms, *recipes.RECIPES.values()]:
-            expected = [list(map(comparable, row)) for row in hive(sql)]
-            found = [list(map(comparable, row.values())) for row in metlog.sql(sql)]
+            try:
+                expected = [list(map(comparable, row)) for row in hive(sql)]
+                found = [list(map(comparable, row.values())) for row in metlog.sql(sql)]
+            except AssertionError as error:
+                differences.append(f"{sql}\n{error}")
+                continue
             if found != expected or not expected:
                 differences.append(f"{sql}\nHive:   {expected}\nmetlog: {found}")
     finally:

@@ -4,32 +4,50 @@
 //! `corrections::comparisons`. An alias, `BETWEEN` or `IN` would hide it.
 use super::{calls, normalized};
 use datafusion::sql::sqlparser::ast::BinaryOperator::{self, And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
-use datafusion::sql::sqlparser::ast::{Expr, Select, SelectItem, UnaryOperator, Value, visit_expressions};
+use datafusion::sql::sqlparser::ast::{Expr, Select, SelectItem, UnaryOperator, Value, Visit, visit_expressions};
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 /// A longer list after `IN` would become too deep a condition.
 const LISTED_MAX: usize = 20;
 
+/// The values of a `SELECT`, by their aliases.
+type Aliases<'s> = HashMap<String, &'s Expr>;
+
 pub(super) fn translate(select: &mut Select) {
-    for condition in select.having.iter_mut().chain(&mut select.qualify) {
-        spell_out(condition, &select.projection);
+    // A column of the input hides an alias of the same name. `QUALIFY` sees all of those, and they are not known yet.
+    if let Some(condition) = &mut select.qualify {
+        spell_out(condition, &Aliases::new());
     }
+    let Some(condition) = &mut select.having else { return };
+    let mut aliases = Aliases::new();
+    for column in &select.projection {
+        if let SelectItem::ExprWithAlias { expr, alias } = column {
+            aliases.insert(normalized(alias), expr);
+        }
+    }
+    let names: HashSet<String> = aliases.keys().cloned().collect();
+    let mut inputs = names_in(&select.projection);
+    inputs.extend(names_in(&select.group_by));
+    // Within `HAVING`, the arguments of a call may be taken for aliases too.
+    aliases.retain(|name, value| !inputs.contains(name) && names_in::<Expr>(value).is_disjoint(&names));
+    spell_out(condition, &aliases);
 }
 
 /// Recursion is bounded by the limit on the depth of a query's text.
-fn spell_out(condition: &mut Expr, columns: &[SelectItem]) {
-    let compared = |value: &Expr, op, other: &Expr| Some(binary(extreme(value, columns)?, op, other.clone()));
+fn spell_out(condition: &mut Expr, aliases: &Aliases) {
+    let compared = |value: &Expr, op, other: &Expr| Some(binary(extreme(value, aliases)?, op, other.clone()));
     let spelled_out = match condition {
         Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Not, expr: inner } => {
-            return spell_out(inner, columns);
+            return spell_out(inner, aliases);
         }
         Expr::BinaryOp { left, op: And | Or, right } => {
-            spell_out(left, columns);
-            return spell_out(right, columns);
+            spell_out(left, aliases);
+            return spell_out(right, aliases);
         }
         Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right } => {
             for operand in [left, right] {
-                if let Some(call) = extreme(operand, columns) {
+                if let Some(call) = extreme(operand, aliases) {
                     **operand = call;
                 }
             }
@@ -51,16 +69,10 @@ fn spell_out(condition: &mut Expr, columns: &[SelectItem]) {
 }
 
 /// The call of `min` or `max` that a value is, or is the alias of.
-fn extreme(value: &Expr, columns: &[SelectItem]) -> Option<Expr> {
+fn extreme(value: &Expr, aliases: &Aliases) -> Option<Expr> {
     match value {
-        Expr::Nested(inner) => extreme(inner, columns),
-        Expr::Identifier(name) => columns.iter().find_map(|column| match column {
-            SelectItem::ExprWithAlias { expr, alias } if normalized(alias) == normalized(name) => {
-                // Within this clause, its arguments would be taken for aliases too.
-                extreme(expr, &[]).filter(|call| !mentions_alias(call, columns))
-            }
-            _ => None,
-        }),
+        Expr::Nested(inner) => extreme(inner, aliases),
+        Expr::Identifier(name) => extreme(aliases.get(&normalized(name))?, &Aliases::new()),
         Expr::Function(call) if matches!(calls::name(call).as_str(), "min" | "max") => {
             calls::may_be_copied(value).then(|| value.clone())
         }
@@ -68,15 +80,17 @@ fn extreme(value: &Expr, columns: &[SelectItem]) -> Option<Expr> {
     }
 }
 
-fn mentions_alias(call: &Expr, columns: &[SelectItem]) -> bool {
-    let is_alias = |name: String| {
-        columns.iter().any(|it| matches!(it, SelectItem::ExprWithAlias { alias, .. } if normalized(alias) == name))
-    };
-    let find = |part: &Expr| match part {
-        Expr::Identifier(name) if is_alias(normalized(name)) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    };
-    visit_expressions(call, find).is_break()
+fn names_in<V: Visit>(clause: &V) -> HashSet<String> {
+    let mut names = HashSet::new();
+    _ = visit_expressions(clause, |part| {
+        match part {
+            Expr::Identifier(name) => names.extend([normalized(name)]),
+            Expr::CompoundIdentifier(parts) => names.extend(parts.last().map(normalized)),
+            _ => (),
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    names
 }
 
 fn is_number(expr: &Expr) -> bool {
