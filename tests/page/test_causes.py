@@ -29,6 +29,14 @@ def attributes(values):
     return [{"key": key, "value": {"stringValue": value}} for key, value in values.items()]
 
 
+def incidents(metlog, time_range=""):
+    """The response begins only after dozens of queries, which take long on a busy machine."""
+    url = f"http://127.0.0.1:{metlog.http}/api/incidents?{time_range}"
+    response = requests.get(url, headers=metlog.headers, timeout=300)
+    assert response.ok, response.text
+    return response.json()["incidents"]
+
+
 class Traffic:
     """Requests up to a time, with a change five minutes before it."""
 
@@ -58,8 +66,7 @@ class Traffic:
     def sentences(self, metlog):
         """The sentences without their times."""
         self.send(metlog)
-        found = json.loads(metlog.get(f"/api/incidents?{self.range}"))["incidents"]
-        return sorted(incident["sentence"].partition(" UTC, ")[2] for incident in found)
+        return sorted(incident["sentence"].partition(" UTC, ")[2] for incident in incidents(metlog, self.range))
 
 
 @pytest.fixture
@@ -150,7 +157,7 @@ def test_slowdown_of_a_whole_night_does_not_become_usual(start):
 
 
 def current(metlog):
-    return sorted(incident["sentence"] for incident in json.loads(metlog.get("/api/incidents"))["incidents"])
+    return sorted(incident["sentence"] for incident in incidents(metlog))
 
 
 def test_statsd_counters_tell_which_requests_failed(start):
@@ -159,7 +166,7 @@ def test_statsd_counters_tell_which_requests_failed(start):
     names.append(("pay.client.request", "pay.client"))
     metlog.send(metlog.statsd, ["\n".join(f"{timer}:7|ms\n{of}.response.503:1|c" for timer, of in names)] * 60)
     until("the windows", lambda: metlog.one("select sum(count) from metrics where name like '%.503'") == 240)
-    found = json.loads(metlog.get("/api/incidents"))["incidents"]
+    found = incidents(metlog)
     assert sorted(it["cause"] for it in found if " fails" in it["sentence"]) == ["blog", "shop"]
 
 
@@ -193,7 +200,7 @@ def test_prometheus_histograms_are_judged(start):
     traffic = Traffic()
     assert traffic.sentences(metlog) == ['a."b" fails.', "cart is silent.", "pay fails.", "search is slow."]
     well = row(card(metlog, f"/?{traffic.range}", "services"), "well")
-    assert "25 ms usually 25 ms 2/s" in text(well)
+    assert "25 ms usually 25 ms 2 /s usually 2 /s" in text(well)
     assert b"data-chart" in metlog.get(dict(links(well))["25 ms"])
 
 

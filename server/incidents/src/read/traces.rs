@@ -119,8 +119,10 @@ async fn whole_traces(
     }
     let columns =
         conditions.iter().enumerate().map(|(at, own)| format!(", min(trace_id) filter (where {own}) as id{at}"));
+    // A few are enough to tell who called a service that fell silent.
+    let digit = if is_silence { "ascii(right(trace_id, 1)) % 4" } else { "right(trace_id, 1)" };
     let sql = format!(
-        "select right(trace_id, 1) as digit{} from ({}) group by 1",
+        "select {digit} as digit{} from ({}) group by 1",
         String::from_iter(columns),
         classified(&format!("{} and {services}", within(time)), is_silence)?
     );

@@ -62,7 +62,7 @@ impl Recording {
         self.traces.push(trace.into());
     }
 
-    fn spans(&self, suspects: &[Suspect<'_>], time: &Range<Micros>, are_bad: bool) -> Vec<Span> {
+    fn spans(&self, suspects: &[Suspect<'_>], time: &Range<Micros>, are_bad: bool, most: usize) -> Vec<Span> {
         let mut candidates = Vec::from_iter(
             (0..self.traces.len()).filter(|at| self.traces[*at].first().is_some_and(|span| time.contains(&span.start))),
         );
@@ -75,7 +75,7 @@ impl Recording {
                     operation.is_none_or(|name| *name == span.name || !finding.outcomes.contains_key(&span.name));
                 span.belongs_to(finding) && is_named && (!are_bad || span.shows(finding))
             };
-            chosen.extend(candidates.iter().filter(|at| self.traces[**at].iter().any(is_wanted)).take(16));
+            chosen.extend(candidates.iter().filter(|at| self.traces[**at].iter().any(is_wanted)).take(most));
         }
         chosen.into_iter().flat_map(|at| self.traces[at].to_vec()).collect()
     }
@@ -87,8 +87,9 @@ impl Recording {
         let mut explained = Vec::from_iter(unexplained);
         for onset in onsets::choose(system, &findings) {
             let suspects = onset.suspects(&findings);
-            let before = Sample::new(system, self.spans(&suspects, &onset.before, false), &Sample::default());
-            let during = Sample::new(system, self.spans(&suspects, &onset.during, true), &before);
+            let most = if onset.is_silence { 4 } else { 16 };
+            let before = Sample::new(system, self.spans(&suspects, &onset.before, false, most), &Sample::default());
+            let during = Sample::new(system, self.spans(&suspects, &onset.during, true, most), &before);
             let comparison = Comparison::new(&before, &during);
             onset.findings.iter().for_each(|at| explained[*at].verdict = comparison.verdict(&findings[*at]));
         }
