@@ -97,6 +97,7 @@ pub static PLACED: Layout = layout("planned", Sequel::Unknown, &[]);
 /// The first that matches wins.
 #[rustfmt::skip]
 pub static LAYOUTS: [Layout; 30] = [
+    layout("Spark",             Sequel::Unknown, &[TimeLike(SPARK_TIME), Space, Capitals, Space, ClassName]),
     layout("Monolog",           Sequel::Joined,  &[Time, Text("] "), NameBefore('.'), Capitals, Text(":")]),
     layout("Celery",            Sequel::Joined,  &[Time, Text(": "), Capitals, Text("/")]),
     layout("PHP's log",         Sequel::Joined,  &[Time, Text("] PHP "), PHP]),
@@ -118,7 +119,6 @@ pub static LAYOUTS: [Layout; 30] = [
     layout("Ruby",              Sequel::Joined,  &[LETTER, Text(", "), Time]),
     layout("Redis",             Sequel::Joined,  &[Number, Text(":"), Word, Space, Time, Space, REDIS]),
     layout("Redis on a signal", Sequel::Joined,  &[Number, Text(":signal-handler ("), TimeLike("9999999999")]),
-    layout("Spark",             Sequel::Unknown, &[TimeLike(SPARK_TIME), Space, Capitals, Space, ClassName]),
     layout("severity and time", Sequel::Unknown, &[Level, Gap, Time]),
     layout("Python",            Sequel::Unknown, &[Capitals, Text(":"), NameBefore(':')]),
     layout(".NET",              Sequel::Unknown, &[Level, Text(": "), NameBefore('['), Number, Text("]")]),

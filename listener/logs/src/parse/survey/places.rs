@@ -110,11 +110,11 @@ fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
     let known = lines.iter().filter(|(.., severity)| severity.is_some()).count();
     let is_likely = |(_, found): &(LevelPlace, Vec<(Level<'_>, Option<u8>)>)| {
         let new = found.iter().filter(|(_, known)| known.is_none()).count();
-        // Lines that have their level elsewhere are another program's.
-        let own_lines = lines.len() - (known - (found.len() - new));
+        // In a file of many layouts, any column has the level of some lines.
+        let is_of_second_program = new * 2 > found.len() && found.len() * 5 >= lines.len();
         new > usize::from(is_undated)
-            && found.len() * 10 >= own_lines * 6
-            && found.len() * 5 >= lines.len()
+            && new * 2 >= lines.len() - known
+            && (found.len() * 10 >= lines.len() * 6 || (known > 0 && is_of_second_program))
             && are_levels(&Vec::from_iter(found.iter().map(|(level, _)| *level)))
     };
     grouped(levels).into_iter().filter(is_likely).min_by_key(|(_, found)| Reverse(found.len())).map(|(place, _)| place)

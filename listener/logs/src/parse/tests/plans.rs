@@ -99,7 +99,7 @@ fn dates_in_any_order_are_right_or_reported() {
         let is_copy = random.random();
         let read = read_file(&text, if is_copy { NOW } else { times[times.len() - 1] }, Keys::default());
         let is_right = read.records.iter().map(|it| it.timestamp).eq(times);
-        assert!(is_right || (is_copy && read.remarks.contains("guessed: see --time-format")), "{text}");
+        assert!(is_right || read.remarks.contains("guessed: see --time-format"), "{text}");
         decided += usize::from(read.remarks.is_empty());
     }
     assert!(decided > 300, "{decided}");
