@@ -115,8 +115,8 @@ def test_start_at_the_end_applies_only_to_the_first_start(start_metlog, tmp_path
 
 
 def test_keys_can_be_named_for_files_and_for_requests(start_metlog, tmp_path):
-    line = '{"at":1741064767,"how":"error","what":"refused"}\n'
-    keys = {"time_key": "at", "severity_key": "how", "message_key": "what"}
+    line = '{"at":1741064767,"how":40,"what":"refused"}\n'
+    keys = {"time_key": "at", "severity_key": "how", "severity_scale": "python", "message_key": "what"}
     (tmp_path / "app.log").write_text(line)
     settings = "".join(f'{name} = "{key}"\n' for name, key in keys.items())
     address = f"127.0.0.1:{free_port()}"

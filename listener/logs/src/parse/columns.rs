@@ -89,7 +89,9 @@ impl Line {
             "levelno" => Scale::Python,
             // Other loggers count in hundreds.
             "level" if self.is_of_pino && number >= 10 && ((number < 100 && has("msg")) || has("pid")) => Scale::Pino,
-            "level" if (10..=60).contains(&number) && has("v") => Scale::Pino,
+            "level" if (10..=60).contains(&number) && (has("v") || ["pid", "hostname", "msg"].into_iter().all(has)) => {
+                Scale::Pino
+            }
             _ if SEVERITY_NUMBERS.contains(&key) => Scale::OpenTelemetry,
             // Nextcloud.
             _ if number < 10 && has("reqId") && has("app") => Scale::Zerolog,

@@ -42,7 +42,10 @@ pub fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {
         logger: get("logger"),
         ..Options::default()
     };
-    Ok(Some((options, Keys::from_settings(get))))
+    let scale = get("severity_scale").map(|name| name.parse()).transpose().map_err(invalid("severity_scale"))?;
+    let mut keys = Keys::from_settings(get);
+    keys.severity_scale = scale;
+    Ok(Some((options, keys)))
 }
 
 /// Journals the lines of an allowed request, and responds once they are on disk.
@@ -125,6 +128,7 @@ fn warnings(parser: &Parser) -> Vec<String> {
             .replace(": see --encoding", "")
             .replace(": see --time-format", "")
             .replace("-key", "_key")
+            .replace("-scale", "_scale")
             .replace("--", "")
     };
     parser.warnings().iter().map(reword).collect()
