@@ -278,7 +278,7 @@ def test_event_that_pagerduty_rejects_waits_for_a_new_key(start_metlog, reports)
     with Stub(check_key) as pager, Stub(lambda _: (500, {}, b"")) as failing:
         receivers = f'[[alert.receivers]]\nname = "hook"\nurl = "http://{failing.address}/"\n'
         receivers += f'[[alert.receivers]]\nname = "pager"\ntype = "pagerduty"\nurl = "http://{pager.address}/"\n'
-        sql = "select 's' || unnest(range(12)) as service, 1 as n"
+        sql = "select 's' || value as service, 1 as n from range(12)"
         metlog = start_with_rule(start_metlog, reports, f'{receivers}routing_key = "mistyped"\n', sql)
         until("another error was retried twice", lambda: len(failing.requests) >= 3 and len(pager.requests) >= 12, 60)
         assert len(pager.requests) == 12 and "400" in errors(metlog)["pager"]
@@ -291,7 +291,8 @@ def test_event_that_pagerduty_rejects_waits_for_a_new_key(start_metlog, reports)
 def test_teams_gets_a_card_within_its_size_limit(start_metlog, reports):
     with Stub() as teams:
         receiver = f'[[alert.receivers]]\nname = "chat"\ntype = "teams"\nurl = "http://{teams.address}/"\n'
-        sql = "select 's' || unnest(range(30)) as a, repeat('🛒', 200) as b, repeat('🛒', 200) as c, 1 as n"
+        long = "🛒" * 200
+        sql = f"select 's' || value as a, '{long}' as b, '{long}' as c, 1 as n from range(30)"
         start_with_rule(start_metlog, reports, receiver, sql)
         [sent] = until("it arrives", lambda: teams.requests, 60)
     card = json.loads(sent.body)["attachments"][0]["content"]
