@@ -82,14 +82,26 @@ const OWN: &[Line] = &[
     ("GET /ready", Nothing, "/ready"),
     ("GET /iceberg/v1/config", Refused, "/iceberg/v1/config"),
     ("GET /iceberg/v1/namespaces", Refused, "/iceberg/v1/namespaces"),
-    ("GET /iceberg/v1/namespaces/{namespace}", Refused, "/iceberg/v1/namespaces/main"),
-    ("GET /iceberg/v1/namespaces/{namespace}/tables", Refused, "/iceberg/v1/namespaces/main/tables"),
-    ("GET /iceberg/v1/namespaces/{namespace}/tables/{table}", Nothing, "/iceberg/v1/namespaces/main/tables/messages"),
+    ("GET /iceberg/v1/namespaces/{namespace}", Refused, "/iceberg/v1/namespaces/warehouse"),
+    ("GET /iceberg/v1/namespaces/{namespace}/tables", Refused, "/iceberg/v1/namespaces/warehouse/tables"),
+    (
+        "GET /iceberg/v1/namespaces/{namespace}/tables/{table}",
+        Nothing,
+        "/iceberg/v1/namespaces/warehouse/tables/messages",
+    ),
     ("POST /iceberg/v1/namespaces", Nothing, "/iceberg/v1/namespaces"),
-    ("DELETE /iceberg/v1/namespaces/{namespace}", Nothing, "/iceberg/v1/namespaces/main"),
-    ("POST /iceberg/v1/namespaces/{namespace}/tables", Nothing, "/iceberg/v1/namespaces/main/tables"),
-    ("POST /iceberg/v1/namespaces/{namespace}/tables/{table}", Nothing, "/iceberg/v1/namespaces/main/tables/spans"),
-    ("DELETE /iceberg/v1/namespaces/{namespace}/tables/{table}", Nothing, "/iceberg/v1/namespaces/main/tables/spans"),
+    ("DELETE /iceberg/v1/namespaces/{namespace}", Nothing, "/iceberg/v1/namespaces/warehouse"),
+    ("POST /iceberg/v1/namespaces/{namespace}/tables", Nothing, "/iceberg/v1/namespaces/warehouse/tables"),
+    (
+        "POST /iceberg/v1/namespaces/{namespace}/tables/{table}",
+        Nothing,
+        "/iceberg/v1/namespaces/warehouse/tables/spans",
+    ),
+    (
+        "DELETE /iceberg/v1/namespaces/{namespace}/tables/{table}",
+        Nothing,
+        "/iceberg/v1/namespaces/warehouse/tables/spans",
+    ),
     ("GET /metrics", Refused, "/metrics"),
 ];
 

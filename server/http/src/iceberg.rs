@@ -22,8 +22,8 @@ use serde_json::{Value, json};
 /// The description of this file's routes.
 pub const OPENAPI: Description = Description::new(include_str!("iceberg.json"));
 
-/// The only namespace.
-const NAMESPACE: &str = "main";
+/// The only namespace. DuckDB gives `main` a meaning of its own, and `default` is a keyword.
+const NAMESPACE: &str = "warehouse";
 
 /// Clients that understand this list attempt nothing else.
 const ENDPOINTS: [&str; 6] = [
@@ -147,7 +147,7 @@ async fn load_table(
     names: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<Json<Value>, Error> {
     let Path((namespace, name)) = names?;
-    // Spark asks for `main.messages.files` as a table, and takes it for a metadata table only after this error.
+    // Spark first asks for `messages.files` as a table, and takes it for a metadata table only after this error.
     let table = Table::ALL.into_iter().find(|table| namespace == NAMESPACE && table.name() == name);
     let table = table.ok_or_else(|| Error::NoTable(format!("{namespace}.{name}")))?;
     let Some(stored) = read_metadata(&store, table).await? else { return Err(Error::NotExported(name)) };
