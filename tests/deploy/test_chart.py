@@ -73,6 +73,16 @@ def test_listeners_behind_gateways_only_listen(render, agent_binary, tmp_path, k
     subprocess.run([agent_binary, "check", "--config", tmp_path / "metlog.toml"], env={"NODE_NAME": "n"}, check=True)
 
 
+def test_only_a_server_with_a_replica_leaves_the_service_without_its_store(render, tmp_path):
+    for server, replicas, readiness in [({}, 2, "--ready"), ({"replicas": 1}, 1, "--live")]:
+        objects = render(listener=per_node(tmp_path), server=server)
+        deployment = objects["Deployment", "server"]
+        assert f"replicas: {replicas}\n" in deployment
+        probes = dict(re.findall(r"(\w+)Probe:\n.*health, ([-\w]+)", deployment))
+        assert probes == {"startup": "--live", "liveness": "--live", "readiness": readiness}
+        assert (("PodDisruptionBudget", "server") in objects) == (replicas > 1)
+
+
 def test_a_numeric_tag_and_null_values_render(render, tmp_path):
     nulls = dict.fromkeys(["podAnnotations", "tolerations", "nodeSelector", "extraVolumes", "secrets"])
     objects = render(image={"tag": 20261230}, listener={**per_node(tmp_path), **nulls}, prober=nulls)

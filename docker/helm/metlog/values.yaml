@@ -80,10 +80,12 @@ listener:
   extraVolumes: []
   extraVolumeMounts: []
 
-# One `metlog serve`, if the listeners run metlog-agent. It has their service account, secrets and extra volumes.
+# `metlog serve`, if the listeners run metlog-agent. It has their service account, secrets and extra volumes.
 server:
   # false if you run one elsewhere.
   enabled: true
+  # With more than one, they prefer different nodes, and one that cannot read the warehouse leaves the Service.
+  replicas: 2
   # Added to the listeners' configuration.
   config: {}
   resources:

@@ -122,7 +122,7 @@ data:
     {{- end }}
 {{- end -}}
 
-{{/* A container's HTTP port and its probes. Also takes "program". */}}
+{{/* A container's HTTP port and its probes. Also takes "program", and "hasReplicas" if another pod can take its requests. */}}
 {{- define "metlog.probes" -}}
 {{- $config := include (printf "metlog.%s.config" .name) .root | fromJson -}}
 {{- $addresses := ternary (list $config.query.listen) $config.query.listen (kindIs "string" $config.query.listen) -}}
@@ -132,14 +132,15 @@ data:
 ports: [{name: query, containerPort: {{ $port }}}]
 {{- /* A listener that drops messages stays ready: it counts them, and its status says why. */}}
 {{- range $probe, $failures := dict "startupProbe" 360 "readinessProbe" 6 "livenessProbe" 24 }}
+{{- $needsStore := and (eq $probe "readinessProbe") (not (empty $.hasReplicas)) }}
 {{ $probe }}:
   {{- if and $hasTls $reachable }}
-  httpGet: {port: {{ (first $reachable).port | int }}, path: /login, scheme: HTTPS}
+  httpGet: {port: {{ (first $reachable).port | int }}, path: {{ ternary "/ready" "/login" $needsStore }}, scheme: HTTPS}
   {{- else }}
-  exec: {command: [/usr/bin/{{ $.program }}, health, --live{{ if ne $port "5580" }}, --server, "127.0.0.1:{{ $port }}"{{ end }}]}
+  exec: {command: [/usr/bin/{{ $.program }}, health, {{ ternary "--ready" "--live" $needsStore }}{{ if ne $port "5580" }}, --server, "127.0.0.1:{{ $port }}"{{ end }}]}
   {{- end }}
   periodSeconds: 5
   timeoutSeconds: 5
-  failureThreshold: {{ $failures }}
+  failureThreshold: {{ ternary 2 $failures $needsStore }}
 {{- end }}
 {{- end -}}

@@ -3,13 +3,14 @@
 {{- $shared := pick .Values.listener "secrets" "existingSecret" "podAnnotations" "extraVolumes" "extraVolumeMounts" }}
 {{- $values := merge $shared .Values.server }}
 {{- $component := dict "root" $ "name" "server" "values" $values "owner" (dict "root" $ "name" "listener") }}
+{{- $replicas := $values.replicas | default 1 | int }}
 {{ include "metlog.configMap" $component }}
 ---
 apiVersion: apps/v1
 kind: Deployment
 {{ include "metlog.metadata" $component }}
 spec:
-  replicas: 1
+  replicas: {{ $replicas }}
   selector:
     matchLabels: {{- include "metlog.selector" $component | nindent 6 }}
   template:
@@ -18,11 +19,27 @@ spec:
       # The account's role is for the listeners.
       automountServiceAccountToken: false
       tolerations: {{ toJson $values.tolerations }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "metlog.selector" $component | nindent 14 }}
       containers:
         {{- include "metlog.container" $component | nindent 8 }}
             - {name: data, mountPath: /var/lib/metlog}
           args: [serve, --config, /etc/metlog/metlog.toml]
-          {{- include "metlog.probes" (dict "root" $ "name" "server" "program" "metlog") | nindent 10 }}
+          {{- include "metlog.probes" (dict "root" $ "name" "server" "program" "metlog" "hasReplicas" (gt $replicas 1)) | nindent 10 }}
+{{- if gt $replicas 1 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+{{ include "metlog.metadata" $component }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "metlog.selector" $component | nindent 6 }}
+{{- end }}
 {{- $ports := include "metlog.queryPorts" (include "metlog.server.config" . | fromJson) | fromJsonArray }}
 {{- if $ports }}
 ---
