@@ -4,6 +4,8 @@ import os
 import time
 
 import pytest
+from metlog_process import Metlog
+from reloading import token
 from sample_warehouse import SampleWarehouse
 
 
@@ -24,3 +26,12 @@ def warehouse(binary, tmp_path):
 def exported(warehouse):
     warehouse.run("compact")
     return warehouse
+
+
+@pytest.fixture
+def catalog(exported, binary, tmp_path_factory):
+    """The address of the export's REST catalog. The token `analyst` reads everything, and `shop` one logger."""
+    tokens = token("access", "analyst") + token("access", "shop", 'loggers = ["shop"]')
+    server = Metlog(binary, tmp_path_factory.mktemp("server"), tokens, command="serve", warehouse=exported.root)
+    yield f"http://127.0.0.1:{server.http}/iceberg"
+    server.kill()

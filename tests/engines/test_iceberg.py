@@ -1,5 +1,6 @@
-"""PyIceberg and DuckDB read the Iceberg export."""
+"""PyIceberg and DuckDB read the Iceberg export, directly and through the REST catalog."""
 
+import datetime
 import importlib.resources
 import json
 import re
@@ -7,8 +8,11 @@ import re
 import duckdb
 import pyarrow
 import pytest
+import requests
+from pyiceberg import exceptions
+from pyiceberg.catalog import load_catalog
 from pyiceberg.table import StaticTable
-from sample_warehouse import INDEXED_ROWS, NEW_DAY, RECENT_DAY, TABLES, UNKNOWN, has_index, page_views
+from sample_warehouse import INDEXED_ROWS, NEW_DAY, OLD_DAY, RECENT_DAY, TABLES, UNKNOWN, has_index, page_views
 
 
 def load(warehouse, table):
@@ -19,12 +23,12 @@ def as_set(rows):
     return sorted(map(repr, rows.to_pylist()))
 
 
-def connect(warehouse):
+def connect(warehouse, statements=None):
     connection = duckdb.connect(config={"autoinstall_known_extensions": False})
-    for name in ("avro", "iceberg"):
+    for name in ("avro", "httpfs", "iceberg"):
         directory = importlib.resources.files(f"duckdb_extension_{name}") / f"extensions/v{duckdb.__version__}"
         connection.load_extension(str(directory / f"{name}.duckdb_extension"))
-    for statement in warehouse.statements("duckdb", "--iceberg"):
+    for statement in statements or warehouse.statements("duckdb", "--iceberg"):
         connection.execute(statement)
 
     def execute(sql):
@@ -66,9 +70,13 @@ def test_pyiceberg_reads_objects_with_an_index(warehouse):
     assert {it["payload"]: dict(it["fields"]) for it in rows} == {it["payload"]: it["fields"] for it in views}
 
 
-def test_pyiceberg_follows_snapshots(exported):
+def test_pyiceberg_follows_the_catalog(exported, catalog):
+    messages = load_catalog(uri=catalog, token="analyst").load_table("warehouse.messages")
+
     def execute(sql):
-        messages = load(exported, "messages")
+        messages.refresh()
+        assert messages.metadata == load(exported, "messages").metadata
+        assert messages.metadata == StaticTable.from_metadata(messages.metadata_location).metadata
         if "count(*)" in sql:
             return [(messages.scan().count(),)]
         column = "env_version" if "env_version" in sql else "payload"
@@ -83,6 +91,50 @@ def test_duckdb_reads_all_tables_and_follows_snapshots(exported):
     execute = connect(exported)
     exported.check_tables(execute, first_index=1)
     exported.check_snapshots(execute)
+
+
+def test_duckdb_attaches_the_catalog(exported, catalog):
+    attach = f"ATTACH '' AS metlog (TYPE iceberg, ENDPOINT '{catalog}', TOKEN 'analyst')"
+    execute = connect(exported, ["SET enable_external_file_cache = false", attach, "USE metlog.warehouse"])
+    assert {name for (name,) in execute("show tables")} == set(TABLES)
+    exported.check_tables(execute, first_index=1)
+    exported.check_snapshots(execute)
+
+
+def test_catalog_lists_what_exists_and_refuses_the_rest(exported, catalog):
+    client = load_catalog(uri=catalog, token="analyst")
+    assert (client.list_namespaces(), client.list_namespaces("warehouse")) == ([("warehouse",)], [])
+    assert set(client.list_tables("warehouse")) == {("warehouse", table) for table in TABLES}
+    assert client.namespace_exists("warehouse") and not client.namespace_exists("other")
+    assert client.table_exists("warehouse.spans") and not client.table_exists("other.spans")
+    with pytest.raises(exceptions.NoSuchNamespaceError, match="the tables are in"):
+        client.list_tables("other")
+    with pytest.raises(exceptions.ForbiddenError, match="^ForbiddenException: .* all loggers"):
+        load_catalog(uri=catalog, token="shop")
+    with pytest.raises(exceptions.UnauthorizedError, match="^NotAuthorizedException: invalid"):
+        load_catalog(uri=catalog, token="wrong")
+    for method, path in [("DELETE", "namespaces/warehouse/tables/spans"), ("POST", "tables/rename")]:
+        headers = {"Authorization": "Bearer analyst"}
+        error = requests.request(method, f"{catalog}/v1/{path}", headers=headers, timeout=60).json()["error"]
+        assert error == {"code": 403, "type": "ForbiddenException", "message": "the catalog is read-only"}
+    current = exported.root / "iceberg/spans/metadata/v0.metadata.json"
+    current.write_text(current.read_text().replace("overwrite", "overwrote"))
+    with pytest.raises(exceptions.ServiceUnavailableError, match="damaged"):
+        client.load_table("warehouse.spans")
+    current.unlink()
+    with pytest.raises(exceptions.NoSuchTableError, match="not exported yet"):
+        client.load_table("warehouse.spans")
+
+
+def test_late_rows_are_found_without_opening_other_objects(exported):
+    since = datetime.datetime.now(datetime.UTC).isoformat()
+    exported.store([json.dumps({"type": "page", "payload": "late", "timestamp": f"{OLD_DAY}T03:30:00Z"})])
+    exported.run("compact")
+    scan = load(exported, "messages").scan(f"received_at >= '{since}'")
+    (task,) = scan.plan_files()
+    assert f"dt={OLD_DAY}/hour=03" in task.file.file_path
+    assert scan.to_arrow()["payload"].to_pylist() == ["late"]
+    assert not list(load(exported, "spans").scan(f"received_at >= '{since}'").plan_files())
 
 
 def test_duckdb_sees_an_added_column(exported):

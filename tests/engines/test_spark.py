@@ -13,9 +13,10 @@ import pyarrow.fs
 import pyspark
 import pytest
 from s3_server import CREDENTIALS, create_bucket
-from sample_warehouse import OLD_DAY, REPOSITORY, SKETCH_JAR, TODAY
+from sample_warehouse import OLD_DAY, REPOSITORY, SKETCH_JAR, TABLES, TODAY
 
 END = TODAY + datetime.timedelta(2)
+CLUSTER = "local-cluster[2,1,512]"
 SMALL = {"spark.ui.enabled": "false", "spark.sql.shuffle.partitions": "2", "spark.log.level": "ERROR"}
 
 
@@ -48,6 +49,50 @@ def test_reads_the_export_and_merges_sketches(exported, jars, monkeypatch):
         exported.check_snapshots(execute)
 
 
+def test_two_executors_follow_the_catalog(exported, catalog, jars, monkeypatch):
+    monkeypatch.chdir(exported.directory)
+    monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))
+    monkeypatch.setenv("SPARK_SCALA_VERSION", "2.13")
+    runtime = str(next(jars("spark").glob("iceberg-*")))
+    settings = {
+        "spark.driver.extraClassPath": f"{runtime}:{SKETCH_JAR}",
+        "spark.executor.extraClassPath": runtime,
+        "spark.sql.catalog.metlog": "org.apache.iceberg.spark.SparkCatalog",
+        "spark.sql.catalog.metlog.type": "rest",
+        "spark.sql.catalog.metlog.uri": catalog,
+        "spark.sql.catalog.metlog.token": "analyst",
+        "spark.sql.catalog.metlog.cache-enabled": "false",
+    }
+    events = exported.directory / "events"
+    builder = pyspark.sql.SparkSession.builder.master(CLUSTER).config(map=two_executors(events) | settings)
+    with builder.getOrCreate() as spark:
+        spark.sql("USE metlog.warehouse")
+        assert {row.tableName for row in spark.sql("SHOW TABLES").collect()} == set(TABLES)
+        exported.check_snapshots(lambda sql: spark.sql(sql).collect())
+    assert len(executors_with_tasks(events)) == 2
+
+
+def two_executors(events):
+    """Settings that wait for both executors, give each some of these few rows, and log that in a new directory."""
+    events.mkdir()
+    return SMALL | {
+        "spark.executor.memory": "512m",
+        "spark.cores.max": "2",
+        "spark.scheduler.minRegisteredResourcesRatio": "1",
+        "spark.scheduler.maxRegisteredResourcesWaitingTime": "600s",
+        "spark.sql.adaptive.enabled": "false",
+        "spark.eventLog.enabled": "true",
+        "spark.eventLog.dir": str(events),
+        "spark.eventLog.compress": "false",
+        "spark.eventLog.rolling.enabled": "false",
+    }
+
+
+def executors_with_tasks(events):
+    logged = map(json.loads, next(events.glob("app-*")).read_text().splitlines())
+    return {it["Task Info"]["Executor ID"] for it in logged if it["Event"] == "SparkListenerTaskEnd"}
+
+
 def parse_time(text):
     return datetime.datetime.fromisoformat(text).replace(tzinfo=None)
 
@@ -73,12 +118,10 @@ def test_example_on_several_executors_and_s3_equals_the_built_in_reports(warehou
     warehouse.run("compact")
 
     events = warehouse.directory / "events"
-    events.mkdir()
     class_path = f"{jars('spark')}/*:{SKETCH_JAR}"
-    settings = SMALL | {
+    settings = two_executors(events) | {
         "spark.driver.extraClassPath": class_path,
         "spark.executor.extraClassPath": class_path,
-        "spark.executor.memory": "512m",
         "spark.hadoop.fs.s3.impl": "org.apache.hadoop.fs.s3a.S3AFileSystem",
         "spark.hadoop.fs.s3a.endpoint": seaweedfs,
         "spark.hadoop.fs.s3a.endpoint.region": "local",
@@ -86,18 +129,9 @@ def test_example_on_several_executors_and_s3_equals_the_built_in_reports(warehou
         "spark.hadoop.fs.s3a.aws.credentials.provider": "org.apache.hadoop.fs.s3a.SimpleAWSCredentialsProvider",
         "spark.hadoop.fs.s3a.access.key": CREDENTIALS["AWS_ACCESS_KEY_ID"],
         "spark.hadoop.fs.s3a.secret.key": CREDENTIALS["AWS_SECRET_ACCESS_KEY"],
-        # Wait for both executors, and give each some of these few rows.
-        "spark.cores.max": "2",
-        "spark.scheduler.minRegisteredResourcesRatio": "1",
-        "spark.scheduler.maxRegisteredResourcesWaitingTime": "600s",
-        "spark.sql.adaptive.enabled": "false",
-        "spark.eventLog.enabled": "true",
-        "spark.eventLog.dir": events,
-        "spark.eventLog.compress": "false",
-        "spark.eventLog.rolling.enabled": "false",
     }
     home = Path(pyspark.__file__).parent
-    command = [home / "bin/spark-submit", "--master", "local-cluster[2,1,512]"]
+    command = [home / "bin/spark-submit", "--master", CLUSTER]
     command += [f"--conf={key}={value}" for key, value in settings.items()]
     command += [REPOSITORY / "docs/examples/spark_reports.py", "s3a://logs/metlog", str(OLD_DAY), str(END)]
     variables = {"SPARK_HOME": str(home), "PYSPARK_PYTHON": sys.executable, "SPARK_SCALA_VERSION": "2.13"}
@@ -110,5 +144,4 @@ def test_example_on_several_executors_and_s3_equals_the_built_in_reports(warehou
         found = {parse_time(time): numbers for time, *numbers in map(dict.values, rows)}
         assert found == {parse_time(time): pytest.approx(numbers, rel=1e-12) for time, *numbers in expected.pop(name)}
     assert not expected
-    logged = map(json.loads, next(events.glob("app-*")).read_text().splitlines())
-    assert len({it["Task Info"]["Executor ID"] for it in logged if it["Event"] == "SparkListenerTaskEnd"}) == 2
+    assert len(executors_with_tasks(events)) == 2

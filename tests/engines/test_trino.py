@@ -1,5 +1,6 @@
-"""Trino reads the tables and their Iceberg export with the statements of `metlog ddl`."""
+"""Trino reads the tables and their Iceberg export with the statements of `metlog ddl`, and the REST catalog."""
 
+import contextlib
 import os
 import re
 import subprocess
@@ -16,18 +17,26 @@ def write_properties(path, *lines):
 
 @pytest.fixture(scope="module")
 def port(conda_program, tmp_path_factory):
-    directory, port, java = tmp_path_factory.mktemp("trino"), free_port(), conda_program("trino", "java")
-    home = java.parents[1] / "opt/trino-server"
-    (directory / "plugin").mkdir()
+    directory = tmp_path_factory.mktemp("trino")
     catalogs = {
-        "hive": "hive.timestamp-precision=MICROSECONDS",
+        "hive": "hive.timestamp-precision=MICROSECONDS\nhive.metastore=file",
         "iceberg": "iceberg.register-table-procedure.enabled=true\niceberg.catalog.type=TESTING_FILE_METASTORE",
     }
+    for name in catalogs:
+        catalogs[name] += f"\nhive.metastore.catalog.dir=file://{directory}/{name}"
+    with run_trino(conda_program("trino", "java"), directory, catalogs) as port:
+        yield port
+
+
+@contextlib.contextmanager
+def run_trino(java, directory, catalogs):
+    """Yields its port. `catalogs` has the settings of each connector."""
+    port = free_port()
+    home = java.parents[1] / "opt/trino-server"
+    (directory / "plugin").mkdir()
     for name, settings in catalogs.items():
         (directory / "plugin" / name).symlink_to(home / "plugin" / name)
-        metastore = ["hive.metastore=file"] if name == "hive" else []
-        metastore.append(f"hive.metastore.catalog.dir=file://{directory}/{name}")
-        write_properties(directory / f"etc/catalog/{name}.properties", f"connector.name={name}", settings, *metastore)
+        write_properties(directory / f"etc/catalog/{name}.properties", f"connector.name={name}", settings)
     write_properties(
         directory / "etc/config.properties",
         "node.environment=test",
@@ -52,6 +61,10 @@ def port(conda_program, tmp_path_factory):
 def declare(port, catalog, statements):
     """Runs the statements in a new schema, and returns a function that runs queries there."""
     schema = f"s{os.urandom(4).hex()}"
+    return connect(port, catalog, schema, [f"CREATE SCHEMA {schema}", *statements])
+
+
+def connect(port, catalog, schema, statements=()):
     cursor = trino.dbapi.connect(
         "127.0.0.1", port, user="test", catalog=catalog, schema=schema, timezone="UTC"
     ).cursor()
@@ -61,7 +74,7 @@ def declare(port, catalog, statements):
         sql = re.sub(r"\w+\[\S+", r"try(\g<0>)", sql.replace("`", '"'))
         return cursor.execute(sql).fetchall()
 
-    for statement in [f"CREATE SCHEMA {schema}", *statements]:
+    for statement in statements:
         cursor.execute(statement).fetchall()
     return execute
 
@@ -79,6 +92,20 @@ def test_follows_the_export_without_registering_again(port, exported):
     exported.check_tables(execute, first_index=1)
     exported.check_added_column(execute)
     exported.check_snapshots(execute)
+
+
+def test_follows_the_catalog(exported, catalog, conda_program, tmp_path_factory):
+    settings = [
+        "iceberg.catalog.type=rest",
+        f"iceberg.rest-catalog.uri={catalog}",
+        "iceberg.rest-catalog.security=OAUTH2",
+        "iceberg.rest-catalog.oauth2.token=analyst",
+    ]
+    directory = tmp_path_factory.mktemp("trino")
+    with run_trino(conda_program("trino", "java"), directory, {"iceberg": "\n".join(settings)}) as port:
+        execute = connect(port, "iceberg", "warehouse")
+        exported.check_tables(execute, first_index=1)
+        exported.check_snapshots(execute)
 
 
 def test_dropping_an_exported_table_keeps_the_objects(port, exported):
