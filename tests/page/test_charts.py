@@ -83,7 +83,7 @@ def measured(measure, events):
 
 def top_list(markup):
     """The exact values in each row, by its name."""
-    found = re.findall(r'<th scope="row">(.*?)</th>(.*?)</tr>', markup)
+    found = re.findall(r'<th scope="row"[^>]*>(.*?)</th>(.*?)</tr>', markup)
     return {text(name): [float(it) for it in re.findall(r'title="([^"]*)"', cells)] for name, cells in found}
 
 
@@ -112,7 +112,7 @@ class Reader:
 
     def check_measure(self, measure):
         def near(values):
-            return pytest.approx(values, rel=0.004 if measure == "p95" else 1e-9)
+            return [it and pytest.approx(it, rel=0.004 if measure == "p95" else 1e-9) for it in values]
 
         keys = {"measure": measure, "field": "ms", "by": "plan", "top": 3}
         shown = top_list(self.show(**keys, show="top", previous="true"))

@@ -133,7 +133,7 @@ class Owner {
   }
 }
 
-async function eventsAndUsers(owner, browser) {
+async function eventsAndUsers(owner) {
   const { page } = owner;
   await owner.follow("Chart");
   for (const [name, typed, offered] of [["by", "pl", "plan"], ["filter", "token:sh", "token:share"]]) {
@@ -142,7 +142,6 @@ async function eventsAndUsers(owner, browser) {
   }
   await owner.submit("Draw", { filter: "", by: "plan", every: "1d" });
   same(await owner.series(), byPlanAndDay(count), "1. events by plan over time");
-  await browser.judge(page, "chart");
   const day = midnight(WEEK.findLast(({ plan, at }) => plan === "pro" && at < NOW - 3 * DAY));
   await clickChart(page, "#result", day + DAY / 2, "pro");
   same(await page.locator("#rows tbody tr").count(), byPlanAndDay(count).pro[day], "the rows behind a bar");
@@ -177,11 +176,12 @@ async function listsAndDashboard(owner, browser) {
   const ranked = Object.entries(by(errors(WEEK), ({ customer }) => customer, count)).sort(([a, n], [b, m]) => m - n || (a < b ? -1 : 1));
   const top = [...ranked.slice(0, 10), ["(other)", ranked.slice(10).reduce((sum, [, n]) => sum + n, 0)]];
   same(await owner.rows(), top, "8. top 10 customers by errors");
+  await browser.judge(page, "chart-top");
   await owner.addPanel();
 
   await owner.draw({ step: "token:open", "step.2": "token:edit", "step.3": "token:share", within: "1h" }, "funnel");
   // A visit skips no step.
-  const funnel = ["open", "edit", "share"].map((step) => [`token=${step}`, users(WEEK.filter(({ token }) => token === step))]);
+  const funnel = ["open", "edit", "share"].map((step) => [`tokens=${step}`, users(WEEK.filter(({ token }) => token === step))]);
   same(await owner.rows(), funnel, "9. funnel");
   await owner.addPanel();
 
@@ -240,7 +240,7 @@ export default async function tasks(browser, { binary }) {
   try {
     await send(server);
     const owner = new Owner(await browser.open("/messages?from=-7d&zone=utc", { base: server.base }), server);
-    await eventsAndUsers(owner, browser);
+    await eventsAndUsers(owner);
     await listsAndDashboard(owner, browser);
     await counters(owner);
     await logs(owner);
