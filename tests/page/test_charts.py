@@ -247,6 +247,13 @@ def test_a_relative_range_has_all_of_its_first_day(start_metlog):
     assert chart(markup)["values"][0][0] == 2 and [it["count"] for it in table_in_file(metlog, markup)] == ["2"]
 
 
+def test_a_group_without_the_field_takes_no_line(start_metlog):
+    metlog = start_metlog()
+    send(metlog, [time.time() - 9] * 3, fields={"route": "/health"})
+    send(metlog, [time.time() - 9], fields={"route": "/pay", "ms": 7})
+    assert chart(result(metlog, measure="mean", field="ms", by="route", top=1))["names"] == ["/pay"]
+
+
 def controls(page):
     """What a browser would send of a chart's controls, without the empty ones."""
     page = page.split('class="chart-controls"')[1]

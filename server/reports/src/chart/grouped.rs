@@ -243,14 +243,15 @@ impl Grouped {
     }
 
     /// The leading groups: a column for each field, then the values, unless it [ranks by rows](Grouped::ranks_by_rows).
-    pub fn ranking_sql(&self, limit: usize) -> String {
+    /// It then counts those without the measured field too, which is much faster, unless it `needs_field`.
+    pub fn ranking_sql(&self, limit: usize, needs_field: bool) -> String {
         if !self.ranks_by_rows() {
             return format!("{}\n{} limit {limit}", self.select(None, &self.keys()), self.order());
         }
         let keys = self.keys().join(", ");
         let size = if self.events.source == Source::Counters { "sum(weight)" } else { "count(*)" };
         let rows = self.rows(":from");
-        let measured = if self.measure.field().is_some() { " where x is not null" } else { "" };
+        let measured = if needs_field && self.measure.field().is_some() { " where x is not null" } else { "" };
         format!("select {keys} from {rows}{measured} group by {keys} order by {size} desc, {keys} limit {limit}")
     }
 

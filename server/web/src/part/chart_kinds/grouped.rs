@@ -4,7 +4,7 @@ use super::groups::{Leading, Values};
 use crate::part::bars::{link_to, track};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, SERIES_MAX, Series, Shape};
-use crate::part::colour::severity_label;
+use crate::part::colour::{self, severity_label};
 use crate::part::measure::{change, periods, pinned};
 use crate::part::pivot::POINTS_MAX;
 use crate::part::save::described;
@@ -31,18 +31,27 @@ pub(super) async fn draw(
 ) -> Result<Markup, ViewError> {
     let lines_per_group = chart.names().len() * (1 + usize::from(chart.has_previous));
     let top = if chart.show == Show::Time { chart.top.min(SERIES_MAX / lines_per_group - 1) } else { chart.top };
-    let leading = Leading::read(request, chart, top).await?;
+    let bucket = (chart.show == Show::Time).then(|| bucket_length(request, chart));
+    let leading = Leading::read(request, chart, top, bucket).await?;
     let drawing = Drawing { request, chart, style: style.or_unit(&chart.unit), leading };
-    let drawn = match chart.show {
-        Show::Time => drawing.over_time(period).await?,
-        Show::Top | Show::Number => drawing.whole_range().await?,
+    let drawn = match bucket {
+        Some(seconds) => drawing.over_time(seconds, period).await?,
+        None => drawing.whole_range().await?,
     };
     Ok(match drawn {
-        Some(drawn) => html! { (drawn) (drawing.notes()) },
+        Some(drawn) => html! { div.grouped { (drawn) (drawing.notes()) } },
         None => {
             block::empty("No data in this time range.", "Check the filter and the field, or choose a longer range.")
         }
     })
+}
+
+/// The chosen seconds of a bucket, unless those make too many.
+fn bucket_length(request: &RequestContext, chart: &Grouped) -> i64 {
+    let range = &request.range;
+    let least = if chart.events.source == Source::Counters { EVERY_MIN } else { 1 };
+    let chosen = chart.every.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64);
+    chosen.unwrap_or_else(|| bucket_seconds(range).max(least))
 }
 
 struct Drawing<'d> {
@@ -126,18 +135,9 @@ impl Drawing<'_> {
         } }
     }
 
-    /// The chosen length of a bucket, unless that makes too many.
-    fn bucket_seconds(&self) -> i64 {
-        let range = &self.request.range;
-        let least = if self.chart.events.source == Source::Counters { EVERY_MIN } else { 1 };
-        let chosen = self.chart.every.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64);
-        chosen.unwrap_or_else(|| bucket_seconds(range).max(least))
-    }
-
-    async fn over_time(&self, period: Micros) -> Result<Option<Markup>, ViewError> {
+    async fn over_time(&self, seconds: i64, period: Micros) -> Result<Option<Markup>, ViewError> {
         let Drawing { request, chart, leading, style } = self;
         let range = &request.range;
-        let seconds = self.bucket_seconds();
         let bucket = seconds * SECOND;
         let calendar = request.calendar();
         // By whole buckets, so that both periods cut theirs alike. A day of 25 hours is still one.
@@ -146,12 +146,14 @@ impl Drawing<'_> {
             let start = calendar.start(seconds, at);
             calendar.shifted(seconds, start, -shift) + (at - start)
         };
-        let mut periods = vec![leading.measure(request, chart, range, Some(seconds)).await?];
-        if chart.has_previous {
-            let before = pinned(earlier(range.start), earlier(range.end));
-            periods.push(leading.measure(request, chart, &before, Some(seconds)).await?);
-        }
-        let mut ranks = self.ranks(periods.get(1));
+        let before = pinned(earlier(range.start), earlier(range.end));
+        let previous = if chart.has_previous {
+            Some(leading.measure(request, chart, &before, Some(seconds)).await?)
+        } else {
+            None
+        };
+        let periods: Vec<&Values> = std::iter::once(&leading.values).chain(previous.as_ref()).collect();
+        let mut ranks = self.ranks(previous.as_ref());
         ranks.retain(|rank| chart.is_total() || periods.iter().any(|values| values.has(*rank)));
         if ranks.is_empty() {
             return Ok(None);
@@ -197,11 +199,9 @@ impl Drawing<'_> {
 
     async fn whole_range(&self) -> Result<Option<Markup>, ViewError> {
         let Drawing { request, chart, leading, .. } = self;
-        let [range, before] = periods(&request.range);
-        let folded = if leading.has_others { Some(leading.measure(request, chart, &range, None).await?) } else { None };
+        let [_, before] = periods(&request.range);
         let previous =
             if chart.has_previous { Some(leading.measure(request, chart, &before, None).await?) } else { None };
-        let current = folded.as_ref().unwrap_or(&leading.values);
         let mut entries = Vec::new();
         for rank in self.ranks(previous.as_ref()) {
             for column in 0..chart.names().len() {
@@ -209,7 +209,7 @@ impl Drawing<'_> {
                     name: self.name(rank, column),
                     link: self.link(rank),
                     is_other: rank > 0 && rank == leading.groups.len(),
-                    value: current.get(rank, None, column).or(chart.is_total().then_some(0.0)),
+                    value: leading.values.get(rank, None, column).or(chart.is_total().then_some(0.0)),
                     previous: previous.as_ref().and_then(|values| values.get(rank, None, column)),
                 });
             }
@@ -230,7 +230,8 @@ impl Drawing<'_> {
         let most = entries.iter().filter_map(size).fold(0.0, f64::max);
         let fields = Vec::from_iter(chart.by.iter().map(|field| field.name.as_str())).join(" · ");
         let cell = |value: Option<f64>| html! { td.n title=[value] { (self.style.format(value)) } };
-        html! { div.scroll tabindex="0" role="region" aria-label=(chart.title()) { table.bars.ranked {
+        let colour = colour::of_chart(&chart.title(), &[""], true).concat();
+        html! { div.scroll tabindex="0" role="region" aria-label=(chart.title()) { table.bars.ranked.(colour) {
             thead { tr {
                 th scope="col" { (visible(&fields)) }
                 th.n scope="col" { (visible(&chart.names().join(", "))) }

@@ -30,16 +30,42 @@ impl Values {
 pub(super) struct Leading {
     pub(super) groups: Vec<Group>,
     pub(super) has_others: bool,
-    /// Their values over the whole time range, unless they are ranked by their rows.
+    /// Their values in the time range, and those of the others.
     pub(super) values: Values,
 }
 
 impl Leading {
-    pub(super) async fn read(request: &RequestContext, chart: &Grouped, top: usize) -> Result<Leading, ViewError> {
+    /// Up to `top` groups. Their values are by buckets if the seconds of one are given.
+    pub(super) async fn read(
+        request: &RequestContext,
+        chart: &Grouped,
+        top: usize,
+        bucket: Option<i64>,
+    ) -> Result<Leading, ViewError> {
+        let mut leading = Leading::rank(request, chart, top, false).await?;
+        if leading.has_others || bucket.is_some() {
+            leading.values = leading.measure(request, chart, &request.range, bucket).await?;
+        }
+        // A frequent group that lacks the measured field must not take the place of one that has it.
+        let wastes_place = leading.has_others && (0..leading.groups.len()).any(|rank| !leading.values.has(rank));
+        if wastes_place && chart.ranks_by_rows() {
+            leading = Leading::rank(request, chart, top, true).await?;
+            leading.values = leading.measure(request, chart, &request.range, bucket).await?;
+        }
+        Ok(leading)
+    }
+
+    /// The groups, with only the values that they are ranked by.
+    async fn rank(
+        request: &RequestContext,
+        chart: &Grouped,
+        top: usize,
+        needs_field: bool,
+    ) -> Result<Leading, ViewError> {
         if chart.by.is_empty() {
             return Ok(Leading { has_others: true, ..Leading::default() });
         }
-        let rows = request.query_over(chart.ranking_sql(top + 1), &request.range).await?;
+        let rows = request.query_over(chart.ranking_sql(top + 1, needs_field), &request.range).await?;
         let mut leading = Leading { has_others: rows.len() > top, ..Leading::default() };
         for (rank, row) in rows.iter().take(top).enumerate() {
             let (keys, values) = row.split_at(chart.by.len());
