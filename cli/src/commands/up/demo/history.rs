@@ -17,7 +17,7 @@ use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 const HOURS: i64 = 49;
-/// The shop is so quiet that a stray error can change what the overview says, so every demo has the same history.
+/// Every demo has the same history, so that what one person sees in it, another can find.
 const SEED: u64 = 7;
 /// Up to each age in minutes, the seconds in a window of metrics: no more than in a bucket of a chart that reaches there.
 const WINDOWS: [(i64, i64); 5] = [(20, 10), (70, 30), (190, 60), (25 * 60, 300), (i64::MAX, 900)];

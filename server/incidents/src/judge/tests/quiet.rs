@@ -1,12 +1,13 @@
 //! A shop as quiet as the demo's, in which a single stray error is a large share of a minute's requests.
 //!
 //! A release of `payments` fails for twelve minutes and is rolled back. Later, the Redis of `accounts` becomes slow.
-use super::recording::Recording;
+use super::recording::{Recording, record};
 use super::{Random, deploy, in_words, second, seeds};
 use crate::judge::deploys::Deploy;
 use crate::judge::figures::Micros;
 use crate::judge::incidents::Diagnosis;
 use crate::judge::sample::{Role, Span};
+use crate::judge::system::Operation;
 use metlog_model::time::MINUTE;
 
 /// Each seed stands for so many shops.
@@ -35,7 +36,7 @@ fn shop(seed: u64) -> Recording {
         };
         // Those whose payment failed try again.
         let load = if is_broken { 1.4 } else { 1.0 };
-        recording.add(match random.next() * load {
+        let trace = match random.next() * load {
             ..0.76 => vec![span(0, "web", "/", random.ms(30.0, 0.5), false)],
             0.76..0.9 => {
                 let cached = random.ms(if at < end - 7 * MINUTE { 1.0 } else { 900.0 }, 0.5);
@@ -48,9 +49,14 @@ fn shop(seed: u64) -> Recording {
                 let has_timed_out = is_broken && random.chance(0.93);
                 let has_failed = has_timed_out || random.chance(0.01);
                 let ms = random.ms(90.0, 0.5) + if has_timed_out { 3_000.0 } else { 0.0 };
+                let sent = recording.system.services.entry("payments".to_owned()).or_default();
+                let version = sent.requests_by_version.entry(if is_broken { "2" } else { "1" }.to_owned()).or_default();
+                let operation = Operation { name: "/pay".to_owned(), ..Operation::default() };
+                record(version.entry(operation).or_default(), at, ms, has_failed);
                 vec![span(0, "web", "/checkout", ms + 25.0, has_failed), span(1, "payments", "/pay", ms, has_failed)]
             }
-        });
+        };
+        recording.add(trace);
         at += random.pause(0.6 * load);
     }
     let rollback = Deploy { is_rollback: true, ..deploy("payments", *of_release.last().unwrap()) };
