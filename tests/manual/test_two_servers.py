@@ -81,14 +81,14 @@ def test_nginx_hides_a_server_without_its_bucket_and_a_killed_one(pair, binary, 
         cookies = log_in(port)
         check_answers()
         pair.refused = {"first-key"}
-        until("one is not ready", lambda: pair.statuses("/ready") == [503, 200])
-        assert ask(first.http, "/ready").json() == {"ok": False, "problems": []}
-        assert "the warehouse cannot be read" in ask(first.http, "/ready", cookies).text
+        until("one is not ready", lambda: pair.statuses("/health/ready") == [503, 200])
+        assert ask(first.http, "/health/ready").json() == {"ok": False, "problems": []}
+        assert "the warehouse cannot be read" in ask(first.http, "/health/ready", cookies).text
         probes = [[binary, "health", "--ready", "--server", f"127.0.0.1:{it.http}"] for it in pair.servers]
         assert [subprocess.run(probe, check=False).returncode for probe in probes] == [1, 0]
         check_answers()
         pair.refused = set()
-        until("both are ready", lambda: pair.statuses("/ready") == [200, 200])
+        until("both are ready", lambda: pair.statuses("/health/ready") == [200, 200])
         second.kill()
         check_answers()
 

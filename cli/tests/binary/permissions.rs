@@ -79,7 +79,7 @@ const OWN: &[Line] = &[
     ("POST /login", Nothing, "/login user=x&password=y"),
     ("POST /logout", Nothing, "/logout "),
     ("GET /health", Nothing, "/health"),
-    ("GET /ready", Nothing, "/ready"),
+    ("GET /health/ready", Nothing, "/health/ready"),
     ("GET /iceberg/v1/config", Refused, "/iceberg/v1/config"),
     ("GET /iceberg/v1/namespaces", Refused, "/iceberg/v1/namespaces"),
     ("GET /iceberg/v1/namespaces/{namespace}", Refused, "/iceberg/v1/namespaces/warehouse"),

@@ -1,4 +1,4 @@
-//! `GET /ready`: whether a load balancer should send queries to this server.
+//! `GET /health/ready`: whether a load balancer should send queries to this server.
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -35,7 +35,7 @@ struct Readiness {
 /// The route of a server with this warehouse.
 pub fn routes(store: Store, listener: Option<Listener>) -> Router {
     let readiness = Arc::new(Readiness { store, listener, last: Mutex::default() });
-    OPENAPI.register(Router::new(), Router::route, [("/ready", get(ready))]).with_state(readiness)
+    OPENAPI.register(Router::new(), Router::route, [("/health/ready", get(ready))]).with_state(readiness)
 }
 
 /// As with `/health`, only users who may see everything get the reason.

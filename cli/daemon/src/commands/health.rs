@@ -5,12 +5,12 @@ use crate::arguments::HealthOptions;
 use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
 
-/// Prints the response of `/health` or `/ready`. Unlike `metlog status`, it needs no token and ignores earlier losses.
+/// Prints the response of the check. Unlike `metlog status`, it needs no token and ignores earlier losses.
 ///
 /// # Errors
 /// If no metlog responds, or, without `--live`, if it is dropping messages or is not ready.
 pub fn run(options: &HealthOptions) -> Result<(), Failure> {
-    let (path, failure) = if options.ready { ("/ready", "not ready") } else { ("/health", "not healthy") };
+    let (path, failure) = if options.ready { ("/health/ready", "not ready") } else { ("/health", "not healthy") };
     let health = runtime()?.block_on(async { json(&ApiClient::new(&options.server)?, path, true).await })?;
     print(&format!("{health}\n"))?;
     match health["ok"].as_bool() {

@@ -135,7 +135,7 @@ ports: [{name: query, containerPort: {{ $port }}}]
 {{- $needsStore := and (eq $probe "readinessProbe") (not (empty $.hasReplicas)) }}
 {{ $probe }}:
   {{- if and $hasTls $reachable }}
-  httpGet: {port: {{ (first $reachable).port | int }}, path: {{ ternary "/ready" "/login" $needsStore }}, scheme: HTTPS}
+  httpGet: {port: {{ (first $reachable).port | int }}, path: {{ ternary "/health/ready" "/login" $needsStore }}, scheme: HTTPS}
   {{- else }}
   exec: {command: [/usr/bin/{{ $.program }}, health, {{ ternary "--ready" "--live" $needsStore }}{{ if ne $port "5580" }}, --server, "127.0.0.1:{{ $port }}"{{ end }}]}
   {{- end }}

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tokio::task::unconstrained;
 
 /// Public paths: the health checks and login.
-const OPEN_PATHS: [&str; 4] = ["/health", "/ready", "/login", "/logout"];
+const OPEN_PATHS: [&str; 4] = ["/health", "/health/ready", "/login", "/logout"];
 
 /// The page's assets, which are the same for everyone.
 const OPEN_FOLDER: &str = "/assets/";

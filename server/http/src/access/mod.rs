@@ -1,7 +1,7 @@
 //! Authenticates every request to the addresses that expose data, before anything is served.
 //!
 //! A request must carry a token, a name and password, or a session cookie, or come from a proxy that identifies the
-//! user; otherwise it is refused, except for `/health`, `/ready` and the login itself. If no users, tokens or groups
+//! user; otherwise it is refused, except for the health checks and the login itself. If no users, tokens or groups
 //! are configured, anyone who can reach the address can read everything, and the address must be on loopback unless
 //! `insecure` is set. Saving is then possible only on loopback.
 mod config;
