@@ -49,7 +49,9 @@ async fn create_dashboard(library: &Library, name: &str, head: &str, panels: &[P
     let mut dashboard = head.to_owned();
     for (title, text, width) in panels {
         let report = library.create(Kind::Report, title, text, &by).await?;
-        dashboard.push_str(&format!("\n[[panels]]\nreport = \"{report}\"\nwidth = {width}\n"));
+        // A narrow panel has only a number.
+        let height = if *width < 6 { 2 } else { 4 };
+        dashboard.push_str(&format!("\n[[panels]]\nreport = \"{report}\"\nwidth = {width}\nheight = {height}\n"));
     }
     library.create(Kind::Dashboard, name, &dashboard, &by).await.map(drop)
 }
