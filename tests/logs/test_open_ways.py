@@ -92,8 +92,8 @@ def test_counters_in_a_file_become_metrics(binary, tmp_path):
 
 
 def test_large_file_is_served_while_it_is_read(binary, tmp_path):
-    line = '{{"time":"2025-03-04T05:06:{}Z","msg":"saved"}}\n'
-    (tmp_path / "a.log").write_text(line.format(10) + line.format(20) * 100_000 + line.format(30))
+    line = '{{"time":"2025-03-04T05:06:{}Z","msg":"saved"' + " " * 400 + "}}\n"
+    (tmp_path / "a.log").write_text(line.format(10) + line.format(20) * 10_000 + line.format(30))
     with opened(binary, tmp_path) as (address, page):
         assert page == "/messages?from=2025-03-04T05:06:10Z&to=2025-03-04T05:06:31Z"
 
@@ -101,7 +101,7 @@ def test_large_file_is_served_while_it_is_read(binary, tmp_path):
             sql = "select count(*) as n from messages"
             response = requests.get(f"http://{address}/api/sql", {"query": sql}, timeout=120)
             reason = response.headers.get("metlog-partial")
-            assert "still being read" in reason if reason else response.json() == [{"n": 100_002}]
+            assert "still being read" in reason if reason else response.json() == [{"n": 10_002}]
             return not reason
 
         until("all is read", is_complete, 240)
