@@ -156,6 +156,14 @@ def test_slowdown_of_a_whole_night_does_not_become_usual(start):
     assert traffic.sentences(start()) == ["web is slow."]
 
 
+def test_operations_are_told_apart_beside_names_that_are_too_long_to_return(start):
+    traffic = Traffic()
+    for n, is_bad in traffic.requests(every=10):
+        traffic.span("site", "GET /it's", 900 if is_bad else 9)
+        traffic.span("site", f"GET /{n:0600}", 9)
+    assert traffic.sentences(start()) == ["site is slow on GET /it's."]
+
+
 def current(metlog):
     return sorted(incident["sentence"] for incident in incidents(metlog))
 
