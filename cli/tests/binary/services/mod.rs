@@ -281,7 +281,7 @@ fn service_page_shows_users_losses_and_alerts() {
     }
     shop.numbered_message("sync");
     shop.wait_for([16, 5, 12]);
-    let alerts = |page: &str| rows(card(page, "alerts"));
+    let alerts = |page: &str| if page.contains("id=\"alerts\"") { rows(card(page, "alerts")) } else { Vec::new() };
     let mut page = String::new();
     until("the rules are evaluated", || {
         page = shop.view("/services?service=sync&user=");
