@@ -103,9 +103,10 @@ impl Search {
         }
     }
 
-    /// The description of the chart above the rows.
+    /// The description of the chart above the rows. It has groups only if the reader chose them, since a threshold
+    /// would apply to each.
     fn histogram(&self, request: &RequestContext) -> Keys {
-        let by = if request.get("by") == Some("type") { "type" } else { "severity" };
+        let by = request.get("by").filter(|by| matches!(*by, "type" | "severity")).unwrap_or_default();
         Keys::new([("filter", self.text.as_str()), ("by", by)])
     }
 
