@@ -25,7 +25,7 @@ pub enum Column {
 
 pub const COLUMNS: usize = Column::SpanId as usize + 1;
 /// The rank of keys that applications use for other things too, so that an unreadable value is no mistake.
-pub const AMBIGUOUS: u8 = 9;
+const AMBIGUOUS: u8 = 9;
 const SEVERITY_NUMBERS: [&str; 3] = ["severity_number", "severityNumber", "SeverityNumber"];
 /// When a line can have been written, from the time at which another program passed it on. Anything else is the time of
 /// a booking, or a duration. A day allows for any time zone.

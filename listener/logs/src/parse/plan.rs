@@ -18,6 +18,7 @@ pub struct Plan {
     pub(super) time_keys: Vec<Choice<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) severity_key: Option<String>,
+    /// It is only suggested: as the payload, its value would escape the privacy rules that name it.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) message_key: Option<String>,
     /// The text of a structured line is another program's whole line.

@@ -50,7 +50,7 @@ fn of_name(text: &str) -> Option<Severity> {
 /// Like [`read`], where the text is known to be a severity: also the names that are ordinary words elsewhere.
 pub fn of_field(text: &str) -> Option<Severity> {
     read(text).or_else(|| match text.trim_end_matches(|c: char| c.is_ascii_digit()) {
-        "LOG" | "log" | "http" | "SUCCESS" | "success" | "Note" | "NOTE" => Some(Severity::INFORMATIONAL),
+        "LOG" | "http" | "SUCCESS" => Some(Severity::INFORMATIONAL),
         // PostgreSQL and MongoDB number their levels for debugging.
         "DEBUG" | "D" => Some(Severity::DEBUG),
         _ => None,
@@ -62,7 +62,7 @@ pub fn from_word(text: &str) -> Option<Severity> {
     match text {
         "T" | "t" => Some(Severity::DEBUG),
         "N" | "n" => Some(Severity::NOTICE),
-        "http" | "log" | "config" | "exception" | "success" => None,
+        "http" | "config" | "exception" => None,
         _ => (text.len() <= "informational".len() && text.starts_with(char::is_alphabetic)).then(|| of_field(text))?,
     }
 }

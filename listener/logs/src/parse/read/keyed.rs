@@ -22,9 +22,7 @@ impl Parser {
         };
         let column_of = |key: &str, fields: &Fields| {
             let usual = table.and_then(|table| table.column_of(key)).or_else(|| line.column_of(key, fields));
-            let planned =
-                || (plan.message_key.as_deref() == Some(key)).then_some((Column::Message, columns::AMBIGUOUS));
-            keys.choose(key, fields, usual.or_else(planned))
+            keys.choose(key, fields, usual)
         };
         more.keyless += u64::from(keys.named().any(|(key, _)| record.fields.get(key).is_none()));
         let observed = observed.as_mut().and_then(|all| all.last_mut()).map(|last| (last, record.fields.clone()));

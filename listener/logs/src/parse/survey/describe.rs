@@ -20,7 +20,7 @@ pub fn lines(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -
     let option = if messages.iter().any(|it| it.keyed.is_some()) { "--severity-key" } else { "--line-regex" };
     let time = places(&time_place).unwrap_or_else(|| "not found".to_owned());
     let level = places(&|it| level_place(plan, it)).unwrap_or_else(|| format!("not found, so info ({option})"));
-    let text = places(&|it| Some(text_place(it))).unwrap_or_default();
+    let text = places(&|it| Some(text_place(plan, it))).unwrap_or_default();
     let mut lines = vec![format!("plan: time {time}; level {level}; text {text}")];
 
     let stamps = || messages.iter().filter_map(|it| it.time);
@@ -75,12 +75,15 @@ fn level_place(plan: &Plan, message: &Observed) -> Option<String> {
     })
 }
 
-fn text_place(message: &Observed) -> String {
+fn text_place(plan: &Plan, message: &Observed) -> String {
     let place = match (&message.keyed, message.format) {
         (Some(keyed), _) => match &keyed.message_key {
             Some(key) => return in_key(key),
             None if keyed.has_message => "from its template",
-            None => "not found (--message-key)",
+            None => match &plan.message_key {
+                Some(key) => return format!("perhaps {} (--message-key)", in_key(key)),
+                None => "not found (--message-key)",
+            },
         },
         (_, "combined") => "is the request",
         (_, "syslog") => "after the header",

@@ -31,7 +31,7 @@ pub(super) fn decide(plan: &mut Plan, messages: &[Observed], named: &Keys, clock
         plan.message_key = for_text(&all);
     }
     let has_inner_line = |line: &&Keyed| {
-        let text = line.message_key.as_ref().or(plan.message_key.as_ref()).and_then(|key| line.fields.get(key));
+        let text = line.message_key.as_ref().and_then(|key| line.fields.get(key));
         text.is_some_and(|text| text.starts_with("{\"") || Head::of(text, clock.times).is_some_and(|it| it.has_time()))
     };
     plan.has_inner_lines = lines(|it| it.severity.is_none()).into_iter().filter(has_inner_line).count() * 2 > all.len();

@@ -123,12 +123,14 @@ fn numbers_are_read_on_the_scale_that_their_file_shows() {
 #[test]
 fn the_plan_is_described_with_its_assumptions() {
     let read = planned(r#"{"logged":{"time":"04/03 05:06:07"},"level":20,"text":"saved"}"#);
-    let expected = r#"plan: time in "logged.time"; level in "level"; text in "text"
+    let expected = r#"plan: time in "logged.time"; level in "level"; text perhaps in "text" (--message-key)
 assumed: times without a zone are in UTC (--time-zone)
 assumed: dates without a year are in the year up to the file's last change, on 2025-03-04
 found: dates are day/month/year (--time-format)
 guessed: levels are on the scale of python, where 20 is info and 40 an error (--severity-scale)"#;
-    assert_eq!((read.description.as_str(), read.records[0].payload.as_str()), (expected, "saved"));
+    assert_eq!(read.description, expected);
+    let fields = Vec::from_iter(read.records[0].fields.iter());
+    assert_eq!(fields, [("logged.time", "04/03 05:06:07"), ("text", "saved")]);
     let expected = "plan: time after column 1; level not found, so info (--line-regex); text is the line";
     assert_eq!(planned("shop 2025-03-04T05:06:07Z saved").description, expected);
 }
