@@ -61,7 +61,7 @@ def cost(metlog: Metlog, query: str) -> float:
     with urllib.request.urlopen(f"http://127.0.0.1:{metlog.http}/messages/chart?from=-7d&{query}", timeout=300) as sent:
         page = sent.read().decode()
     assert 'class="chart-title"' in page and 'class="empty"' not in page, page[-1000:]
-    return cpu_seconds(metlog.process.pid) - before
+    return float(cpu_seconds(metlog.process.pid) - before)
 
 
 def main() -> None:
