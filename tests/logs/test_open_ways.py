@@ -3,6 +3,7 @@
 import contextlib
 import gzip
 import json
+import os
 import random
 import re
 import signal
@@ -47,11 +48,13 @@ def query(binary, *arguments):
 
 
 @contextlib.contextmanager
-def opened(binary, *arguments):
+def opened(binary, *arguments, channel=os.pipe):
     """Yields its address, and the rest of its link."""
-    with subprocess.Popen([binary, "open", *arguments], stdout=subprocess.PIPE, text=True) as process:
+    reading, writing = channel()
+    with open(reading) as shown, subprocess.Popen([binary, "open", *arguments], stdout=writing) as process:
+        os.close(writing)
         try:
-            yield re.fullmatch(r"Open http://(\S+?)(/\S+)\n", process.stdout.readline()).groups()
+            yield re.fullmatch(r"Open http://(\S+?)(/\S+)\n", shown.readline()).groups()
         finally:
             process.send_signal(signal.SIGINT)
         assert process.wait(120) == 0
@@ -91,10 +94,12 @@ def test_counters_in_a_file_become_metrics(binary, tmp_path):
     assert query(binary, "--from-files", tmp_path, sql) == [{"n": 6}]
 
 
-def test_large_file_is_served_while_it_is_read(binary, tmp_path):
+def test_large_file_is_served_whole_to_a_script_and_at_once_on_a_terminal(binary, tmp_path):
     line = '{{"time":"2025-03-04T05:06:{}Z","msg":"saved"' + " " * 400 + "}}\n"
     (tmp_path / "a.log").write_text(line.format(10) + line.format(20) * 10_000 + line.format(30))
-    with opened(binary, tmp_path) as (address, page):
+    with opened(binary, tmp_path) as (address, _):
+        assert query(binary, "--server", address, "select count(*) as n from messages") == [{"n": 10_002}]
+    with opened(binary, tmp_path, channel=os.openpty) as (address, page):
         assert page == "/messages?from=2025-03-04T05:06:10Z&to=2025-03-04T05:06:31Z"
 
         def is_complete():

@@ -24,6 +24,7 @@ use metlog_model::time::SECOND;
 use metlog_server::Server;
 use serde::Deserialize;
 use serde_json::json;
+use std::io::{IsTerminal, stdout};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -93,7 +94,9 @@ impl Opened<'_> {
         let pool = query_worker::pool(config, warehouse.folder.clone(), Some(self.rows.clone()), None)?;
         let reloader = Reloader::new(config)?;
         let _servers = server::serve(server, config, Some(listener), Some(pool), warehouse.clone(), &reloader)?;
-        let link = if !self.sources.are_small() && self.session.has_rows_before_the_end().await {
+        // A script takes the link to mean that all rows are there.
+        let is_early = stdout().is_terminal() && !self.sources.are_small();
+        let link = if is_early && self.session.has_rows_before_the_end().await {
             self.link(recipe.table(&self.sources)?.estimated_times())
         } else {
             self.read_all().await?
