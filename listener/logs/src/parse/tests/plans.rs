@@ -42,7 +42,7 @@ fn planned(text: &str) -> Read {
 #[test]
 fn times_and_levels_are_found_where_no_layout_has_them() {
     let mut wrong = Vec::new();
-    for file in include_str!("../../../fixtures/plans.txt").split("== ").skip(1) {
+    for file in include_str!("../../../fixtures/plans.txt").split("\n== ") {
         let lines = file.lines().skip(1).map(|line| line.split_once(' ').unwrap());
         let expected = Vec::from_iter(lines.clone().filter_map(|(level, _)| Some((TIME, level.parse::<u8>().ok()?))));
         let read = planned(&String::from_iter(lines.map(|(_, line)| format!("{line}\n"))));
