@@ -107,6 +107,8 @@ fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
     }
     let levels =
         lines.iter().flat_map(|(text, time, known)| places::levels(text, *time).map(|it| (it.place, (it, *known))));
+    // The layouts judge a line's first word, since `panic:` and `Error:` begin stack traces.
+    let levels = levels.filter(|(place, _)| !is_undated || place.column > 0);
     let known = lines.iter().filter(|(.., severity)| severity.is_some()).count();
     let is_likely = |(_, found): &(LevelPlace, Vec<(Level<'_>, Option<u8>)>)| {
         let new = found.iter().filter(|(_, known)| known.is_none()).count();
