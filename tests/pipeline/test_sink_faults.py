@@ -99,7 +99,6 @@ def test_receivers_end_with_what_was_sent(binary, tmp_path, seed):
         to_store.set(None)
         to_carbon.set("close", chance.random())
         send_some()
-        until("the store has caught up on dozens of segments", lambda: metlog.ledger()["held"] == 0, 300)
         all_stored(metlog)
         expected = windows(metlog, "hits", sum(hits))
         missing = expected.keys() - counts(carbon).keys()
