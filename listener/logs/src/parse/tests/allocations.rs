@@ -4,8 +4,18 @@ mod allocator;
 
 use super::*;
 
+/// Threads share the caches of constant regular expressions, and another test may take the one that has grown here.
 #[test]
 fn a_line_needs_no_allocation() {
+    let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = alone.args(["--ignored", "allocations::count_in_a_process_of_its_own"]).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && report.contains(" 1 passed"), "{report}");
+}
+
+#[test]
+#[ignore = "needs a process of its own, which `a_line_needs_no_allocation` starts"]
+fn count_in_a_process_of_its_own() {
     let mut wrong = Vec::new();
     for (header, line) in [
         ("", r#"10.0.0.1 - jo [04/Mar/2025:06:06:07 +0100] "GET /a HTTP/1.1" 200 12 "-" "curl/8" 0.2505"#),
