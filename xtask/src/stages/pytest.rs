@@ -69,15 +69,19 @@ pub fn stage_of(file: &Path) -> &'static str {
     AREAS.iter().find(has_file).map_or("pytest", |area| area.stage)
 }
 
+/// The areas in which pytest may find tests, given these arguments. Without a path, it looks everywhere.
+fn selected_areas(arguments: &[String]) -> impl Iterator<Item = &'static Area> {
+    let paths: Vec<&Path> = arguments.iter().map(Path::new).filter(|path| path.starts_with("tests")).collect();
+    let is_everywhere = paths.is_empty() || paths.contains(&Path::new("tests"));
+    AREAS.iter().filter(move |area| is_everywhere || paths.iter().any(|path| stage_of(path) == area.stage))
+}
+
 /// The tests outside all areas, or any that the arguments select.
 pub fn others(context: &Context) -> TaskResult {
     let mut pytest = pytest_command(context, PYTEST);
     pytest.args(["-m", "not full"]);
     if !context.arguments.names.is_empty() {
-        for name in &context.arguments.names {
-            let mut areas = AREAS.iter().filter(|area| name == "tests" || area.stage == stage_of(Path::new(name)));
-            areas.try_for_each(|area| tools::install(area.needs))?;
-        }
+        selected_areas(&context.arguments.names).try_for_each(|area| tools::install(area.needs))?;
         return run(pytest.args(&context.arguments.names));
     }
     let elsewhere = AREAS.iter().flat_map(|area| area.directories).map(|directory| format!("--ignore={directory}"));
@@ -87,4 +91,23 @@ pub fn others(context: &Context) -> TaskResult {
 /// The tests marked `full`, one at a time.
 pub fn full(context: &Context) -> TaskResult {
     run(pytest_command(context, PYTEST).args(["-m", "full", "tests"]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stages(arguments: &str) -> Vec<&'static str> {
+        let arguments: Vec<String> = arguments.split(' ').map(str::to_owned).collect();
+        selected_areas(&arguments).map(|area| area.stage).collect()
+    }
+
+    #[test]
+    fn arguments_select_the_areas_whose_tools_they_need() {
+        assert_eq!(stages("tests/rules/test_rules.py::test_drop -k syslog"), ["logs"]);
+        assert_eq!(stages("tests/pipeline"), [""; 0]);
+        for everywhere in ["tests", "tests/", "-k syslog"] {
+            assert_eq!(stages(everywhere).len(), AREAS.len(), "{everywhere}");
+        }
+    }
 }
