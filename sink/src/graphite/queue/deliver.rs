@@ -186,8 +186,11 @@ impl Delivery<'_> {
     }
 
     async fn note_break(&self) {
-        let spool = self.queue.spool.clone();
         let round = self.round;
-        let _ = tokio::task::spawn_blocking(move || spool.note_break(round, SystemTime::now())).await;
+        let noting = self.queue.blocking(move |spool| {
+            spool.note_break(round, SystemTime::now());
+            Ok(())
+        });
+        let _ = noting.await;
     }
 }
