@@ -84,3 +84,20 @@ def test_timestamped_values_add_up_across_segments_and_kills(start_metlog):
         expected["stats.gauges.n;lang=c", at] += value
     until("carbon has the totals", lambda: carbon.last().items() >= expected.items())
     carbon.close()
+
+
+def test_without_running_totals_the_points_add_up_to_the_count(start_metlog):
+    carbon = Carbon()
+    settings = f'[sink.graphite]\naddress = "127.0.0.1:{carbon.port}"\nrunning_totals = false\n'
+    metlog = start_metlog(command="listen", extra=settings, roll="100ms")
+    then = int(time.time()) - 120
+    for step, value in enumerate([1, 10, 100], 1):
+        metlog.send(metlog.statsd, [f"n:{value}|c|T{then}"])
+        until("its segment is stored", lambda step=step: metlog.ledger()["stored"] == step)
+
+    def counts():
+        return [float(line.split()[1]) for line in carbon.lines if line.startswith("stats.counters.n.count ")]
+
+    until("carbon has three points", lambda: len(counts()) >= 3)
+    assert sorted(counts()) == [1, 10, 100]
+    carbon.close()

@@ -45,6 +45,7 @@ pub struct Graphite {
     last: Flush,
     flush_interval: Duration,
     confirm_after: Duration,
+    has_running_totals: bool,
     queue: Option<Arc<Queue>>,
 }
 
@@ -58,6 +59,7 @@ impl Graphite {
             last: Flush::default(),
             flush_interval,
             confirm_after: CONFIRM_AFTER,
+            has_running_totals: true,
             queue: None,
         }
     }
@@ -72,6 +74,13 @@ impl Graphite {
     #[must_use]
     pub fn with_confirm_after(self, confirm_after: Duration) -> Graphite {
         Graphite { confirm_after, ..self }
+    }
+
+    /// Sets whether a value with its own timestamp is added to those of earlier segments, which is the default. Turn it
+    /// off for a receiver that adds up points itself, such as carbon-aggregator.
+    #[must_use]
+    pub fn with_running_totals(self, has_running_totals: bool) -> Graphite {
+        Graphite { has_running_totals, ..self }
     }
 
     /// Queues or writes points that stand for this many values, and returns their size in bytes.
@@ -104,7 +113,7 @@ impl Graphite {
         if count > 0 {
             let interval = (self.flush_interval.as_micros() as i64).max(SECOND);
             let shares = shares(&values, interval, &self.config);
-            let points = match &self.queue {
+            let points = match self.queue.as_ref().filter(|_| self.has_running_totals) {
                 Some(queue) => queue.add_up(batch.segment, shares, interval).await?,
                 None => Totals::default().add(batch.segment, shares, interval).points,
             };

@@ -15,6 +15,7 @@ const PROTOCOLS: &[(&str, Protocol)] = &[("plaintext", Protocol::Plaintext), ("p
 pub struct Settings {
     pub config: Config,
     confirm_after: Duration,
+    has_running_totals: bool,
 }
 
 impl Settings {
@@ -35,8 +36,9 @@ impl OptionalSink for Settings {
         config.legacy_namespace = section.read("legacy_namespace", values::boolean).unwrap_or(false);
         let bounds = Duration::from_millis(100)..=Duration::from_secs(600);
         let confirm_after = section.read("confirm_after", values::duration(bounds)).unwrap_or(CONFIRM_AFTER);
+        let has_running_totals = section.read("running_totals", values::boolean).unwrap_or(true);
         section.finish();
-        Settings { config, confirm_after }
+        Settings { config, confirm_after, has_running_totals }
     }
 
     fn is_enabled(&self) -> bool {
@@ -52,7 +54,9 @@ impl OptionalSink for Settings {
     }
 
     fn open(&self, listener: &metlog_listener::config::Config) -> Opened {
-        let sink = Graphite::new(self.config.clone()).with_confirm_after(self.confirm_after);
+        let sink = Graphite::new(self.config.clone())
+            .with_confirm_after(self.confirm_after)
+            .with_running_totals(self.has_running_totals);
         Ok(Box::new(sink.with_flush_interval(listener.statsd_windows.flush_interval)))
     }
 }
