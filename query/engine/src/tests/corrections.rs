@@ -5,7 +5,7 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 use std::panic::AssertUnwindSafe;
 
 /// The tables that the cases use, besides `messages`.
-const TABLES: [&str; 6] = [
+const TABLES: [&str; 7] = [
     "t (id, z) as (values (1, 10), (2, 20), (null, 30), (4, 40))",
     "u (id, z) as (values (1, 5), (null, 50))",
     "ages (d) as (select timestamp '2026-03-01' - t::timestamp from \
@@ -13,6 +13,7 @@ const TABLES: [&str; 6] = [
     r"words (s) as (values ('ping'), ('shipping'), ('a\b'), (null))",
     r#"docs (d) as (values ('{"user": "ann", "n": {"a": 5}}'), ('{"user": "bo"}'), ('{}'))"#,
     "floats (k, x) as (values (1, 9.0), (1, 'nan'::double), (1, 2.0), (2, 5.0), (3, '-inf'::double))",
+    "times (k, ms) as (values (1, '9'), (1, '10.50'), (2, '-1'), (2, '-2'), (3, null))",
 ];
 
 /// A line of a file: `[set …; ]query => [rows][ or ][error: part]`.

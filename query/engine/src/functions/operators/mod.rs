@@ -1,6 +1,7 @@
 //! Operators whose meaning depends on their operands: `fields ->> 'key'`, `now() - '1 hour'`, and the mark of a
 //! [`named_cast`].
 pub(crate) mod named_cast;
+pub(crate) mod number_order;
 
 use arrow::compute::kernels::cast_utils::parse_interval_month_day_nano;
 use arrow::datatypes::DataType;

@@ -28,6 +28,7 @@ pub(crate) use sums::WIDE;
 
 use crate::error::{Error, ErrorKind};
 use crate::functions::hive;
+use comparisons::extremes;
 use datafusion::common::DFSchema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -35,9 +36,10 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
+use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, Window, cast, ident};
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
+use std::sync::Arc;
 
 /// The corrections that change the type of an operand, and so must be made while SQL is planned.
 #[derive(Debug)]
@@ -45,15 +47,13 @@ pub(crate) struct OperandTypes;
 
 impl ExprPlanner for OperandTypes {
     fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
-        use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq, Plus};
-        let correct = match raw.op {
-            // Finding the type of a long sum for each of its terms would be slow.
-            Plus | Minus if raw.right.get_type(schema).is_ok_and(|kind| kind.is_temporal()) => times::keep_hours,
-            Eq | NotEq | Lt | LtEq | Gt | GtEq => comparisons::extreme_as_number,
-            _ => return Ok(PlannerResult::Original(raw)),
-        };
-        correct(&mut raw.left, &raw.right, schema);
-        correct(&mut raw.right, &raw.left, schema);
+        // Finding the type of a long sum for each of its terms would be slow, so the right operand decides.
+        if matches!(raw.op, BinaryOperator::Plus | BinaryOperator::Minus)
+            && raw.right.get_type(schema).is_ok_and(|kind| kind.is_temporal())
+        {
+            times::keep_hours(&mut raw.left, &raw.right, schema);
+            times::keep_hours(&mut raw.right, &raw.left, schema);
+        }
         Ok(PlannerResult::Original(raw))
     }
 }
@@ -77,7 +77,10 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transform
 ///
 /// # Errors
 /// If [`before_coercion`] refuses one of its expressions.
-pub(crate) fn as_written(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn as_written(mut plan: LogicalPlan) -> Result<LogicalPlan> {
+    if any_node(&plan, extremes::has_any) {
+        plan = plan.transform_up_with_subqueries(extremes::correct)?.data;
+    }
     let corrected = plan.transform_up_with_subqueries(|node| {
         let node = map_expressions(node, before_coercion)?;
         match node.data {
@@ -201,18 +204,64 @@ pub(super) fn any_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) 
 /// Rewrites the expressions that a node computes from its inputs. Its columns keep their names.
 pub(super) fn map_expressions(
     node: LogicalPlan,
-    rewrite: impl Fn(Expr, &DFSchema) -> Result<Transformed<Expr>>,
+    mut rewrite: impl FnMut(Expr, &DFSchema) -> Result<Transformed<Expr>>,
 ) -> Result<Transformed<LogicalPlan>> {
     if matches!(node, LogicalPlan::TableScan(_)) {
         return Ok(Transformed::no(node));
     }
     let schema = merge_schema(&node.inputs());
     let names = NamePreserver::new(&node);
-    let named = |expr: Expr| {
+    let mut named = |expr: Expr| {
         let name = names.save(&expr);
         Ok(rewrite(expr, &schema)?.update_data(|expr| name.restore(expr)))
     };
     node.map_expressions(
-        |expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(named) } else { named(expr) },
+        |expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(&mut named) } else { named(expr) },
     )
+}
+
+/// The calls of an aggregate or window, which give its last columns.
+fn functions(node: &LogicalPlan) -> &[Expr] {
+    match node {
+        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
+        LogicalPlan::Window(window) => &window.window_expr,
+        _ => &[],
+    }
+}
+
+/// Replaces some [`functions`] of a node, and marks their names with `label`. `replace` also gets the place of each
+/// one's column. A projection applies `finish` to the new results, and gives them the old names and types.
+fn replace_functions(
+    node: LogicalPlan,
+    label: &str,
+    replace: impl Fn(usize, &Expr, &DFSchema) -> Option<Expr>,
+    finish: fn(Expr) -> Expr,
+) -> Result<Transformed<LogicalPlan>> {
+    let (LogicalPlan::Aggregate(Aggregate { input, schema, .. }) | LogicalPlan::Window(Window { input, schema, .. })) =
+        &node
+    else {
+        return Ok(Transformed::no(node));
+    };
+    let mut calls = functions(&node).to_vec();
+    let mut columns: Vec<Expr> = schema.iter().map(Expr::from).collect();
+    let mut is_changed = false;
+    for (at, call) in (columns.len() - calls.len()..).zip(&mut calls) {
+        let Some(replacement) = replace(at, call, input.schema()) else { continue };
+        let (table, field) = schema.qualified_field(at);
+        let name = format!("{label} {}", field.name());
+        let mut result = finish(ident(&name));
+        if replacement.get_type(input.schema())? != *field.data_type() {
+            result = cast(result, field.data_type().clone());
+        }
+        columns[at] = result.alias_qualified(table.cloned(), field.name());
+        *call = replacement.alias(name);
+        is_changed = true;
+    }
+    let input = Arc::clone(input);
+    let replaced = match node {
+        _ if !is_changed => return Ok(Transformed::no(node)),
+        LogicalPlan::Aggregate(it) => LogicalPlan::Aggregate(Aggregate::try_new(input, it.group_expr, calls)?),
+        _ => LogicalPlan::Window(Window::try_new(calls, input)?),
+    };
+    Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(replaced))?)))
 }

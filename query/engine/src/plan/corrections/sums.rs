@@ -1,40 +1,18 @@
 //! Sums of 64-bit integers, which DataFusion lets wrap around. They are added up as decimals, and cast back.
+use super::replace_functions;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, Window, cast, ident};
-use std::sync::Arc;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast};
+use std::convert::identity;
 
 /// Holds every 64-bit integer.
 pub(crate) const WIDE: DataType = DataType::Decimal128(20, 0);
 
 /// Widens the sums of an aggregate or window. Its columns stay as they are.
 pub(super) fn widen(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    let (input, functions) = match &node {
-        LogicalPlan::Aggregate(aggregate) => (Arc::clone(&aggregate.input), &aggregate.aggr_expr),
-        LogicalPlan::Window(window) => (Arc::clone(&window.input), &window.window_expr),
-        _ => return Ok(Transformed::no(node)),
-    };
-    let mut functions = functions.clone();
-    let mut columns = node.schema().iter().map(Expr::from).collect::<Vec<_>>();
-    let first = columns.len() - functions.len();
-    let mut is_changed = false;
-    for (at, function) in functions.iter_mut().enumerate() {
-        let Some(wide) = widened(function.clone().unalias(), input.schema()) else { continue };
-        let (table, field) = node.schema().qualified_field(first + at);
-        let name = format!("wide {}", field.name());
-        columns[first + at] =
-            cast(ident(&name), field.data_type().clone()).alias_qualified(table.cloned(), field.name());
-        *function = wide.alias(name);
-        is_changed = true;
-    }
-    let wide = match node {
-        _ if !is_changed => return Ok(Transformed::no(node)),
-        LogicalPlan::Aggregate(it) => LogicalPlan::Aggregate(Aggregate::try_new(input, it.group_expr, functions)?),
-        _ => LogicalPlan::Window(Window::try_new(functions, input)?),
-    };
-    Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(wide))?)))
+    replace_functions(node, "wide", |_, function, schema| widened(function.clone().unalias(), schema), identity)
 }
 
 fn widened(mut function: Expr, schema: &DFSchema) -> Option<Expr> {

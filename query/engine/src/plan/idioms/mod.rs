@@ -2,7 +2,6 @@
 //!
 //! A clause that has no translation is left as it is, for `corrections::syntax` to refuse.
 mod calls;
-mod having;
 pub(crate) mod lateral;
 pub(crate) mod replace;
 
@@ -51,7 +50,6 @@ impl VisitorMut for Idioms {
         lateral::translate(select);
         translate_totals(&mut select.group_by);
         extend_windows(select);
-        having::translate(select);
         stop_on_error(select.projection.iter_mut().try_for_each(replace::translate))?;
         stop_on_error(resolve_positions(select))
     }

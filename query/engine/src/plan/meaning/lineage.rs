@@ -4,6 +4,7 @@
 use super::measure::Measure;
 use super::mistakes;
 use crate::functions::operators::named_cast;
+use crate::functions::operators::number_order::{ADD_PREFIX, REMOVE_PREFIX};
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
@@ -19,6 +20,8 @@ use std::collections::BTreeSet;
 const ADDING: [&str; 5] = ["count", "sum", "approx_distinct", "hashed_distinct", "regr_count"];
 /// The others whose result gets larger with each row.
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
+/// The functions whose result is still the text of a field.
+const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", ADD_PREFIX, REMOVE_PREFIX];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Default)]
@@ -175,9 +178,7 @@ impl Lineage {
                 self.in_text_order.extend(origin.text_of.clone());
                 origin.text_of
             }
-            Expr::ScalarFunction(call) if matches!(call.name(), "coalesce" | "nvl" | "nullif" | "btrim") => {
-                origin.text_of
-            }
+            Expr::ScalarFunction(call) if KEEPING_TEXT.contains(&call.name()) => origin.text_of,
             Expr::ScalarFunction(call) => taken_text(call, input.schema),
             _ => None,
         };
@@ -185,9 +186,10 @@ impl Lineage {
     }
 
     fn of_aggregate_call(&mut self, name: &str, arguments: &[Expr], input: &Input) -> Origin {
+        let orders_numbers = matches!(arguments, [Expr::ScalarFunction(call)] if call.name() == ADD_PREFIX);
         let arguments = self.of_each(arguments, input);
         let ordered = match name {
-            "min" | "max" => arguments.first(),
+            "min" | "max" if !orders_numbers => arguments.first(),
             "arg_min" | "arg_max" => arguments.get(1),
             _ => None,
         };
@@ -196,7 +198,8 @@ impl Lineage {
         let adds_up = ADDING.contains(&name);
         let counts_rows = adds_up || COLLECTING.contains(&name);
         let is_total = of_arguments.is_total && !counts_rows;
-        let is_one_of_them = matches!(name, "any_value" | "arg_max" | "arg_min" | "first_value" | "last_value");
+        let is_one_of_them =
+            orders_numbers || matches!(name, "any_value" | "arg_max" | "arg_min" | "first_value" | "last_value");
         Origin {
             measure: Measure { grows: counts_rows || of_arguments.grows, adds_up, is_total },
             text_of: arguments.first().filter(|_| is_one_of_them).and_then(|value| value.text_of.clone()),

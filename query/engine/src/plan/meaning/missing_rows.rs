@@ -4,6 +4,7 @@
 //! bounded by the limits on the depth of plans and expressions.
 use super::bound::Bound;
 use crate::functions::operators::named_cast;
+use crate::functions::operators::number_order::{ADD_PREFIX, REMOVE_PREFIX};
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ScalarValue};
@@ -13,7 +14,8 @@ use datafusion::logical_expr::{
 };
 
 /// The functions whose result never falls when an argument rises.
-const RISING: [&str; 8] = ["round", "floor", "ceil", "trunc", "sqrt", "greatest", "least", named_cast::OPERATOR];
+const RISING: [&str; 10] =
+    ["round", "floor", "ceil", "trunc", "sqrt", "greatest", "least", named_cast::OPERATOR, ADD_PREFIX, REMOVE_PREFIX];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Copy)]

@@ -60,6 +60,7 @@ async fn the_last_column_says_what_missing_rows_could_do_to_it() {
     for (sql, expected) in [
         ("select pid from messages where severity < 3 limit 9".to_owned(), Bound::Exact),
         (by_logger("count(*) filter (where severity <= 3)", "having count(*) > 5"), Bound::Lower),
+        (by_logger("count(*)", "having max(fields['ms']) > 5"), Bound::Lower),
         (by_logger("count(distinct pid)", "order by 2 desc limit 5"), Bound::Lower),
         (by_logger("round(coalesce(sum(pid), 0)::double * 8 / 60.0, 1)", ""), Bound::Lower),
         (by_logger("count(*) / 60 + sum(case when severity = 3 then 1 else 0 end)", ""), Bound::Lower),
@@ -106,6 +107,8 @@ async fn text_order_of_a_field_is_noted() {
         ("select 1 from spans where exists (select 1 from messages where fields['a'] > '5')", &["fields['a']"]),
         ("select 1 from messages where fields['a'] > 5 and fields['b'] > '2026-03' and fields['c'] = '5'", &[]),
         ("select pid from messages group by 1 having max(fields['a']) > 5", &[]),
+        ("select * from (select max(fields['a']) as top from messages) where top > 5", &[]),
+        ("select max(fields['a']) as top from messages group by pid having top > 5 order by top", &["fields['a']"]),
         ("select max(payload ->> 'ms') from messages", &["json_get(payload, 'ms')"]),
         ("select fields['a'], count(*) from messages group by 1 order by 1", &["fields['a']"]),
         ("select fields['a'], count(*) from messages group by 1 order by 2, 1", &[]),

@@ -1,8 +1,9 @@
 //! Comparisons of a text with integers, in which DataFusion would cast the text to an integer and fail.
 //!
 //! In `fields['took'] > 1` the text may have a fraction, and in `severity = 'error'` it is a name.
+pub(super) mod extremes;
+
 use crate::error::{Error, ErrorKind};
-use crate::functions::operators::named_cast;
 use crate::functions::simple;
 use arrow::array::{AsArray, StringArray};
 use arrow::datatypes::DataType;
@@ -65,23 +66,6 @@ pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
         has_changed |= read_as_number(value, kind.clone(), schema);
     }
     Ok(has_changed)
-}
-
-/// Makes `max(fields['took']) > 1000` take the maximum of numbers, and not of texts.
-pub(super) fn extreme_as_number(extreme: &mut Expr, other: &Expr, schema: &DFSchema) {
-    let arguments = match extreme {
-        Expr::AggregateFunction(call) if matches!(call.func.name(), "min" | "max") => &mut call.params.args,
-        Expr::WindowFunction(call) if matches!(call.fun.name(), "min" | "max") => &mut call.params.args,
-        _ => return,
-    };
-    let kind = if is_integer(other, schema) && !fits_double(other, schema) { EXACT } else { DataType::Float64 };
-    if let [value] = &mut arguments[..]
-        && other.get_type(schema).is_ok_and(|kind| kind.is_numeric())
-        && read_as_number(value, kind, schema)
-    {
-        // The query may also have the maximum of the texts.
-        *value = named_cast::of(std::mem::take(value));
-    }
 }
 
 /// The values that the outermost operation of an expression compares with each other.
