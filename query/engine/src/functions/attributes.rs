@@ -1,174 +1,86 @@
 //! `attribute_values(events, 'exception.type')`: the values for a key in a span's events, links or map of attributes,
 //! as a list of strings. Otherwise SQL can reach maps inside lists only by unnesting them, and a repeated key only by
 //! the name that it is stored under (`key#2`). `event_names` and `exception_text` reach into the same columns.
-use super::documents;
-use arrow::array::{Array, AsArray, ListArray, ListBuilder, MapArray, StringArray, StringBuilder, new_empty_array};
-use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::{ScalarValue, exec_datafusion_err, plan_datafusion_err};
-use datafusion::error::Result;
-use datafusion::logical_expr::{
-    ColumnarValue, Documentation, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+use super::simple;
+use arrow::array::{
+    Array, ArrayRef, AsArray, ListArray, ListBuilder, MapArray, StringArray, StringBuilder, new_empty_array,
+    new_null_array,
 };
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::{ScalarValue, exec_datafusion_err, plan_datafusion_err, plan_err};
+use datafusion::error::Result;
+use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use metlog_catalog::search::fields::exception_texts;
+use metlog_model::table::list_type;
 use std::sync::Arc;
-
-const NAME: &str = "attribute_values";
 
 /// The field that holds an event's or link's attributes.
 const ATTRIBUTES: &str = "attributes";
 
 pub(crate) fn values() -> ScalarUDF {
-    ScalarUDF::new_from_impl(AttributeValues { signature: Signature::any(2, Volatility::Immutable) })
+    simple::with_check("attribute_values", 2, list_type(), check_values, |arguments| {
+        let rows = &arguments[0];
+        let key = if rows.is_empty() { ScalarValue::Null } else { ScalarValue::try_from_array(&arguments[1], 0)? };
+        let Some(key) = key.try_as_str().flatten() else { return Ok(new_null_array(&list_type(), rows.len())) };
+        Ok(Arc::new(found(rows.as_ref(), key)?))
+    })
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct AttributeValues {
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for AttributeValues {
-    fn name(&self) -> &str {
-        NAME
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        documents::of(NAME)
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(texts())
-    }
-
-    fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
-        let [of, _] = arguments.arg_fields else { return Err(misused()) };
-        let has_attributes = match of.data_type() {
-            DataType::Map(..) => true,
-            DataType::List(item) => match item.data_type() {
-                DataType::Struct(parts) => {
-                    parts.iter().any(|part| part.name() == ATTRIBUTES && matches!(part.data_type(), DataType::Map(..)))
-                }
-                _ => false,
-            },
-            _ => false,
-        };
-        match (has_attributes, arguments.scalar_arguments) {
-            (true, [_, Some(key)]) if key.data_type().is_string() => Ok(Arc::new(Field::new(NAME, texts(), true))),
-            _ => Err(misused()),
-        }
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [of, ColumnarValue::Scalar(key)] = call.args.as_slice() else { return Err(misused()) };
-        let rows = of.to_array(call.number_rows)?;
-        let ScalarValue::Utf8(Some(key)) = key.cast_to(&DataType::Utf8)? else {
-            return Ok(ColumnarValue::Scalar(ScalarValue::try_from(&texts())?));
-        };
-        Ok(ColumnarValue::Array(Arc::new(found(rows.as_ref(), &key)?)))
+fn check_values(call: &ReturnFieldArgs) -> Result<()> {
+    let has_attributes = |kind: &DataType| matches!(part(kind, ATTRIBUTES).unwrap_or(kind), DataType::Map(..));
+    match (call.arg_fields, call.scalar_arguments) {
+        ([rows, _], [_, Some(key)]) if has_attributes(rows.data_type()) && key.data_type().is_string() => Ok(()),
+        _ => plan_err!("attribute_values(events, 'key') or (links, 'key'): the key must be a string constant"),
     }
 }
 
-fn texts() -> DataType {
-    metlog_model::table::list_type()
-}
-
-fn misused() -> datafusion::error::DataFusionError {
-    plan_datafusion_err!("attribute_values(events, 'key') or (links, 'key'): the key must be a string constant")
+/// The type of a field of the structs in a list.
+fn part<'t>(list: &'t DataType, name: &str) -> Option<&'t DataType> {
+    let DataType::List(item) = list else { return None };
+    let DataType::Struct(parts) = item.data_type() else { return None };
+    Some(parts.find(name)?.1.data_type())
 }
 
 /// `event_names(events)`: the event names, as a list of strings.
 pub(super) fn names() -> ScalarUDF {
-    ScalarUDF::new_from_impl(EventNames { signature: Signature::any(1, Volatility::Immutable) })
+    simple::with_check("event_names", 1, list_type(), |call| event_names(&without_rows(call)).map(drop), event_names)
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct EventNames {
-    signature: Signature,
-}
-
-fn no_events() -> datafusion::error::DataFusionError {
-    plan_datafusion_err!("event_names(events): a list of events is required")
-}
-
-impl ScalarUDFImpl for EventNames {
-    fn name(&self) -> &str {
-        "event_names"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        documents::of(self.name())
-    }
-
-    fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
-        match arguments {
-            [DataType::List(item)] => match item.data_type() {
-                DataType::Struct(parts)
-                    if parts.iter().any(|part| part.name() == "name" && *part.data_type() == DataType::Utf8) =>
-                {
-                    Ok(texts())
-                }
-                _ => Err(no_events()),
-            },
-            _ => Err(no_events()),
-        }
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [of] = call.args.as_slice() else { return Err(no_events()) };
-        let list = of.to_array(call.number_rows)?;
-        let list = list.as_list_opt::<i32>().ok_or_else(no_events)?;
-        let items = list.values().as_struct_opt().ok_or_else(no_events)?;
-        let names = Arc::clone(items.column_by_name("name").ok_or_else(no_events)?);
+fn event_names(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let names_in = |events: &ArrayRef| {
+        let list = events.as_list_opt::<i32>()?;
+        let names = Arc::clone(list.values().as_struct_opt()?.column_by_name("name")?);
         let element = Arc::new(Field::new("element", DataType::Utf8, true));
-        let names = ListArray::try_new(element, list.offsets().clone(), names, list.nulls().cloned())?;
-        Ok(ColumnarValue::Array(Arc::new(names)))
-    }
+        ListArray::try_new(element, list.offsets().clone(), names, list.nulls().cloned()).ok()
+    };
+    let names = arguments.first().and_then(names_in);
+    Ok(Arc::new(names.ok_or_else(|| plan_datafusion_err!("event_names(events): a list of events is required"))?))
 }
 
 /// `exception_text(fields)` or `(events)`: the values of the fields that describe an exception, as one text.
 pub(super) fn exception_text() -> ScalarUDF {
-    ScalarUDF::new_from_impl(ExceptionText { signature: Signature::any(1, Volatility::Immutable) })
+    simple::with_check(
+        "exception_text",
+        1,
+        DataType::Utf8,
+        |call| exceptions(&without_rows(call)).map(drop),
+        exceptions,
+    )
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct ExceptionText {
-    signature: Signature,
+fn exceptions(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    if let [rows] = arguments
+        && matches!(rows.data_type(), DataType::Map(..) | DataType::List(_))
+        && let Some(texts) = exception_texts(rows)
+    {
+        return Ok(Arc::new(texts));
+    }
+    plan_err!("exception_text(fields) or (events): a map of strings or a list of events is required")
 }
 
-fn no_fields() -> datafusion::error::DataFusionError {
-    plan_datafusion_err!("exception_text(fields) or (events): a map of strings or a list of events is required")
-}
-
-impl ScalarUDFImpl for ExceptionText {
-    fn name(&self) -> &str {
-        "exception_text"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        documents::of(self.name())
-    }
-
-    fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
-        let [of @ (DataType::Map(..) | DataType::List(_))] = arguments else { return Err(no_fields()) };
-        exception_texts(&new_empty_array(of)).map(|_| DataType::Utf8).ok_or_else(no_fields)
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [of] = call.args.as_slice() else { return Err(no_fields()) };
-        let texts = exception_texts(&of.to_array(call.number_rows)?).ok_or_else(no_fields)?;
-        Ok(ColumnarValue::Array(Arc::new(texts)))
-    }
+/// Empty arguments, on which a function can try their types.
+fn without_rows(call: &ReturnFieldArgs) -> Vec<ArrayRef> {
+    call.arg_fields.iter().map(|field| new_empty_array(field.data_type())).collect()
 }
 
 /// The key's values for each row, in item order.

@@ -1,19 +1,24 @@
 //! Scalar functions with fixed types and no state. Unlike those of DataFusion's `create_udf`, they have documentation.
 use super::documents;
 use arrow::array::ArrayRef;
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, Documentation, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
+    ColumnarValue, Documentation, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    TypeSignature, Volatility,
 };
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 /// Takes one array for each argument, with a value for each row.
 type Evaluate = fn(&[ArrayRef]) -> Result<ArrayRef>;
 
+/// Refuses the wrong arguments while a query is planned.
+type Check = fn(&ReturnFieldArgs) -> Result<()>;
+
 pub(crate) fn function(name: &'static str, takes: Vec<DataType>, returns: DataType, evaluate: Evaluate) -> ScalarUDF {
     let signature = Signature::exact(takes, Volatility::Immutable);
-    ScalarUDF::new_from_impl(Simple { name, signature, returns, evaluate })
+    ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate })
 }
 
 /// A function that can be called in any of these forms.
@@ -24,7 +29,19 @@ pub(super) fn with_forms(
     evaluate: Evaluate,
 ) -> ScalarUDF {
     let signature = Signature::one_of(forms, Volatility::Immutable);
-    ScalarUDF::new_from_impl(Simple { name, signature, returns, evaluate })
+    ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate })
+}
+
+/// A function of this many arguments, whose types no signature can describe.
+pub(super) fn with_check(
+    name: &'static str,
+    takes: usize,
+    returns: DataType,
+    check: Check,
+    evaluate: Evaluate,
+) -> ScalarUDF {
+    let signature = Signature::any(takes, Volatility::Immutable);
+    ScalarUDF::new_from_impl(Simple { name, signature, returns, check, evaluate })
 }
 
 #[derive(Debug)]
@@ -32,6 +49,7 @@ struct Simple {
     name: &'static str,
     signature: Signature,
     returns: DataType,
+    check: Check,
     evaluate: Evaluate,
 }
 
@@ -65,6 +83,11 @@ impl ScalarUDFImpl for Simple {
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
         Ok(self.returns.clone())
+    }
+
+    fn return_field_from_args(&self, call: ReturnFieldArgs) -> Result<FieldRef> {
+        (self.check)(&call)?;
+        Ok(Arc::new(Field::new(self.name, self.returns.clone(), true)))
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {

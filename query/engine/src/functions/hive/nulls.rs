@@ -15,10 +15,9 @@ use datafusion::logical_expr::{
 use std::sync::Arc;
 
 pub(crate) fn keeping_types(inner: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
-    Arc::new(ScalarUDF::new_from_impl(KeepingTypes {
-        inner,
-        signature: Signature::user_defined(Volatility::Immutable),
-    }))
+    let alias = (inner.name() == "nvl").then_some("ifnull");
+    let signature = Signature::user_defined(Volatility::Immutable);
+    Arc::new(ScalarUDF::new_from_impl(KeepingTypes { inner, signature }).with_aliases(alias))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -30,10 +29,6 @@ struct KeepingTypes {
 impl ScalarUDFImpl for KeepingTypes {
     fn name(&self) -> &str {
         self.inner.name()
-    }
-
-    fn aliases(&self) -> &[String] {
-        self.inner.aliases()
     }
 
     fn signature(&self) -> &Signature {
