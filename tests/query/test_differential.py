@@ -21,6 +21,7 @@ from metlog_process import all_stored, free_port
 from random_chains import Chains
 
 SEED = int(os.environ.get("METLOG_SQL_SEED", "1"))
+TIMES = (datetime.date, datetime.time)
 COLUMNS = {
     "timestamp": "timestamptz",
     "type": "text",
@@ -69,7 +70,7 @@ def load(binary, start_metlog, tmp_path):
 
 
 def comparable(value):
-    if isinstance(value, datetime.date | datetime.time):
+    if isinstance(value, TIMES):
         return value.isoformat()
     # The engines add up in different orders.
     return round(value, 8) if isinstance(value, float) else value
@@ -77,11 +78,15 @@ def comparable(value):
 
 def difference(metlog, reference, sql, for_duckdb=random_sql.for_duckdb):
     """None if both give the same rows."""
-    expected = [tuple(map(comparable, row)) for row in reference.execute(for_duckdb(sql)).fetchall()]
+    expected = reference.execute(for_duckdb(sql)).fetchall()
     try:
-        found = [tuple(map(comparable, row.values())) for row in metlog.sql(sql, timeout=300)]
+        found = [tuple(row.values()) for row in metlog.sql(sql, timeout=300)]
     except AssertionError as error:
         return str(error)
+    if found == expected:
+        return None
+    expected = [tuple(map(comparable, row)) for row in expected]
+    found = [tuple(map(comparable, row)) for row in found]
     missing = collections.Counter(expected) - collections.Counter(found)
     extra = collections.Counter(found) - collections.Counter(expected)
     if missing or extra:

@@ -5,7 +5,7 @@
 //! - It has run out of memory. The second plan is slower, but [can spill](spilling).
 //! - A join without an equality cannot hold the side that seemed smaller.
 use super::result::{Bounds, CurrentPlan, ResultRows};
-use super::{Engine, RESTARTS_MAX, Statement};
+use super::{Engine, RESTARTS_MAX, Statement, task_context};
 use crate::error::message::root_of;
 use crate::error::{Error, too_late};
 use crate::memory::batches::BatchSize;
@@ -203,7 +203,7 @@ impl Run {
             let disk = DiskManagerBuilder::default().with_temp_file_factory(Arc::new(space));
             runtime.disk_manager = Arc::new(disk.build()?);
         }
-        Ok(Arc::new(TaskContext::from(state).with_runtime(Arc::new(runtime))))
+        Ok(task_context(state, runtime))
     }
 
     /// The next batch.

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Such an expression sees the same rows whether they are hot, stored or merged, unless a limit ends the
 //! query early.
-use super::corrections::{self, any_node, map_expressions};
+use super::corrections::{self, any_expression, any_node, map_expressions};
 use crate::functions::short_circuit;
 use crate::functions::short_circuit::fallible::{can_fail, node_can_fail};
 use crate::functions::short_circuit::sealed::Seal;
@@ -20,6 +20,7 @@ use datafusion::physical_expr::conjunction_opt;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -55,8 +56,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<Logic
     }
     let props = props(state.execution_props().config_options.clone().unwrap_or_default());
     let sealed = plan.transform_up_with_subqueries(|mut node| {
-        let schema = merge_schema(&node.inputs());
-        if matches!(node, LogicalPlan::Filter(_)) || !node.expressions().iter().any(|it| has_guard(it, &schema)) {
+        if matches!(node, LogicalPlan::Filter(_)) || !node_has_guard(&node) {
             return Ok(Transformed::no(node));
         }
         if let LogicalPlan::Join(join) = &mut node {
@@ -90,14 +90,23 @@ fn has_fallible(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| {
         let schema = merge_schema(&node.inputs());
         !matches!(node.inputs()[..], [LogicalPlan::Aggregate(_)])
-            && node.expressions().iter().any(|it| can_fail(it, &schema))
+            && any_expression(node, |part| node_can_fail(part, &schema))
     })
 }
 
 /// True if it has an `AND` or `OR` with an operand that can fail.
 fn has_guard(expr: &Expr, schema: &DFSchema) -> bool {
-    let is_logic = |expr: &Expr| matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }));
     expr.exists(|part| Ok(is_logic(part) && can_fail(part, schema))).unwrap_or(true)
+}
+
+fn node_has_guard(node: &LogicalPlan) -> bool {
+    // Most nodes have no `AND` or `OR`, and need no schema.
+    let schema = LazyCell::new(|| merge_schema(&node.inputs()));
+    any_expression(node, |part| is_logic(part) && can_fail(part, &schema))
+}
+
+fn is_logic(expr: &Expr) -> bool {
+    matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }))
 }
 
 /// DataFusion's pushdown of filters, except that a condition that can fail overtakes nothing that may guard it.
@@ -208,14 +217,12 @@ impl OptimizerRule for ShareUnguarded {
 }
 
 fn repeats_guarded(node: &LogicalPlan) -> bool {
-    let schema = merge_schema(&node.inputs());
-    let expressions = node.expressions();
-    if !matches!(node, LogicalPlan::Filter(_)) && !expressions.iter().any(|expr| has_guard(expr, &schema)) {
+    if !matches!(node, LogicalPlan::Filter(_)) && !node_has_guard(node) {
         return false;
     }
+    let schema = merge_schema(&node.inputs());
     let mut seen = HashSet::new();
-    let mut is_repeat = |part: &Expr| Ok(node_can_fail(part, &schema) && !seen.insert(part.clone()));
-    expressions.iter().any(|expr| expr.exists(&mut is_repeat).unwrap_or(true))
+    any_expression(node, |part| node_can_fail(part, &schema) && !seen.insert(part.clone()))
 }
 
 /// Splits the filters that no scan has taken, so that their guards are applied first.

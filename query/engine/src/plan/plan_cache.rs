@@ -4,7 +4,7 @@
 //! optimised, and put back afterwards. The optimiser never sees their values, so its result is right for any of them.
 //!
 //! **Invariant.** A cached plan holds no rows and no snapshot: its tables are those of the query that uses it.
-use crate::plan::corrections::any_node;
+use crate::plan::corrections::{any_expression, any_node};
 use crate::scan::time_range::is_bound;
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use chrono::DateTime;
@@ -109,13 +109,6 @@ fn is_uncacheable(node: &LogicalPlan) -> bool {
 fn has_named_placeholder(node: &LogicalPlan) -> bool {
     let has_only_conditions = matches!(node, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) | LogicalPlan::Join(_));
     !has_only_conditions && any_expression(node, |expr| matches!(expr, Expr::Placeholder(_)))
-}
-
-fn any_expression(node: &LogicalPlan, is_wanted: impl Fn(&Expr) -> bool) -> bool {
-    let search = |expr: &Expr| {
-        Ok(if expr.exists(|part| Ok(is_wanted(part)))? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-    };
-    !matches!(node.apply_expressions(search), Ok(TreeNodeRecursion::Continue))
 }
 
 fn estimate_bytes(plan: &LogicalPlan) -> Result<usize> {

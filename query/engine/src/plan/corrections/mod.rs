@@ -201,6 +201,14 @@ pub(super) fn any_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) 
     plan.apply_with_subqueries(visit).is_ok_and(|outcome| outcome == TreeNodeRecursion::Stop)
 }
 
+/// True if any part of a node's own expressions passes a test.
+pub(super) fn any_expression(node: &LogicalPlan, mut is_wanted: impl FnMut(&Expr) -> bool) -> bool {
+    let search = |expr: &Expr| {
+        Ok(if expr.exists(|part| Ok(is_wanted(part)))? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    };
+    !matches!(node.apply_expressions(search), Ok(TreeNodeRecursion::Continue))
+}
+
 /// Rewrites the expressions that a node computes from its inputs. Its columns keep their names.
 pub(super) fn map_expressions(
     node: LogicalPlan,
@@ -213,7 +221,9 @@ pub(super) fn map_expressions(
     let names = NamePreserver::new(&node);
     let mut named = |expr: Expr| {
         let name = names.save(&expr);
-        Ok(rewrite(expr, &schema)?.update_data(|expr| name.restore(expr)))
+        let rewritten = rewrite(expr, &schema)?;
+        // A name is the whole expression in print, which is slow to make.
+        Ok(if rewritten.transformed { rewritten.update_data(|expr| name.restore(expr)) } else { rewritten })
     };
     node.map_expressions(
         |expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(&mut named) } else { named(expr) },
