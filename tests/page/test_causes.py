@@ -11,7 +11,7 @@ import urllib.parse
 import pytest
 import requests
 from http_stub import Stub
-from metlog_process import free_port, until
+from metlog_process import all_stored, free_port, until
 from remote_write import series, write
 from shifted_clock import LAST_MINUTE
 from web_pages import card, links, row, send_otlp, text
@@ -162,6 +162,30 @@ def test_operations_are_told_apart_beside_names_that_are_too_long_to_return(star
         traffic.span("site", "GET /it's", 900 if is_bad else 9)
         traffic.span("site", f"GET /{n:0600}", 9)
     assert traffic.sentences(start()) == ["site is slow on GET /it's."]
+
+
+def test_late_and_erased_spans_change_the_next_judgement(start, binary):
+    # The failures begin in the hour before the last, whose figures are kept from one judgement to the next.
+    end = PAST // 3600 * 3600 + 120
+    metlog, punctual, late = start(), Traffic(end), Traffic(end)
+    for _, is_bad in punctual.requests():
+        late.at = punctual.at
+        request = punctual.span("web", "GET /", 20, fails=is_bad)
+        sender = late if is_bad and late.at < end - 120 else punctual
+        sender.span("cart", "GET /", 5, request, fails=is_bad, about={"late": str(sender is late)})
+    punctual.send(metlog)
+    without = incidents(metlog, late.range)
+    assert incidents(metlog, late.range) == without
+
+    assert late.sentences(metlog) == ["cart fails. web fails because of it."]
+    [complete] = incidents(metlog, late.range)
+    assert complete["since"].startswith(time.strftime("%Y-%m-%dT%H:%M", time.gmtime(end - 300)))
+    assert [complete] != without
+
+    all_stored(metlog)
+    erase = ["--table", "spans", "--where", "attributes['late'] = 'True'", "--yes"]
+    subprocess.run([binary, "delete", "--config", metlog.config, *erase], check=True)
+    until("the erasure", lambda: incidents(metlog, late.range) == without, 120)
 
 
 def current(metlog):

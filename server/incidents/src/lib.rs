@@ -20,6 +20,7 @@ pub use judge::memory::Memory;
 pub use judge::rules::{Episode, Symptom};
 pub use judge::system::{Charts, Node, Peer, Sent, Source, System};
 pub use judge::{activity, deploys, figures};
+pub use read::cache::Cache;
 pub use read::peers::dependencies;
 pub use read::warehouse::{Error, NewException, Warehouse};
 pub use report::Report;

@@ -10,6 +10,7 @@ use crate::judge::memory::Memory;
 use crate::judge::onsets;
 use crate::judge::rules::Episode;
 use crate::judge::system::{Node, System};
+use crate::read::cache::Spans;
 use crate::read::evidence::{self, Evidence};
 use crate::read::system::Observed;
 use crate::read::warehouse::{Error, Warehouse};
@@ -54,7 +55,7 @@ impl Report {
         memory: &'w Memory,
     ) -> BoxFuture<'w, Result<Report, Error>> {
         Box::pin(async move {
-            let Observed { mut system, is_routine, has_searched, histogram_error, deploys } =
+            let Observed { mut system, traced, is_routine, has_searched, histogram_error, deploys } =
                 read::system::read(warehouse, &range, now, memory).await?;
             let recalled = memory.recall(&mut system, &|service| warehouse.may_see(service));
             let mut findings = findings::find(&system, &recalled);
@@ -67,7 +68,7 @@ impl Report {
             });
             let mut episodes = episodes(&system, &findings);
             findings.retain(|finding| finding.episode.time().end >= range.start);
-            let (explained, trace_error) = explain(warehouse, &system, &findings).await;
+            let (explained, trace_error) = explain(&traced, &system, &findings).await;
             let diagnoses = incidents::join(&system, &explained);
             let mut described = Vec::new();
             for (at, diagnosis) in diagnoses.iter().enumerate() {
@@ -106,11 +107,11 @@ fn episodes(system: &System, findings: &[Finding]) -> BTreeMap<Node, Vec<Episode
 }
 
 /// What is wrong is worth telling even if its traces cannot be read.
-async fn explain(warehouse: &dyn Warehouse, system: &System, findings: &[Finding]) -> (Vec<Explained>, Option<Error>) {
+async fn explain(spans: &Spans<'_>, system: &System, findings: &[Finding]) -> (Vec<Explained>, Option<Error>) {
     let mut explained =
         Vec::from_iter(findings.iter().cloned().map(|finding| Explained { finding, verdict: Verdict::default() }));
     for onset in onsets::choose(system, findings) {
-        let [before, during] = match traces::samples(warehouse, system, findings, &onset).await {
+        let [before, during] = match traces::samples(spans, system, findings, &onset).await {
             Ok(samples) => samples,
             Err(error) => return (explained, Some(error)),
         };

@@ -8,7 +8,7 @@ use crate::statement::Prepared;
 use arrow::array::RecordBatch;
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use metlog_engine::{Error, ErrorKind, Permissions};
-use metlog_incidents::{Incident, Memory, NewException, Report, Warehouse};
+use metlog_incidents::{Cache, Incident, Memory, NewException, Report, Warehouse};
 use metlog_model::sql::string;
 use metlog_model::time::MINUTE;
 use metlog_promql::Timing;
@@ -25,8 +25,10 @@ pub const RULE_SQL: &str = "select cause, environment, affected\nfrom :incidents
 /// The baselines of this server's incidents, which a file keeps through a restart.
 #[derive(Debug)]
 pub struct Baselines {
-    file: PathBuf,
     latest: Mutex<Latest>,
+    file: Arc<tokio::sync::Mutex<File>>,
+    /// What was read lately for users who see all services.
+    cache: Cache,
 }
 
 #[derive(Debug)]
@@ -34,15 +36,34 @@ struct Latest {
     memory: Arc<Memory>,
     /// The time that it is about.
     judged: Micros,
-    /// What the file holds.
-    saved: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct File {
+    path: PathBuf,
+    content: Vec<u8>,
+}
+
+impl File {
+    fn save(&mut self, memory: &Memory) -> std::io::Result<()> {
+        let content = serde_json::to_vec(memory)?;
+        if content != self.content {
+            state_file::write_bytes(&self.path, &content)?;
+            self.content = content;
+        }
+        Ok(())
+    }
 }
 
 impl Baselines {
-    pub(crate) fn from_file(file: PathBuf) -> Baselines {
-        let memory: Memory = state_file::read(&file).unwrap_or_default();
-        let saved = serde_json::to_vec(&memory).unwrap_or_default();
-        Baselines { file, latest: Mutex::new(Latest { memory: Arc::new(memory), judged: 0, saved }) }
+    pub(crate) fn from_file(path: PathBuf) -> Baselines {
+        let memory: Memory = state_file::read(&path).unwrap_or_default();
+        let content = serde_json::to_vec(&memory).unwrap_or_default();
+        Baselines {
+            latest: Mutex::new(Latest { memory: Arc::new(memory), judged: 0 }),
+            file: Arc::new(tokio::sync::Mutex::new(File { path, content })),
+            cache: Cache::default(),
+        }
     }
 
     fn latest(&self) -> MutexGuard<'_, Latest> {
@@ -60,17 +81,19 @@ impl Baselines {
         if judged < latest.judged && latest.judged <= chrono::Utc::now().timestamp_micros() {
             return;
         }
-        let text = serde_json::to_vec(&memory).unwrap_or_default();
-        if text != latest.saved {
-            match state_file::write(&self.file, &memory) {
-                Ok(()) => latest.saved = text,
-                Err(error) => {
-                    tracing::error!(%error, file = %self.file.display(), "cannot write the incidents' baselines")
-                }
+        *latest = Latest { memory: Arc::new(memory), judged };
+    }
+
+    /// Judgements must not queue up behind a slow disk. So if one is still writing, the file is left to the next.
+    async fn save(&self) {
+        let Ok(mut file) = Arc::clone(&self.file).try_lock_owned() else { return };
+        let memory = Arc::clone(&self.latest().memory);
+        let written = tokio::task::spawn_blocking(move || {
+            if let Err(error) = file.save(&memory) {
+                tracing::error!(%error, file = %file.path.display(), "cannot write the incidents' baselines");
             }
-        }
-        latest.memory = Arc::new(memory);
-        latest.judged = judged;
+        });
+        _ = written.await;
     }
 }
 
@@ -108,6 +131,10 @@ impl Warehouse for Reader<'_> {
     ) -> BoxFuture<'_, Result<Vec<RecordBatch>, metlog_incidents::Error>> {
         let timing = Timing::range(first / 1_000, last / 1_000, MINUTE / 1_000);
         (self.run)(Prepared::from_text(&expression, Some(timing))).map_err(from_engine).boxed()
+    }
+
+    fn cache(&self) -> Option<&Cache> {
+        self.baselines.filter(|_| !self.user.is_restricted()).map(|baselines| &baselines.cache)
     }
 
     fn is_partial(&self) -> bool {
@@ -149,6 +176,7 @@ impl Reader<'_> {
             && !self.user.is_restricted()
         {
             baselines.replace(next, report.system.observed.end);
+            baselines.save().await;
         }
         Ok(report)
     }

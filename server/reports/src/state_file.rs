@@ -24,12 +24,16 @@ pub fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
 
 /// Writes atomically: either the old or the new state survives, whatever happens.
 pub fn write(file: &Path, state: &impl Serialize) -> std::io::Result<()> {
-    let text = serde_json::to_vec(state)?;
+    write_bytes(file, &serde_json::to_vec(state)?)
+}
+
+/// The same for a state that is already serialised.
+pub fn write_bytes(file: &Path, text: &[u8]) -> std::io::Result<()> {
     // A server without a listener has no data directory yet.
     file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let beside = file.with_extension("new");
     let mut new = std::fs::File::create(&beside)?;
-    new.write_all(&text)?;
+    new.write_all(text)?;
     new.sync_all()?;
     std::fs::rename(beside, file)
 }

@@ -1,43 +1,94 @@
 //! Chooses the operations that are judged by themselves. The others of a service are judged together, which keeps the
 //! figures few even if every span has a name of its own.
-use super::warehouse::{Error, Warehouse, condition, one_of, select, within};
+use super::cache::Digests;
+use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
 use crate::judge::figures::Micros;
 use crate::judge::memory::Memory;
 use crate::requests::{CALLS, REQUESTS};
 use metlog_model::table::Table;
-use metlog_model::time::{MINUTE, minute_of};
+use metlog_model::time::{HOUR, MINUTE, minute_of};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
 /// An operation with fewer spans has too little of a past.
-const SPANS_MIN: f64 = 40.0;
+const SPANS_MIN: u64 = 40;
 /// The busiest operations are chosen until they may have so many rows of figures, or take so much of a query's text.
-const ROWS_MAX: f64 = 40_000.0;
+const ROWS_MAX: u64 = 40_000;
 const TEXT_BYTES_MAX: usize = 24_000;
 /// A service with more names than this has IDs in them.
 const NAMES_MAX: usize = 1_000;
 /// A longer name would take much room in the rows of each minute.
 const NAME_BYTES_MAX: usize = 500;
+/// So many counts are read, each of one operation and hour.
 const COUNTED_MAX: usize = 20_000;
 
 /// The requests or the calls of one name.
-#[derive(Default)]
+#[derive(Default, Hash)]
 struct Counted {
     service: String,
     name: String,
     is_request: bool,
     is_call: bool,
-    spans: f64,
-    jobs: f64,
-    /// From its first span to its last.
-    minutes: f64,
+    spans: u64,
+    jobs: u64,
+    first: Micros,
+    last: Micros,
 }
 
 impl Counted {
-    /// How many rows of figures it may have.
-    fn rows(&self) -> f64 {
-        self.spans.min(self.minutes)
+    fn from_row(row: &Row<'_>) -> Result<Counted, Error> {
+        Ok(Counted {
+            service: row.text("service")?,
+            name: row.text("span_name")?,
+            is_request: row.flag("is_request")?,
+            is_call: row.flag("is_call")?,
+            spans: row.number("spans")? as u64,
+            jobs: row.number("jobs")? as u64,
+            first: row.time("earliest")?,
+            last: row.time("latest")?,
+        })
     }
+
+    fn key(&self) -> (&str, &str, bool, bool) {
+        (&self.service, &self.name, self.is_request, self.is_call)
+    }
+
+    fn add(&mut self, other: &Counted) {
+        self.spans += other.spans;
+        self.jobs += other.jobs;
+        self.first = self.first.min(other.first);
+        self.last = self.last.max(other.last);
+    }
+
+    /// How many rows of figures it may have.
+    fn rows(&self) -> u64 {
+        let minutes = (self.last - minute_of(self.first)) / MINUTE + 1;
+        self.spans.min(minutes.unsigned_abs())
+    }
+}
+
+fn digests(hourly: &[Counted]) -> Digests {
+    let mut digests = Digests::new();
+    for counted in hourly {
+        let digest = digests.entry(counted.first.div_euclid(HOUR) * HOUR).or_default();
+        *digest = digest.wrapping_add(BuildHasherDefault::<DefaultHasher>::default().hash_one(counted));
+    }
+    digests
+}
+
+/// Adds up the hours of each operation, and returns the busiest first.
+fn totals(mut hourly: Vec<Counted>) -> Vec<Counted> {
+    hourly.sort_unstable_by(|one, two| one.key().cmp(&two.key()));
+    let mut totals: Vec<Counted> = Vec::new();
+    for counted in hourly {
+        match totals.last_mut() {
+            Some(total) if total.key() == counted.key() => total.add(&counted),
+            _ => totals.push(counted),
+        }
+    }
+    totals.sort_by_key(|total| std::cmp::Reverse(total.spans));
+    totals
 }
 
 /// What kinds of spans a time has. No query is run for those that it lacks.
@@ -46,6 +97,8 @@ pub(super) struct Census {
     pub(super) has_calls: bool,
     pub(super) requests: Chosen,
     pub(super) calls: Chosen,
+    /// `None` if there are too many names to count them all.
+    pub(super) digests: Option<Digests>,
 }
 
 impl Census {
@@ -59,23 +112,15 @@ impl Census {
                count(*) as spans, count(*) filter (where kind in ('producer', 'consumer')) as jobs, \
                min(timestamp) as earliest, max(timestamp) as latest \
              from (select service, name, kind, timestamp, {} as is_request, {CALLS} as is_call from spans where {}) \
-             group by 1, 2, 3, 4 order by spans desc, 1, 2 limit {COUNTED_MAX}",
+             group by 1, 2, 3, 4, time_bucket(interval '3600 seconds', timestamp) \
+             order by spans desc, 1, 2 limit {COUNTED_MAX}",
             condition(Table::Spans, REQUESTS)?,
             within(time)
         );
-        let counted = select(warehouse, sql, |row| {
-            Ok(Counted {
-                service: row.text("service")?,
-                name: row.text("span_name")?,
-                is_request: row.flag("is_request")?,
-                is_call: row.flag("is_call")?,
-                spans: row.number("spans")?,
-                jobs: row.number("jobs")?,
-                minutes: ((row.time("latest")? - minute_of(row.time("earliest")?)) / MINUTE + 1) as f64,
-            })
-        });
-        let counted = counted.await?;
-        let is_cut = counted.len() == COUNTED_MAX;
+        let hourly = select(warehouse, sql, Counted::from_row).await?;
+        let is_cut = hourly.len() == COUNTED_MAX;
+        let digests = (!is_cut).then(|| digests(&hourly));
+        let counted = totals(hourly);
         let remembered = memory.operations();
         let choose = |is_wanted: fn(&&Counted) -> bool| {
             Chosen::new(Vec::from_iter(counted.iter().filter(is_wanted)), is_cut, &remembered)
@@ -85,6 +130,7 @@ impl Census {
             has_calls: is_cut || counted.iter().any(|it| it.is_call),
             requests: choose(|it| it.is_request),
             calls: choose(|it| it.is_call),
+            digests,
         })
     }
 }
@@ -104,7 +150,7 @@ pub(super) struct Chosen {
 impl Chosen {
     /// `counted` has the busiest first, and lacks the rarest if it `is_cut`.
     fn new(mut counted: Vec<&Counted>, is_cut: bool, remembered: &BTreeSet<(&String, &String)>) -> Chosen {
-        let jobs = counted.iter().map(|it| it.jobs).sum();
+        let jobs = counted.iter().map(|it| it.jobs as f64).sum();
         let mut names: BTreeMap<&String, usize> = BTreeMap::new();
         for it in counted.iter().copied() {
             *names.entry(&it.service).or_default() += 1;
@@ -113,12 +159,12 @@ impl Chosen {
         counted.retain(|it| !names.contains_key(&it.service));
         let is_crowded = is_cut
             || counted.iter().any(|it| it.name.len() > NAME_BYTES_MAX)
-            || counted.iter().map(|it| it.rows()).sum::<f64>() > ROWS_MAX;
+            || counted.iter().map(|it| it.rows()).sum::<u64>() > ROWS_MAX;
         let is_remembered = |it: &Counted| remembered.contains(&(&it.service, &it.name));
         counted.retain(|it| it.spans >= SPANS_MIN || is_remembered(it));
         counted.sort_by_key(|it| !is_remembered(it));
         let mut operations: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        let mut rows = 0.0;
+        let mut rows = 0;
         let mut bytes = 0;
         for it in counted {
             let length = it.service.len() + it.name.len() + 1;
@@ -165,14 +211,14 @@ mod tests {
             service: service.to_owned(),
             name,
             spans,
-            minutes: 180.0,
+            last: 3 * HOUR,
             ..Counted::default()
         };
-        let mut all = Vec::from_iter((0..2_000).map(|id| counted("users", format!("GET /{id}"), 900.0)));
+        let mut all = Vec::from_iter((0..2_000).map(|id| counted("users", format!("GET /{id}"), 900)));
         all.extend([
-            counted("web", "x".repeat(70_000), 600.0),
-            counted("web", "GET /".into(), 500.0),
-            counted("web", "GET /rare".into(), 3.0),
+            counted("web", "x".repeat(70_000), 600),
+            counted("web", "GET /".into(), 500),
+            counted("web", "GET /rare".into(), 3),
         ]);
         let chosen = Chosen::new(all.iter().collect(), false, &BTreeSet::new());
         assert_eq!(chosen.operations, BTreeMap::from([("web".to_owned(), BTreeSet::from(["GET /".to_owned()]))]));

@@ -1,9 +1,10 @@
 //! What services call, according to their client and producer spans: databases, caches, queues and hosts.
 //!
 //! A host is another service if one answered there, which a few traces tell. All other peers are dependencies.
+use super::cache::Spans;
 use super::figures::{self, Counted};
 use super::operations::Chosen;
-use super::warehouse::{Error, Row, Warehouse, one_of, select, timestamp, within};
+use super::warehouse::{Error, Row, Warehouse, one_of, rows, timestamp, within};
 use crate::judge::figures::Micros;
 use crate::judge::system::{Peer, Target};
 use crate::requests::CALLS;
@@ -110,23 +111,23 @@ struct Called {
     first_success: Option<Micros>,
 }
 
-/// The peers of the spans in a time range, given as SQL. They are those of one `caller`, or of all.
+/// The peers of some spans. They are those of one `caller`, or of all.
 pub(super) async fn read(
-    warehouse: &dyn Warehouse,
-    time: &str,
+    spans: &Spans<'_>,
     caller: Option<&str>,
     chosen: &Chosen,
     bucket: Micros,
 ) -> Result<Vec<Peer>, Error> {
     let of_caller = caller.map(|name| format!(" and service = {}", string(name))).unwrap_or_default();
-    let condition = format!("{time}{of_caller}");
-    let spans = calls(&figures::of_span("true", chosen), &condition);
-    let rows = select(warehouse, figures::sql(&spans, &["store", "queue", "host", "port"], chosen, bucket), |row| {
+    let batches = spans.by_minute(|time| {
+        let calls = calls(&figures::of_span("true", chosen), &format!("{time}{of_caller}"));
+        Ok(figures::sql(&calls, &["store", "queue", "host", "port"], chosen, bucket))
+    });
+    let rows = rows(&batches.await?, |row| {
         let first_success = row.optional_time("first_success")?;
         Ok(Called { target: Target::from_row(row)?, counted: Counted::from_row(row, chosen)?, first_success })
-    });
-    let rows = rows.await?;
-    let names = names(&rows.iter().map(|row| row.target.clone()).collect());
+    })?;
+    let names = names(&BTreeSet::from_iter(rows.iter().map(|row| &row.target)).into_iter().cloned().collect());
     let mut peers: BTreeMap<&str, Peer> = BTreeMap::new();
     for Called { target, counted, first_success } in rows {
         let (name, kind) = names.get(&target).map_or(("", ""), |name| (&name.text, name.kind));
@@ -136,8 +137,8 @@ pub(super) async fn read(
         peer.successes.extend(first_success.filter(|_| kind == "host"));
     }
     let mut peers = Vec::from_iter(peers.into_values());
-    let examples = examples(warehouse, &condition, &peers).await?;
-    find_services(warehouse, time, &examples, &mut peers).await?;
+    let examples = examples(spans, &format!("{}{of_caller}", within(&spans.time)), &peers).await?;
+    find_services(spans, &examples, &mut peers).await?;
     Ok(peers)
 }
 
@@ -152,7 +153,7 @@ pub async fn dependencies(
     caller: Option<&str>,
     bucket: Micros,
 ) -> Result<Vec<Peer>, Error> {
-    let mut peers = read(warehouse, &within(&time), caller, &Chosen::default(), bucket).await?;
+    let mut peers = read(&Spans { warehouse, time, digests: None }, caller, &Chosen::default(), bucket).await?;
     peers.retain(Peer::is_dependency);
     Ok(peers)
 }
@@ -195,11 +196,7 @@ fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
 
 /// Some successful calls to each host, among those that meet a condition. Each is its trace's ID followed by its own,
 /// with the place of its peer.
-async fn examples(
-    warehouse: &dyn Warehouse,
-    condition: &str,
-    peers: &[Peer],
-) -> Result<BTreeMap<String, usize>, Error> {
+async fn examples(spans: &Spans<'_>, condition: &str, peers: &[Peer]) -> Result<BTreeMap<String, usize>, Error> {
     // If there are too many hosts, those that are called most often come first.
     let mut busiest = Vec::from_iter(peers);
     busiest.sort_by_key(|peer| std::cmp::Reverse(peer.successes.len()));
@@ -209,41 +206,37 @@ async fn examples(
     }
     let times = Vec::from_iter(times.into_iter().map(timestamp)).join(", ");
     let wanted = format!("{condition} and timestamp in ({times}) and status != 'error'");
-    let rows = calls("timestamp, concat(trace_id, span_id) as example", &wanted);
+    let calls = calls("timestamp, concat(trace_id, span_id) as example", &wanted);
     let keys = "timestamp, store, queue, host, port";
-    let sql = format!("select {keys}, min(example) as example from ({rows}) group by {keys}");
-    let examples = select(warehouse, sql, |row| {
+    let sql = format!("select {keys}, min(example) as example from ({calls}) group by {keys}");
+    let examples = rows(&spans.query(&spans.time, sql).await?, |row| {
         let target = Target::from_row(row)?;
         let time = row.time("timestamp")?;
         let place = peers.iter().position(|peer| peer.targets.contains(&target) && peer.successes.contains(&time));
         Ok(Some(row.text("example")?).zip(place))
     });
-    Ok(examples.await?.into_iter().flatten().collect())
+    Ok(examples?.into_iter().flatten().collect())
 }
 
 /// Finds the services that answered the [`examples`] of calls to each host.
-async fn find_services(
-    warehouse: &dyn Warehouse,
-    time: &str,
-    examples: &BTreeMap<String, usize>,
-    peers: &mut [Peer],
-) -> Result<(), Error> {
+async fn find_services(spans: &Spans<'_>, examples: &BTreeMap<String, usize>, peers: &mut [Peer]) -> Result<(), Error> {
     let traces = Vec::from_iter(examples.keys().filter_map(|example| example.get(..TRACE_ID_CHARS)));
     if traces.is_empty() {
         return Ok(());
     }
     let sql = format!(
         "select service, trace_id, span_id, parent_span_id from spans \
-         where {time} and kind = 'server' and {} group by 1, 2, 3, 4",
+         where {} and kind = 'server' and {} group by 1, 2, 3, 4",
+        within(&spans.time),
         one_of("trace_id", traces)
     );
-    let answers = select(warehouse, sql, |row| {
+    let answers = rows(&spans.query(&spans.time, sql).await?, |row| {
         // A client and its server may share a span ID.
         let trace = row.text("trace_id")?;
         let ids = [row.text("span_id")?, row.text("parent_span_id")?];
         Ok(ids.iter().find_map(|id| examples.get(&format!("{trace}{id}")).copied()).zip(Some(row.text("service")?)))
     });
-    for (at, service) in answers.await?.into_iter().flatten() {
+    for (at, service) in answers?.into_iter().flatten() {
         peers[at].services.insert(service);
     }
     Ok(())

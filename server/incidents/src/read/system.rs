@@ -2,9 +2,10 @@
 //!
 //! Each query is grouped by minute, and its range begins and ends at whole hours. So it is the same from one time to
 //! the next, and the engine's cache of aggregates leaves only new objects to be read.
+use super::cache::Spans;
 use super::figures::{self, Counted};
 use super::operations::{Census, Chosen};
-use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
+use super::warehouse::{Error, Row, Warehouse, condition, one_of, rows, select, within};
 use super::{histograms, peers, queues, timers};
 use crate::judge::activity::{Seen, Sender};
 use crate::judge::deploys::{self, Deploy};
@@ -30,8 +31,10 @@ const RECENT: Micros = 5 * MINUTE;
 const GLIMPSE: Micros = 10 * MINUTE;
 const GLIMPSES: [Micros; 2] = [3 * HOUR, 12 * HOUR];
 
-pub(crate) struct Observed {
+pub(crate) struct Observed<'w> {
     pub(crate) system: System,
+    /// The way to its traces.
+    pub(crate) traced: Spans<'w>,
     /// True if the present was compared with the shortest past, as it is for alerts. Only such a judgement is
     /// remembered, so that nobody is paged because of the time range that somebody else looked at.
     pub(crate) is_routine: bool,
@@ -66,12 +69,12 @@ impl Versioned {
     }
 }
 
-pub(crate) async fn read(
-    warehouse: &dyn Warehouse,
+pub(crate) async fn read<'w>(
+    warehouse: &'w dyn Warehouse,
     range: &Range<Micros>,
     now: Micros,
     memory: &Memory,
-) -> Result<Observed, Error> {
+) -> Result<Observed<'w>, Error> {
     let before = (2 * range.start - range.end).max(range.start.min(0));
     let end = range.end.min(now);
     let start = (end - (end - before).clamp(PAST_MIN, PAST_MAX)).div_euclid(HOUR) * HOUR;
@@ -80,12 +83,14 @@ pub(crate) async fn read(
     let in_time = within(&time);
     let unnamed = Chosen::default();
     let traced = async {
-        let census = Census::read(warehouse, &time, memory).await?;
+        let mut census = Census::read(warehouse, &time, memory).await?;
+        let traced = Spans { warehouse, time: time.clone(), digests: census.digests.take() };
         let (spans, peers) = try_join!(
-            only_if(census.has_spans, read_spans(warehouse, &in_time, &census.requests)),
-            only_if(census.has_calls, peers::read(warehouse, &in_time, None, &census.calls, MINUTE)),
+            only_if(census.has_spans, traced.by_minute(|time| of_spans(time, &census.requests))),
+            only_if(census.has_calls, peers::read(&traced, None, &census.calls, MINUTE)),
         )?;
-        Ok::<_, Error>((census, spans, peers))
+        let spans = rows(&spans, |row| Versioned::from_row(row, &census.requests))?;
+        Ok::<_, Error>((census, traced, spans, peers))
     };
     let (traced, mut messages, mut accesses, timers, histograms) = try_join!(
         traced,
@@ -94,7 +99,7 @@ pub(crate) async fn read(
         timers::read(warehouse, &in_time),
         histograms::names(warehouse, &in_time),
     )?;
-    let (Census { requests, calls, .. }, mut spans, mut peers) = traced;
+    let (Census { requests, calls, .. }, traced, mut spans, mut peers) = traced;
     // A sender's clock may be ahead.
     spans.retain(|row| row.counted.at < end);
     messages.retain(|row| row.counted.at < end);
@@ -119,7 +124,7 @@ pub(crate) async fn read(
     let deploys = (before >= start)
         .then(|| Vec::from_iter(deploys_from(before).into_iter().filter(|deploy| deploy.at >= range.start)));
     let is_routine = now - end < RECENT && end - before <= PAST_MIN;
-    Ok(Observed { system, is_routine, has_searched, histogram_error, deploys })
+    Ok(Observed { system, traced, is_routine, has_searched, histogram_error, deploys })
 }
 
 async fn only_if<T>(is_needed: bool, rows: impl Future<Output = Result<Vec<T>, Error>>) -> Result<Vec<T>, Error> {

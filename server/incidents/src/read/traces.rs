@@ -1,6 +1,7 @@
 //! Reads the traces that explain an onset: some with its bad spans, and some with the same operations before it.
+use super::cache::Spans;
 use super::peers::target_columns;
-use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
+use super::warehouse::{Error, Row, condition, one_of, rows, within};
 use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure};
 use crate::judge::onsets::{Onset, Suspect};
@@ -30,7 +31,7 @@ static LITERAL: LazyLock<Regex> =
 
 /// The samples before and during an onset.
 pub(crate) async fn samples(
-    warehouse: &dyn Warehouse,
+    spans: &Spans<'_>,
     system: &System,
     findings: &[Finding],
     onset: &Onset,
@@ -54,8 +55,8 @@ pub(crate) async fn samples(
     }
     let services = one_of("service", services);
     let (before, during) = try_join!(
-        whole_traces(warehouse, system, &onset.before, &services, &usual, onset.is_silence),
-        whole_traces(warehouse, system, &onset.during, &services, &bad, onset.is_silence),
+        whole_traces(spans, system, &onset.before, &services, &usual, onset.is_silence),
+        whole_traces(spans, system, &onset.during, &services, &bad, onset.is_silence),
     )?;
     let before = Sample::new(system, before, &Sample::default());
     let during = Sample::new(system, during, &before);
@@ -107,7 +108,7 @@ fn classified(wanted: &str, is_silence: bool) -> Result<String, Error> {
 
 /// For each condition, up to 16 traces with such a span: one for each last digit of their IDs.
 async fn whole_traces(
-    warehouse: &dyn Warehouse,
+    spans: &Spans<'_>,
     system: &System,
     time: &Range<Micros>,
     services: &str,
@@ -126,15 +127,17 @@ async fn whole_traces(
         String::from_iter(columns),
         classified(&format!("{} and {services}", within(time)), is_silence)?
     );
+    let batches = spans.query(time, sql).await?;
     let ids: Vec<Vec<String>> =
-        select(warehouse, sql, |row| (0..conditions.len()).map(|at| row.text(&format!("id{at}"))).collect()).await?;
+        rows(&batches, |row| (0..conditions.len()).map(|at| row.text(&format!("id{at}"))).collect())?;
     let ids = BTreeSet::from_iter(ids.into_iter().flatten().filter(|id| !id.is_empty()));
     if ids.is_empty() {
         return Ok(Vec::new());
     }
     // A trace's other spans may begin a little earlier or later. `distinct` drops spans that were sent twice, and makes
     // this an aggregate that the engine caches.
-    let wanted = format!("{} and {}", within(&(time.start - MINUTE..time.end + MINUTE)), one_of("trace_id", &ids));
+    let around = time.start - MINUTE..time.end + MINUTE;
+    let wanted = format!("{} and {}", within(&around), one_of("trace_id", &ids));
     let sql = format!(
         "select distinct * from ({}) order by trace_id, timestamp, span_id limit {SPANS_MAX}",
         classified(&wanted, is_silence)?
@@ -148,7 +151,7 @@ async fn whole_traces(
     if is_silence && !peers.is_empty() {
         peers.insert(&unknown, 0);
     }
-    select(warehouse, sql, |row| span(row, &peers)).await
+    rows(&spans.query(&around, sql).await?, |row| span(row, &peers))
 }
 
 fn span(row: &Row<'_>, peers: &BTreeMap<&Target, usize>) -> Result<Span, Error> {

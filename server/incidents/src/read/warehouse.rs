@@ -1,4 +1,5 @@
 //! What the analysis needs from its caller, and the rows that it gets.
+use super::cache::Cache;
 use crate::judge::figures::Micros;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::compute::cast;
@@ -20,8 +21,12 @@ pub struct Error {
 }
 
 impl Error {
-    fn new(cause: impl std::fmt::Display) -> Error {
+    pub(super) fn new(cause: impl std::fmt::Display) -> Error {
         Error { message: cause.to_string(), is_temporary: false }
+    }
+
+    pub(super) fn from_column(name: &str) -> Error {
+        Error::new(format!("the result has no column `{name}` of the expected type"))
     }
 }
 
@@ -42,6 +47,9 @@ pub trait Warehouse: Sync {
     /// Evaluates PromQL at each minute from `first` to `last`, which gives the columns `time`, `series` and `value`.
     fn promql(&self, expression: String, first: Micros, last: Micros)
     -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
+
+    /// Where this reader's results may be kept.
+    fn cache(&self) -> Option<&Cache>;
 
     /// True if any result so far lacked rows.
     fn is_partial(&self) -> bool;
@@ -69,7 +77,7 @@ impl Row<'_> {
     fn column<A>(&self, name: &str, downcast: fn(&ArrayRef) -> Option<&A>) -> Result<Option<&A>, Error> {
         let found = self.columns.iter().find(|(own, _)| *own == name);
         let typed = found.and_then(|(_, column)| Some(column.is_valid(self.at).then_some(downcast(column)?)));
-        typed.ok_or_else(|| Error::new(format!("the result has no column `{name}` of the expected type")))
+        typed.ok_or_else(|| Error::from_column(name))
     }
 
     /// Empty for a null.
@@ -114,21 +122,29 @@ pub(super) async fn select<T>(
 pub(super) fn rows<T>(batches: &[RecordBatch], read: impl Fn(&Row<'_>) -> Result<T, Error>) -> Result<Vec<T>, Error> {
     let mut values = Vec::new();
     for batch in batches {
-        let mut columns = Vec::new();
-        for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
-            let wanted = match column.data_type() {
-                DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
-                DataType::Boolean => DataType::Boolean,
-                other if other.is_numeric() => DataType::Float64,
-                _ => DataType::Utf8,
-            };
-            columns.push((field.name().as_str(), cast(column, &wanted).map_err(Error::new)?));
-        }
+        let batch = normalised(batch)?;
+        let names = batch.schema_ref().fields().iter().map(|field| field.name().as_str());
+        let columns = Vec::from_iter(names.zip(batch.columns().iter().cloned()));
         for at in 0..batch.num_rows() {
             values.push(read(&Row { columns: &columns, at })?);
         }
     }
     Ok(values)
+}
+
+/// The batch with only the types that a [`Row`] reads.
+pub(super) fn normalised(batch: &RecordBatch) -> Result<RecordBatch, Error> {
+    let mut columns = Vec::new();
+    for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
+        let wanted = match column.data_type() {
+            DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
+            DataType::Boolean => DataType::Boolean,
+            other if other.is_numeric() => DataType::Float64,
+            _ => DataType::Utf8,
+        };
+        columns.push((field.name(), cast(column, &wanted).map_err(Error::new)?));
+    }
+    RecordBatch::try_from_iter(columns).map_err(Error::new)
 }
 
 /// A time in RFC 3339.
