@@ -17,8 +17,6 @@ use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 const HOURS: i64 = 49;
-/// Every demo has the same history, so that what one person sees in it, another can find.
-const SEED: u64 = 7;
 /// Up to each age in minutes, the seconds in a window of metrics: no more than in a bucket of a chart that reaches there.
 const WINDOWS: [(i64, i64); 5] = [(20, 10), (70, 30), (190, 60), (25 * 60, 300), (i64::MAX, 900)];
 /// The ratio between the bounds of a timer's buckets.
@@ -62,10 +60,15 @@ fn scrapes(now: i64) -> Vec<i64> {
     times.filter(|time| now - time < HOUR || time % (8 * hosts::INTERVAL) == 0).collect()
 }
 
+/// Every demo has the same history, so that what one person sees in it, another can find. Tests try others.
+fn seed() -> u64 {
+    std::env::var("METLOG_DEMO_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
 /// Messages and spans as datagrams, and metrics as an OTLP request in JSON.
 fn generate(now: i64) -> (Vec<Vec<u8>>, Value) {
     // Incidents are judged by the minute, so the same requests must always share one.
-    let mut shop = Shop { random: StdRng::seed_from_u64(SEED), start: now - now % (60 * SECOND) };
+    let mut shop = Shop { random: StdRng::seed_from_u64(seed()), start: now - now % (60 * SECOND) };
     let mut datagrams = Datagrams::new("demo", None);
     let mut metrics = Vec::new();
     shop.releases().iter().for_each(|log| datagrams.add_log(now, log));
