@@ -30,6 +30,12 @@ impl Framing {
         matches!(self, Framing::Array | Framing::Records(_))
     }
 
+    /// The key of its list, if that is a program's own and not the envelope of a cloud's events.
+    pub fn list(self) -> Option<&'static str> {
+        let Framing::Records(opening) = self else { return None };
+        opening.split('"').nth(1).filter(|key| *key != "records")
+    }
+
     /// That of a text with this start.
     pub fn detect(start: &str, takes_arrays: bool) -> Framing {
         if takes_arrays && first_item(start).is_some_and(may_be_object) && !has_text_after_array(start) {

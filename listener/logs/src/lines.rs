@@ -142,7 +142,7 @@ pub struct Line {
 pub struct Lines {
     reader: BufReader<Source>,
     encoding: Encoding,
-    framing: Framing,
+    pub(crate) framing: Framing,
     /// Its framing if it may be JSON.
     as_json: Framing,
 }

@@ -84,6 +84,7 @@ impl Stream {
     pub fn step(&mut self, parser: &mut Parser, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> io::Result<bool> {
         if parser.reads_json() {
             self.lines.split_array();
+            self.joiner.source.list = self.lines.framing.list();
         }
         parser.times.written_at = self.written_at;
         if self.ahead.is_empty() {

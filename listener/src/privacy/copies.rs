@@ -222,7 +222,7 @@ fn quoted_length(text: &str, quote: &str) -> usize {
 }
 
 /// A value, and what JSON and logfmt make of it if that differs.
-fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
+pub(super) fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
     let escaped = value.contains(|c: char| matches!(c, '"' | '\\') || c.is_control()).then(|| {
         let quoted = serde_json::Value::from(value).to_string();
         Cow::Owned(quoted[1..quoted.len() - 1].to_owned())

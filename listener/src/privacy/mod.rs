@@ -3,10 +3,12 @@
 //! A rule covers every form of its target (`pattern` lists the keys a field may have), even inside values that are JSON
 //! text. A message nested too deeply to inspect is refused as a whole. Host names, loggers, types, metric names and set
 //! members are not fields: no rule changes them. `copies` follows a target into the copies of a parsed line,
-//! `members` into JSON that is broken, and `written` into what the rules of intake write.
+//! `members` into JSON that is broken, `unpacked` into the parts of a line, and `written` into what the rules of intake
+//! write.
 mod copies;
 mod members;
 mod pattern;
+mod unpacked;
 mod written;
 
 pub(crate) use copies::LINE_TYPE;
@@ -151,12 +153,7 @@ impl Rules {
 
 impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
-        for compiled in &self.rules {
-            if compiled.rule.applies_to(&message.r#type, &message.logger) || compiled.rule.applies_to_damaged(message) {
-                compiled.apply(message)?;
-            }
-        }
-        Ok(())
+        self.apply_to_unpacked(message)
     }
 
     fn tags(&self, tags: &mut Vec<(String, String)>) {

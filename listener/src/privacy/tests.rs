@@ -2,6 +2,7 @@
 mod copies;
 mod damaged;
 mod forms;
+mod unpacked;
 
 use super::*;
 use metlog_formats::metlog_json::Decoder;

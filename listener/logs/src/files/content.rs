@@ -123,7 +123,7 @@ pub struct Reader {
     /// The offset at which it began.
     pub start: u64,
     encoding: Encoding,
-    framing: Framing,
+    pub framing: Framing,
     /// The reading has ended before a line without its end.
     pub has_left_a_line: bool,
     /// A line was the rest of one that had been taken without its end.

@@ -118,6 +118,7 @@ impl Follower {
             entry.is_compressed = reader.is_compressed();
             planning::update(entry, &file, &self.parsers[input], encoding);
             joiner.set_plan(&entry.plan);
+            joiner.source.list = reader.framing.list();
             entry.file = (entry.stays_open && !entry.is_compressed).then_some(file);
             Ok(reader)
         });

@@ -26,6 +26,7 @@ mod table;
 pub(crate) mod tests;
 mod time;
 mod trace;
+pub mod unpacked;
 
 pub use counts::{Counts, Remark, Throttle};
 pub(crate) use counts::{Seen, Tally};
@@ -133,6 +134,8 @@ pub(crate) struct Source {
     /// What its latest header says.
     table: Option<table::Table>,
     plan: Plan,
+    /// The key of the list whose items its lines are.
+    pub list: Option<&'static str>,
     /// Each line comes by itself, so that none is a header, shows the layout of others, or has several messages.
     pub is_single: bool,
 }
@@ -155,6 +158,7 @@ impl Source {
             service: None,
             table: None,
             plan: Plan::default(),
+            list: None,
             is_single: false,
         }
     }
@@ -390,7 +394,16 @@ impl Parser {
                 self.read(text, source, previous, written_at);
             }
         }
+        if let Some(list) = source.list {
+            self.name_list(list, text, source);
+        }
         self.complete(kind, text, source, now)
+    }
+
+    /// Notes that the record is an item of a list.
+    fn name_list(&mut self, list: &str, text: &Text, source: &Source) {
+        let logger = short(self.logger.as_deref().or(text.container(source)).unwrap_or(&source.name));
+        self.record.fields.push_displayed(unpacked::LIST_FIELD, format_args!("{logger}#{list}"));
     }
 
     /// Passes on one of the records in a line of OTLP.
@@ -403,6 +416,7 @@ impl Parser {
             short(logger).clone_into(&mut self.record.logger);
         }
         self.assign_to(text.container(source));
+        self.name_list(unpacked::OTLP_LIST, text, source);
         self.complete(None, text, source, now)
     }
 

@@ -263,7 +263,7 @@ impl Parser {
         self.format_name = table.format();
         self.record.fields.remove_colours();
         self.needs_colours_removed = false;
-        let found = self.extract(Some(table), context);
+        let found = self.extract(Some(table), "", context);
         let record = &mut self.record;
         let request = if table.is_w3c { access::complete_w3c(&mut record.fields, &mut self.scratch) } else { None };
         match request {
@@ -283,10 +283,9 @@ impl Parser {
             let (first, rest) = split_first(lines);
             as_json(first).map(|()| rest)
         })?;
-        let found = self.extract(None, context);
-        match found.has_message {
-            true => self.record.payload.push_str(rest),
-            false => lines.clone_into(&mut self.record.payload),
+        let found = self.extract(None, rest, context);
+        if !found.has_message {
+            lines.clone_into(&mut self.record.payload);
         }
         self.format_name = "json";
         self.needs_colours_removed = false;
@@ -326,11 +325,11 @@ impl Parser {
             *shown = layout;
             // HAProxy usually logs through syslog.
             patterns::read(&record.payload, groups, &mut record.fields);
+            record.payload.push_str(rest);
             *format_name = "syslog";
             let needs_time = time.is_none() && !context.is_dated;
             let (inner_time, inner) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
             let time = time.or(inner_time.filter(|_| needs_time));
-            self.record.payload.push_str(rest);
             // Whatever passes on a program's output gives all of it one of these.
             let is_default = |it: &u8| [Severity::NOTICE, Severity::INFORMATIONAL].map(Severity::number).contains(it);
             return Some((Format::Syslog, (time, priority.filter(|it| !is_default(it)).or(inner).or(priority))));
@@ -357,8 +356,7 @@ impl Parser {
         *format_name = "logfmt";
         record.fields.remove_colours();
         self.needs_colours_removed = false;
-        let found = self.extract(None, context);
-        self.record.payload.push_str(&without_colours(rest));
+        let found = self.extract(None, &without_colours(rest), context);
         Some((Format::Logfmt, (found.time, found.severity)))
     }
 

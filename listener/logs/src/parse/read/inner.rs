@@ -6,6 +6,7 @@ use crate::parse::columns::{self, Column, Numbered};
 use crate::parse::counts::Counts;
 use crate::parse::head::{Head, Shown};
 use crate::parse::time::{Stamp, TimeReader};
+use crate::parse::unpacked::ORIGINAL_FIELD;
 use crate::parse::{Context, Keys, json, logfmt, severity, split_first};
 use crate::record::{Fields, Record};
 use metlog_model::wire::Severity;
@@ -56,7 +57,10 @@ impl Inner {
         let is_json = self.read_json(line);
         if !is_json && !self.read_logfmt(line, keys) {
             let Some(head) = Head::of(line, times) else {
-                let time = self.read_request(line, &mut record.fields).and_then(read_time);
+                // Privacy rules could not tell where a request begins after a time in the user's own format.
+                let is_evident = start == 0 || times.format.is_none();
+                let time = is_evident.then(|| self.read_request(line, &mut record.fields)).flatten();
+                let time = time.and_then(read_time);
                 return Found { time, severity: severity::from_cisco_tag(line).map(Severity::number), number: None };
             };
             // After a time, the layouts have already judged a word such as `ALERT`.
@@ -84,6 +88,7 @@ impl Inner {
         if found.has_message && (start == 0 || (is_json && outer == Outer::Text(start))) {
             own.payload.push_str(rest);
             std::mem::swap(&mut record.payload, &mut own.payload);
+            record.fields.push_preferred(ORIGINAL_FIELD, &own.payload);
         }
         Found { time: found.time, severity: found.severity, number: found.number }
     }

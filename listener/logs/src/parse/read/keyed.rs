@@ -9,8 +9,8 @@ use crate::record::Fields;
 use metlog_model::wire::Severity;
 
 impl Parser {
-    /// Moves the record's fields into its columns.
-    pub(super) fn extract(&mut self, table: Option<&Table>, context: Context<'_>) -> ColumnValues {
+    /// Moves the record's fields into its columns. `rest` has the further lines of its text.
+    pub(super) fn extract(&mut self, table: Option<&Table>, rest: &str, context: Context<'_>) -> ColumnValues {
         let Parser { record, times, counts, keys, more, scratch, observed, .. } = self;
         let plan = context.plan;
         let moment = Moment { is_utc: table.is_some_and(|table| table.is_w3c), ..context.moment() };
@@ -30,6 +30,7 @@ impl Parser {
         let unknown_severities = counts.without_severity;
         let mut found = columns::extract(record, line, column_of, |text| times.stamp(text, moment), scratch, counts);
         access::complete(&mut record.fields);
+        record.payload.push_str(rest);
 
         // These stay fields too, so that nothing is lost if the plan is wrong.
         let mut time_key = None;
