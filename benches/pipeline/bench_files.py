@@ -118,11 +118,10 @@ def cpu_of_children() -> float:
 def first_page_seconds(binary: str, log: Path) -> float:
     """The time until `metlog open` has served a whole page with rows."""
     began = time.monotonic()
-    screen, terminal = os.openpty()
-    with open(screen) as shown, subprocess.Popen([binary, "open", str(log)], stdout=terminal) as process:
-        os.close(terminal)
+    with subprocess.Popen([binary, "open", str(log)], stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
         try:
-            with urllib.request.urlopen(shown.readline().split()[1]) as page:
+            with urllib.request.urlopen(process.stdout.readline().split()[1]) as page:
                 assert b"GET /api/" in page.read()
             return time.monotonic() - began
         finally:

@@ -3,7 +3,6 @@
 import contextlib
 import gzip
 import json
-import os
 import random
 import re
 import signal
@@ -48,13 +47,11 @@ def query(binary, *arguments):
 
 
 @contextlib.contextmanager
-def opened(binary, *arguments, channel=os.pipe):
+def opened(binary, *arguments):
     """Yields its address, and the rest of its link."""
-    reading, writing = channel()
-    with open(reading) as shown, subprocess.Popen([binary, "open", *arguments], stdout=writing) as process:
-        os.close(writing)
+    with subprocess.Popen([binary, "open", *arguments], stdout=subprocess.PIPE, text=True) as process:
         try:
-            yield re.fullmatch(r"Open http://(\S+?)(/\S+)\n", shown.readline()).groups()
+            yield re.fullmatch(r"Open http://(\S+?)(/\S+)\n", process.stdout.readline()).groups()
         finally:
             process.send_signal(signal.SIGINT)
         assert process.wait(120) == 0
@@ -94,19 +91,11 @@ def test_counters_in_a_file_become_metrics(binary, tmp_path):
     assert query(binary, "--from-files", tmp_path, sql) == [{"n": 6}]
 
 
-def test_large_file_is_served_whole_to_a_script_and_at_once_on_a_terminal(binary, tmp_path):
-    line = '{{"time":"2025-03-04T05:06:{}Z","msg":"saved"' + " " * 400 + "}}\n"
-    (tmp_path / "a.log").write_text(line.format(10) + line.format(20) * 10_000 + line.format(30))
-    with opened(binary, tmp_path) as (address, _):
-        assert query(binary, "--server", address, "select count(*) as n from messages") == [{"n": 10_002}]
-    with opened(binary, tmp_path, channel=os.openpty) as (address, page):
+def test_large_file_is_served_at_once_and_whole_to_a_script(binary, tmp_path):
+    line = '{{"time":"2025-03-04T05:06:{}Z","msg":"saved"' + " " * 100 + "}}\n"
+    (tmp_path / "a.log").write_text(line.format(10) + line.format(20) * 40_000 + line.format(30))
+    with opened(binary, tmp_path) as (address, page):
         assert page == "/messages?from=2025-03-04T05:06:10Z&to=2025-03-04T05:06:31Z"
-
-        def is_complete():
-            sql = "select count(*) as n from messages"
-            response = requests.get(f"http://{address}/api/sql", {"query": sql}, timeout=120)
-            reason = response.headers.get("metlog-partial")
-            assert "still being read" in reason if reason else response.json() == [{"n": 10_002}]
-            return not reason
-
-        until("all is read", is_complete, 240)
+        sql = "select count(*) as n from messages"
+        response = requests.get(f"http://{address}/api/sql", {"query": sql}, timeout=240)
+        assert response.json() == [{"n": 40_002}] and "metlog-partial" not in response.headers

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::{Extension, Router};
+use futures::future::{BoxFuture, FutureExt, Shared};
 use metlog_listener::{Limits, Tls};
 use metlog_runtime::budget::Budget;
 use std::net::SocketAddr;
@@ -17,6 +18,11 @@ use tokio::task::JoinSet;
 /// The configuration key of the HTTP addresses, which names them in errors and logs.
 pub const HTTP_KEY: &str = "query.listen";
 const FLIGHT_KEY: &str = "query.flight";
+/// How the paths of the APIs that read rows begin.
+const QUERY_PATHS: [&str; 9] =
+    ["/api/", "/explore/export", "/iceberg/", "/jaeger/", "/metrics/", "/prometheus/", "/render", "/tags", "/zipkin/"];
+/// Those among them that show how far the input has come.
+const PROGRESS_PATHS: [&str; 2] = ["/api/files", "/api/tail"];
 
 /// Where a server listens, and for whom.
 #[derive(Debug, Clone)]
@@ -36,6 +42,9 @@ pub struct Config {
 /// Given a client's address and the server's, true if the client runs under an account that is served. It may block.
 type AccountCheck = Arc<dyn Fn(SocketAddr, SocketAddr) -> bool + Send + Sync>;
 
+/// Ends when the server has all its rows.
+type Completion = Shared<BoxFuture<'static, ()>>;
+
 /// Addresses that are bound but not yet served.
 pub struct Ports {
     http: Vec<(SocketAddr, TcpListener)>,
@@ -44,6 +53,7 @@ pub struct Ports {
     access: Arc<Access>,
     reload: Option<Arc<dyn Reload>>,
     account_check: Option<AccountCheck>,
+    completion: Option<Completion>,
     config: Config,
 }
 
@@ -58,7 +68,7 @@ impl Ports {
         let http = bind(HTTP_KEY, &config.listen).await?;
         let flight = bind(FLIGHT_KEY, &config.flight).await?;
         let access = Access::new(&config.access, &config.hostname, login_page);
-        let ports = Ports { http, flight, tls, access, reload: None, account_check: None, config };
+        let ports = Ports { http, flight, tls, access, reload: None, account_check: None, completion: None, config };
         ports.warn_of_plain_text();
         Ok(ports)
     }
@@ -71,6 +81,12 @@ impl Ports {
     /// Serves only the clients that pass a check of their address and the server's, which may block.
     pub fn check_accounts(&mut self, check: impl Fn(SocketAddr, SocketAddr) -> bool + Send + Sync + 'static) {
         self.account_check = Some(Arc::new(check));
+    }
+
+    /// Makes requests to the APIs wait until the server has all its rows. A page says that it is partial, but a script
+    /// would not notice.
+    pub fn hold_queries_until(&mut self, completion: impl Future<Output = ()> + Send + 'static) {
+        self.completion = Some(completion.boxed().shared());
     }
 
     /// The certificate of all addresses.
@@ -101,8 +117,9 @@ impl Ports {
     /// Serves the routes behind authentication until the returned value is dropped. Without routes for Flight SQL, its
     /// addresses are closed.
     pub fn serve(self, http: &Router, flight: Option<&Router>) -> JoinSet<()> {
-        let Ports { tls, access, reload, account_check, config: Config { budget, .. }, .. } = self;
-        let http = &reload.into_iter().fold(http.clone(), |routes, process| routes.layer(Extension(process)));
+        let Ports { tls, access, reload, account_check, completion, config: Config { budget, .. }, .. } = self;
+        let http = reload.into_iter().fold(http.clone(), |routes, process| routes.layer(Extension(process)));
+        let http = &completion.into_iter().fold(http, |routes, it| routes.layer(from_fn_with_state(it, hold_query)));
         let guarded = |routes: &Router, address| {
             let routes = protect(&access, routes.clone(), address, tls.is_some());
             match account_check.clone() {
@@ -149,6 +166,14 @@ async fn refuse_other_accounts(
         return next.run(request).await;
     }
     crate::error::response(StatusCode::FORBIDDEN, "forbidden", "this server answers only the account that started it")
+}
+
+async fn hold_query(State(completion): State<Completion>, request: Request, next: Next) -> Response {
+    let path = request.uri().path();
+    if QUERY_PATHS.iter().any(|start| path.starts_with(start)) && !PROGRESS_PATHS.contains(&path) {
+        completion.await;
+    }
+    next.run(request).await
 }
 
 async fn bind(key: &'static str, addresses: &[SocketAddr]) -> Result<Vec<(SocketAddr, TcpListener)>, BindError> {

@@ -79,17 +79,9 @@ fn store(config: Config, sources: &Sources) -> Result<Read, Failure> {
     })
 }
 
-/// Prints the results. What became of large files is known only afterwards.
+/// Prints the results, and then what became of the files.
 fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &Scratch) -> Result<(), Failure> {
-    let are_small = sources.are_small();
-    let mut batches = table.scan(&[], None).flatten();
-    let has_rows = batches.any(|rows| rows.num_rows() > 0);
-    if are_small {
-        batches.for_each(drop);
-        report_findings(sources, table);
-    } else {
-        drop(batches);
-    }
+    let has_rows = table.scan(&[], None).flatten().any(|rows| rows.num_rows() > 0);
     let mut answered = Ok(());
     if has_rows || table.findings().failures.is_empty() {
         // A pipe may lead to a pager, and for a file the rows are counted instead.
@@ -99,19 +91,17 @@ fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &
         answered = query::run_on(options, scratch.path(), messages, &bar);
         bar.finish_and_clear();
     }
-    if !are_small {
-        report_findings(sources, table);
+    if sources.are_small() && !table.findings().is_complete {
+        // The query has stopped early, and counting the rest takes only a moment.
+        table.scan(&[], None).for_each(drop);
     }
-    answered.and(report::outcome(table.findings().failures.into_iter()))
-}
-
-fn report_findings(sources: &Sources, table: &FileTable) {
     let findings = table.findings();
     report::files(sources, &findings.summaries, &findings.failures);
     findings.warnings.iter().for_each(|warning| logs::say(warning));
     if !findings.is_complete {
         logs::say("the query ended before all lines were read, so these counts are of the first ones");
     }
+    answered.and(report::outcome(findings.failures.into_iter()))
 }
 
 /// The files as the engine reads them.

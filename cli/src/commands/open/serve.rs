@@ -24,14 +24,13 @@ use metlog_model::time::SECOND;
 use metlog_server::Server;
 use serde::Deserialize;
 use serde_json::json;
-use std::io::{IsTerminal, stdout};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::SignalKind;
+use tokio::sync::SetOnce;
 
 const RANGE: &str = "select min(timestamp)::bigint as first, max(timestamp)::bigint as last from messages";
 /// How often the store is checked once all is read.
@@ -62,8 +61,12 @@ pub fn run(options: &OpenOptions) -> Result<(), Failure> {
     let address = server.addresses().first().copied().unwrap_or(options.http);
     let session = Session::start(config, &runtime)?;
     let listener = session.listener.clone();
-    let rows = Arc::new(Rows { hot: metlog_server::hot_rows(&listener), listener, is_complete: false.into() });
-    let mut opened = Opened { options, address, sources, session, rows, kept, read: None };
+    let rows = Arc::new(Rows { hot: metlog_server::hot_rows(&listener), listener, read: SetOnce::new() });
+    let awaited = Arc::clone(&rows);
+    server.ports().hold_queries_until(async move {
+        awaited.read.wait().await;
+    });
+    let mut opened = Opened { options, address, sources, session, rows, kept };
     runtime.block_on(async {
         let served = opened.serve(server, &recipe, &scratch).await;
         served.and(opened.close().await)
@@ -84,8 +87,6 @@ struct Opened<'o> {
     session: Session,
     rows: Arc<Rows>,
     kept: Option<Kept>,
-    /// The number of messages and the files' positions, once all is read.
-    read: Option<(u64, Vec<Lag>)>,
 }
 
 impl Opened<'_> {
@@ -94,9 +95,8 @@ impl Opened<'_> {
         let pool = query_worker::pool(config, warehouse.folder.clone(), Some(self.rows.clone()), None)?;
         let reloader = Reloader::new(config)?;
         let _servers = server::serve(server, config, Some(listener), Some(pool), warehouse.clone(), &reloader)?;
-        // A script takes the link to mean that all rows are there.
-        let is_early = stdout().is_terminal() && !self.sources.are_small();
-        let link = if is_early && self.session.has_rows_before_the_end().await {
+        // Small files are read in a moment, and then their link has the exact times.
+        let link = if !self.sources.are_small() && self.session.has_rows_before_the_end().await {
             self.link(recipe.table(&self.sources)?.estimated_times())
         } else {
             self.read_all().await?
@@ -119,8 +119,8 @@ impl Opened<'_> {
 
     /// Returns only if it fails.
     async fn go_on(&mut self) -> Result<(), Failure> {
-        if self.read.is_none() {
-            logs::say("results are partial until all lines are read");
+        if !self.rows.read.initialized() {
+            logs::say("until all lines are read, pages are partial and the API waits");
             logs::say(&format!("all lines are read: {}", self.read_all().await?));
         }
         Err(self.session.failure(CHECK_INTERVAL).await)
@@ -129,8 +129,8 @@ impl Opened<'_> {
     /// Waits for the ends of the files, and returns the link to all messages, also those of an earlier run.
     async fn read_all(&mut self) -> Result<String, Failure> {
         let Read { messages, files, outcome } = self.session.read(&self.sources).await?;
-        self.rows.is_complete.store(true, Ordering::Release);
-        self.read = Some((messages, files));
+        // This runs once, so nothing is set yet.
+        let _ = self.rows.read.set((messages, files));
         if let Err(failure) = outcome {
             if messages == 0 {
                 return Err(failure);
@@ -162,12 +162,12 @@ impl Opened<'_> {
 
     /// Stops the listener. If the reading was interrupted, a later run with the same `--data` resumes it.
     async fn close(self) -> Result<(), Failure> {
-        let Some((mut kept, (messages, files))) = self.kept.zip(self.read) else {
+        let Some((mut kept, (messages, files))) = self.kept.zip(self.rows.read.get()) else {
             self.session.discard().await;
             return Ok(());
         };
         self.session.store().await?;
-        let has_read_on = self.session.listener.ledger().received > messages;
+        let has_read_on = self.session.listener.ledger().received > *messages;
         kept.finish((!has_read_on).then_some(files.as_slice()))
     }
 }
@@ -186,7 +186,8 @@ async fn stored_times(address: SocketAddr) -> Result<Option<RangeInclusive<i64>>
 struct Rows {
     hot: Arc<dyn Hot>,
     listener: Listener,
-    is_complete: AtomicBool,
+    /// The number of messages and the files' positions, once all is read.
+    read: SetOnce<(u64, Vec<Lag>)>,
 }
 
 impl Hot for Rows {
@@ -199,7 +200,7 @@ impl Hot for Rows {
     }
 
     fn backlog(&self) -> Option<String> {
-        if self.is_complete.load(Ordering::Acquire) {
+        if self.read.initialized() {
             return None;
         }
         let files = self.listener.files().files;
