@@ -1,4 +1,7 @@
 //! The table of layouts: how the lines of known loggers start. `head` matches lines with it.
+//!
+//! A plan cannot replace these rows: a line from the network has no plan, and no plan says which lines go on from the
+//! one before in a container's mixed output. A format that only files have needs no row.
 use Part::*;
 use metlog_model::wire::Severity;
 

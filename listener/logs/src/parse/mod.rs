@@ -26,7 +26,6 @@ mod table;
 pub(crate) mod tests;
 mod time;
 mod trace;
-pub mod unpacked;
 
 pub use counts::{Counts, Remark, Throttle};
 pub(crate) use counts::{Seen, Tally};
@@ -35,6 +34,7 @@ pub(crate) use join::{Joiner, Settled};
 pub use keys::Keys;
 pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
 pub(crate) use plan::Plan;
+pub use read::unpacked;
 pub use severity::{Scale, UnknownScale};
 pub(crate) use survey::{Sample, Survey};
 pub use time::{Time, TimeReader, UnknownZone, Zone, since_1970};

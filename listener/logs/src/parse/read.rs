@@ -2,6 +2,7 @@
 mod inner;
 mod keyed;
 mod observed;
+pub mod unpacked;
 
 pub use inner::Inner;
 pub use observed::{Keyed, Observed};

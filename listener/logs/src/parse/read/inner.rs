@@ -1,12 +1,12 @@
 //! Reads a program's own line inside another: after a syslog header or a time, or in a cell, a key or a group.
 //!
 //! The outer line keeps its time, logger and host, which a program must not be able to replace.
+use super::unpacked::ORIGINAL_FIELD;
 use crate::parse::access::{self, combined};
 use crate::parse::columns::{self, Column, Numbered};
 use crate::parse::counts::Counts;
 use crate::parse::head::{Head, Shown};
 use crate::parse::time::{Stamp, TimeReader};
-use crate::parse::unpacked::ORIGINAL_FIELD;
 use crate::parse::{Context, Keys, json, logfmt, severity, split_first};
 use crate::record::{Fields, Record};
 use metlog_model::wire::Severity;

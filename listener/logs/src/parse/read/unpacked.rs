@@ -1,8 +1,8 @@
 //! How the message of a line that was taken apart points back to that line, so that privacy rules can follow it.
-use super::access::{self, combined};
-use super::columns::{self, Column};
-use super::head::{Head, without_colours};
-use super::{TimeReader, Zone, json, logfmt, split_first};
+use crate::parse::access::{self, combined};
+use crate::parse::columns::{self, Column};
+use crate::parse::head::{Head, without_colours};
+use crate::parse::{TimeReader, Zone, json, logfmt, split_first};
 use crate::record::Record;
 use std::collections::BTreeSet;
 
