@@ -149,9 +149,13 @@ impl Active {
         self.live.subscribe()
     }
 
+    pub(super) fn has_subscribers(&self) -> bool {
+        self.live.has_readers()
+    }
+
     /// Hands the workers' rows over early if anyone is watching.
     pub(super) fn feed_subscribers(&self) {
-        if self.live.has_readers() {
+        if self.has_subscribers() {
             let _gate = self.gate.shared();
             self.cut(&mut self.outbox.segments.lock());
         }

@@ -1,6 +1,6 @@
-//! Lets the clock thread rest while nothing arrives. A wake-up costs more than the work that it then finds.
+//! Lets the clock thread rest while little or nothing arrives. A wake-up costs more than the work that it then finds.
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::Thread;
 use std::time::Duration;
 
@@ -8,6 +8,8 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub struct Activity {
     has_input: AtomicBool,
+    /// Input that ends before this position in the journal waits for the end of the rest.
+    light_until: AtomicU64,
     sleeper: OnceLock<Thread>,
 }
 
@@ -18,6 +20,16 @@ impl Activity {
             self.has_input.store(true, Ordering::SeqCst);
             self.sleeper.get().into_iter().for_each(Thread::unpark);
         }
+    }
+
+    /// From now on, input is light unless it reaches this position in the journal.
+    pub fn set_light_until(&self, position: u64) {
+        self.light_until.store(position, Ordering::Relaxed);
+    }
+
+    /// True if input that ends at this position need not be noted, provided that nobody waits for it.
+    pub fn is_light(&self, position: u64) -> bool {
+        position < self.light_until.load(Ordering::Relaxed)
     }
 
     /// Waits for input, unless there has been some since the last call. Only one thread may call it.

@@ -52,8 +52,8 @@ impl Counters {
 
     /// Adds both counts, and `refused` to `counted`; those in `refused` are not journaled yet.
     pub(super) fn add(&self, counted: &mut Totals, refused: &Totals) {
-        self.activity.note();
         if !refused.is_empty() {
+            self.activity.note();
             counted.add(refused);
             self.unjournaled.lock().add(refused);
         }

@@ -246,6 +246,10 @@ impl Ingest {
         let mut counts = Totals::default();
         counts.count(&std::mem::take(&mut slot.decoded.counts));
         self.counters.add(&mut counts, &unrecorded);
+        let is_light = matches!(appended, Appended::UpTo(position) if self.counters.activity.is_light(position));
+        if !is_light || self.active.has_subscribers() {
+            self.counters.activity.note();
+        }
         self.active.cut_if_full(slot);
         counts.accept_filtered();
         let contents = Contents { window, counts, rejected };

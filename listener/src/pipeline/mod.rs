@@ -46,6 +46,7 @@ pub use sync::Syncer;
 
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::config::scale::is_small;
 use crate::recovery::Recovered;
 use active::Active;
 use background::Background;
@@ -58,6 +59,9 @@ use writer::Writer;
 
 /// Without input, memory is measured and a failed journal is tried again this often.
 const REST_MAX: Duration = Duration::from_millis(500);
+/// Less input than this fraction of a segment waits for the end of such a rest.
+const LIGHT_FRACTION: u64 = 64;
+const LIGHT_BYTES_MAX: u64 = 512 << 10;
 
 /// Everything between the sockets and the sinks, wired together. Intake needs only `ingest`, delivery only `outbox`.
 #[derive(Debug)]
@@ -105,8 +109,14 @@ impl Pipeline {
         }
     }
 
-    /// If nothing has arrived since the last call, waits until something does or a tick has work to do.
+    /// If little has arrived since the last call, waits until more does or a tick has work to do.
     pub fn rest(&self) {
+        let roll = &self.config.journal;
+        // Neither a small budget nor a short life of segments leaves room for a late seal.
+        if !is_small(&self.config.budget) && roll.roll_after >= 10 * REST_MAX {
+            let position = self.writer.journal.lock().position();
+            self.counters.activity.set_light_until(position + LIGHT_BYTES_MAX.min(roll.roll_bytes / LIGHT_FRACTION));
+        }
         self.counters.activity.rest(|| {
             let now = self.active.clock.now();
             let due = self.sealer.due_at(now).min(self.active.window.due_at());

@@ -14,8 +14,9 @@ const CHECKS: u32 = 50;
 /// Above this much resident memory, free pages are not kept until the next purge. It is about what a flood needs
 /// with the default configuration.
 const HIGH_BYTES: u64 = 384 << 20;
-/// Below this fraction of that, a check counts for as many: each costs an idle listener more than all else that it does.
-const CALM_FACTOR: u32 = 10;
+/// Below this fraction of that, a check counts for several: each costs an idle listener more than all its other work.
+const CALM_FRACTION: u64 = 5;
+const CALM_CHECKS: u32 = 10;
 /// If that much is really in use, the process may grow by this fraction before the next early purge.
 const GROWTH_FRACTION: u64 = 16;
 /// Far longer than [`PURGE_INTERVAL`], so that it never expires.
@@ -61,7 +62,7 @@ fn purge_when_high(budget: &Budget) {
     let mut is_trimmed = false;
     let mut checks = 0;
     while checks < CHECKS {
-        let step = if resident < high / u64::from(CALM_FACTOR) { CALM_FACTOR } else { 1 };
+        let step = if resident < high / CALM_FRACTION { CALM_CHECKS } else { 1 };
         std::thread::sleep(PURGE_INTERVAL / CHECKS * step);
         resident = resident_bytes();
         checks += step;
