@@ -6,7 +6,7 @@ use crate::directory::Directory;
 use crate::member::Member;
 use crate::peer::{Peer, Reply};
 use crate::protocol::{Call, Summary};
-use crate::scan::{self, Source};
+use crate::scan::{self, Source, Wanted};
 use arrow::error::ArrowError;
 use arrow_flight::FlightData;
 use futures::future::{BoxFuture, join_all};
@@ -14,7 +14,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use metlog_model::fleet::{FleetStatus, ListenerRow, State};
 use metlog_read::Permissions;
-use metlog_read::peers::{Coverage, PeerRows, PeerSnapshot, Peers, Piece, Selection};
+use metlog_read::peers::{Coverage, PeerRows, PeerSnapshot, Peers, Piece, Portion, Selection};
 use metlog_store::Store;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -150,14 +150,20 @@ struct Snapshots {
 /// One peer's snapshot.
 struct Snapshot {
     tables: Vec<String>,
+    knows_portions: bool,
     source: Arc<Source>,
 }
 
 impl PeerRows for Snapshots {
     fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>> {
-        let wanted = self.of_peers.iter().filter(|peer| peer.tables.contains(&selection.table));
+        self.read_portion(selection, Portion::All)
+    }
+
+    fn read_portion(&self, selection: Selection, portion: Portion) -> BoxStream<'static, Result<Piece, ArrowError>> {
+        let has_sent_all = |peer: &Snapshot| matches!(portion, Portion::Rest(_)) && !peer.knows_portions;
+        let wanted = self.of_peers.iter().filter(|peer| peer.tables.contains(&selection.table) && !has_sent_all(peer));
         let sources: Vec<_> = wanted.map(|peer| Arc::clone(&peer.source)).collect();
-        scan::read(sources, selection, self.patience).map(Ok).boxed()
+        scan::read(sources, Wanted { selection, portion }, self.patience).map(Ok).boxed()
     }
 }
 
@@ -166,11 +172,11 @@ impl Snapshot {
         let name = peer.name.clone();
         let snapshot = summary.snapshot;
         let limit = timeout * (1 + summary.cold_segments.min(COLD_TIMEOUTS_MAX));
-        let source = Source::new(name, limit, move |selection| {
-            let response = request(Arc::clone(&peer), Call::Rows { snapshot, selection }, permissions.clone());
+        let source = Source::new(name, limit, move |Wanted { selection, portion }| {
+            let response = request(Arc::clone(&peer), Call::Rows { snapshot, selection, portion }, permissions.clone());
             stream::once(response).try_flatten().boxed()
         });
-        Snapshot { tables: summary.tables, source }
+        Snapshot { tables: summary.tables, knows_portions: summary.knows_portions, source }
     }
 }
 

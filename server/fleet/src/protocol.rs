@@ -1,7 +1,7 @@
 //! What peers say to each other: Arrow Flight's `DoGet`, with a [`Request`] in JSON as the ticket. Fields may be added.
 use metlog_model::fleet::Report;
 use metlog_read::Permissions;
-use metlog_read::peers::Selection;
+use metlog_read::peers::{Portion, Selection};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -37,7 +37,12 @@ pub(crate) enum Call {
     /// The listener keeps the rows that it has now for as long as the response is open.
     Snapshot,
     /// The response is a schema and rows of a snapshot, or empty.
-    Rows { snapshot: u64, selection: Selection },
+    Rows {
+        snapshot: u64,
+        selection: Selection,
+        #[serde(default)]
+        portion: Portion,
+    },
     /// Lines of the live tail follow, in `app_metadata`. The value has the parameters of `/api/tail`.
     Tail(Value),
 }
@@ -53,5 +58,8 @@ pub(crate) struct Summary {
     pub(crate) tables: Vec<String>,
     /// The segments that it must decode before it can send their rows.
     pub(crate) cold_segments: u32,
+    /// False for a release that sends all selected rows, whatever the [`Portion`].
+    #[serde(default)]
+    pub(crate) knows_portions: bool,
     pub(crate) report: Report,
 }

@@ -4,7 +4,7 @@ use crate::peer::no_response;
 use arrow_flight::FlightData;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use metlog_read::peers::{Piece, Selection};
+use metlog_read::peers::{Piece, Portion, Selection};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,6 +19,13 @@ const PIECES_MAX: usize = 8;
 /// How often within its patience a scan checks whether it is waiting for peers.
 const CHECKS: u32 = 64;
 
+/// What a scan requests from each peer.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Wanted {
+    pub(crate) selection: Selection,
+    pub(crate) portion: Portion,
+}
+
 /// A peer's response to a selection.
 pub(crate) type Messages = BoxStream<'static, Result<FlightData, Status>>;
 
@@ -27,7 +34,7 @@ pub(crate) struct Source {
     name: String,
     /// The longest wait for one message.
     limit: Duration,
-    open: Box<dyn Fn(Selection) -> Messages + Send + Sync>,
+    open: Box<dyn Fn(Wanted) -> Messages + Send + Sync>,
     /// Why a scan went on without it. The query's other scans then do not wait for it again.
     failure: OnceLock<String>,
 }
@@ -46,25 +53,25 @@ enum SourceError {
 
 /// The messages of all sources, interleaved. After waiting for them for `patience` in all, it reports those that have not
 /// ended as failed: a limit for each message would not bound many stalled peers, nor one that trickles.
-pub(crate) fn read(sources: Vec<Arc<Source>>, selection: Selection, patience: Duration) -> BoxStream<'static, Piece> {
+pub(crate) fn read(sources: Vec<Arc<Source>>, wanted: Wanted, patience: Duration) -> BoxStream<'static, Piece> {
     let (pieces, mut received) = mpsc::channel(PIECES_MAX);
     // In a task of its own, so that a query that pauses does not make peers seem slow.
     tokio::spawn(async move {
         tokio::select! {
-            () = read_all(sources, selection, patience, pieces.clone()) => (),
+            () = read_all(sources, wanted, patience, pieces.clone()) => (),
             () = pieces.closed() => (),
         }
     });
     stream::poll_fn(move |context| received.poll_recv(context)).boxed()
 }
 
-async fn read_all(sources: Vec<Arc<Source>>, selection: Selection, patience: Duration, pieces: mpsc::Sender<Piece>) {
+async fn read_all(sources: Vec<Arc<Source>>, wanted: Wanted, patience: Duration, pieces: mpsc::Sender<Piece>) {
     let mut unread = BTreeMap::new();
     for source in &sources {
         unread.insert(source.name.clone(), Arc::clone(source));
     }
     let sender = pieces.clone();
-    let reads = stream::iter(sources).map(move |source: Arc<Source>| source.read(selection.clone(), sender.clone()));
+    let reads = stream::iter(sources).map(move |source: Arc<Source>| source.read(wanted.clone(), sender.clone()));
     let mut ended = reads.buffer_unordered(READS_AT_ONCE).take_until(wait_out(patience, pieces.clone())).boxed();
     while let Some(name) = ended.next().await {
         unread.remove(&name);
@@ -88,24 +95,24 @@ impl Source {
     pub(crate) fn new(
         name: String,
         limit: Duration,
-        open: impl Fn(Selection) -> Messages + Send + Sync + 'static,
+        open: impl Fn(Wanted) -> Messages + Send + Sync + 'static,
     ) -> Arc<Source> {
         Arc::new(Source { name, limit, open: Box::new(open), failure: OnceLock::new() })
     }
 
     /// Returns its name once its rows or its failure are sent.
-    async fn read(self: Arc<Self>, selection: Selection, pieces: mpsc::Sender<Piece>) -> String {
-        if let Err(why) = self.forward(selection, &pieces).await {
+    async fn read(self: Arc<Self>, wanted: Wanted, pieces: mpsc::Sender<Piece>) -> String {
+        if let Err(why) = self.forward(wanted, &pieces).await {
             self.fail(why.to_string(), &pieces).await;
         }
         self.name.clone()
     }
 
-    async fn forward(&self, selection: Selection, pieces: &mpsc::Sender<Piece>) -> Result<(), SourceError> {
+    async fn forward(&self, wanted: Wanted, pieces: &mpsc::Sender<Piece>) -> Result<(), SourceError> {
         if let Some(why) = self.failure.get() {
             return Err(SourceError::FailedEarlier(why.clone()));
         }
-        let mut messages = (self.open)(selection);
+        let mut messages = (self.open)(wanted);
         let too_late = |_| SourceError::NoResponse { limit: self.limit };
         while let Some(message) = timeout(self.limit, messages.next()).await.map_err(too_late)? {
             let data = Some(message.map_err(|status| SourceError::Failed { status })?);
@@ -154,7 +161,7 @@ mod tests {
             }));
         }
         for patience in [SHORT, LONG] {
-            let (messages, failures) = outcome(read(sources.clone(), Selection::default(), patience)).await;
+            let (messages, failures) = outcome(read(sources.clone(), Wanted::default(), patience)).await;
             assert_eq!((messages, failures.len(), calls.load(Ordering::SeqCst)), (3, 1_000, READS_AT_ONCE));
             assert_eq!(failures["999"], "the listeners did not send their rows within 50ms");
         }
@@ -163,7 +170,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silent_peer_has_its_own_limit() {
         let silent = Source::new("silent".to_owned(), SHORT, |_| stream::pending().boxed());
-        let (messages, failures) = outcome(read(vec![silent, healthy(3)], Selection::default(), LONG)).await;
+        let (messages, failures) = outcome(read(vec![silent, healthy(3)], Wanted::default(), LONG)).await;
         assert_eq!((messages, failures.len()), (3, 1));
         assert_eq!(failures["silent"], "no response within 50ms");
     }
@@ -173,13 +180,13 @@ mod tests {
         let trickling = Source::new("trickling".to_owned(), LONG, |_| {
             stream::repeat(SHORT / 10).then(sleep).map(|()| Ok(FlightData::new())).boxed()
         });
-        let (_, failures) = outcome(read(vec![trickling], Selection::default(), SHORT)).await;
+        let (_, failures) = outcome(read(vec![trickling], Wanted::default(), SHORT)).await;
         assert!(failures.contains_key("trickling"));
     }
 
     #[tokio::test(start_paused = true)]
     async fn query_that_pauses_loses_nothing() {
-        let pieces = read(vec![healthy(4 * PIECES_MAX)], Selection::default(), SHORT);
+        let pieces = read(vec![healthy(4 * PIECES_MAX)], Wanted::default(), SHORT);
         sleep(10 * SHORT).await;
         assert_eq!(outcome(pieces).await, (4 * PIECES_MAX, BTreeMap::new()));
     }

@@ -3,8 +3,8 @@ use crate::config::Config;
 use crate::member::{Member, blocking};
 use crate::protocol::{CONTROL_BYTES_MAX, Call, MESSAGE_BYTES, Request, Summary};
 use crate::token::{SIGNED, Token};
-use arrow::array::RecordBatch;
-use arrow::compute::concat_batches;
+use arrow::array::{BooleanArray, RecordBatch};
+use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::error::ArrowError;
 use arrow_flight::encode::FlightDataEncoderBuilder;
 use arrow_flight::error::FlightError;
@@ -19,7 +19,7 @@ use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 use metlog_model::table::Table;
-use metlog_read::peers::{SENDERS, Selector};
+use metlog_read::peers::{Portion, SENDERS, Selector};
 use metlog_read::{ColdSegment, Decoder, HotRows, decode_cold};
 use metlog_runtime::budget::{Budget, Use};
 use std::collections::HashMap;
@@ -36,6 +36,7 @@ const BATCH_ROWS_MIN: usize = 1_024;
 /// The memory for decoding a segment, as a multiple of its size.
 const DECODING_FACTOR: u64 = 3;
 
+type Batches = BoxStream<'static, Result<RecordBatch, ArrowError>>;
 type Messages = BoxStream<'static, Result<FlightData, Status>>;
 
 /// The route that serves a listener's peers, over HTTP/2. If its readers must authenticate (`is_protected`), so must they.
@@ -127,7 +128,9 @@ impl Service {
         }
         let permissions = request.permissions();
         let (rest, is_snapshot) = match request.call {
-            Call::Rows { snapshot, selection } => return self.rows(snapshot, Selector::new(selection, permissions)),
+            Call::Rows { snapshot, selection, portion } => {
+                return self.rows(snapshot, Selector::new(selection, permissions), portion);
+            }
             Call::Tail(parameters) => {
                 let lines = self.member.local.tail(parameters, permissions);
                 let lines = lines.ok_or_else(|| Status::invalid_argument("it does not understand the filter"))?;
@@ -148,6 +151,7 @@ impl Service {
             first_segment: rows.first_segment,
             tables: tables.map(str::to_owned).collect(),
             cold_segments: u32::try_from(rows.cold.len()).unwrap_or(u32::MAX),
+            knows_portions: true,
             report,
         };
         let kept = is_snapshot.then(|| self.keep(summary.snapshot, rows)).transpose()?;
@@ -166,15 +170,15 @@ impl Service {
         Ok(rows)
     }
 
-    fn rows(self: Arc<Self>, snapshot: u64, selector: Selector) -> Result<Messages, Status> {
+    fn rows(self: Arc<Self>, snapshot: u64, selector: Selector, portion: Portion) -> Result<Messages, Status> {
         let rows = self.snapshots().get(&snapshot).and_then(Weak::upgrade);
         let rows = rows.ok_or_else(|| Status::not_found("the connection to it was interrupted"))?;
         let selector = Arc::new(selector);
         let batches = match selector.table() {
             Some(table) => {
-                let warm = select(Arc::clone(&selector), &rows.batches[table]);
+                let warm = select(Arc::clone(&selector), portion, rows.batches[table].clone());
                 let cold = stream::iter(rows.cold.clone())
-                    .then(move |segment| Arc::clone(&self).select_cold(segment, table, Arc::clone(&selector)));
+                    .then(move |segment| Arc::clone(&self).select_cold(segment, table, Arc::clone(&selector), portion));
                 warm.chain(cold.try_flatten()).boxed()
             }
             None if selector.is_of_senders() => {
@@ -193,38 +197,69 @@ impl Service {
         segment: Arc<dyn ColdSegment>,
         table: Table,
         selector: Arc<Selector>,
-    ) -> Result<BoxStream<'static, Result<RecordBatch, ArrowError>>, ArrowError> {
+        portion: Portion,
+    ) -> Result<Batches, ArrowError> {
         let turn = Arc::clone(&self.decoding).acquire_owned().await;
         blocking(move || {
             let _turn = turn;
             let room = self.budget.reserve(Use::Requests, segment.bytes()?.saturating_mul(DECODING_FACTOR));
             let room =
                 room.ok_or_else(|| ArrowError::MemoryError("it has no memory to read its journal".to_owned()))?;
-            let rows = select(selector, &decode_cold(&*segment, &self.decoder)?[table]);
+            let rows = select(selector, portion, decode_cold(&*segment, &self.decoder)?[table].clone());
             Ok(holding(rows, room).boxed())
         })
         .await
     }
 }
 
-/// The selected rows of these batches, computed as they are read.
-fn select(selector: Arc<Selector>, batches: &[RecordBatch]) -> BoxStream<'static, Result<RecordBatch, ArrowError>> {
-    let mut groups = Vec::<Vec<RecordBatch>>::new();
+/// A batch to send rows of.
+struct Chosen {
+    batch: RecordBatch,
+    /// Which of its selected rows are sent; `None` for all.
+    rows: Option<BooleanArray>,
+}
+
+impl Chosen {
+    fn select(&self, selector: &Selector) -> Result<RecordBatch, ArrowError> {
+        let selected = selector.apply(&self.batch)?;
+        match &self.rows {
+            Some(rows) => filter_record_batch(&selected, rows),
+            None => Ok(selected),
+        }
+    }
+}
+
+/// A portion of the selected rows of these batches, computed as they are read.
+fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) -> Batches {
+    if portion == Portion::All {
+        return select_chosen(selector, batches.into_iter().map(|batch| Chosen { batch, rows: None }).collect());
+    }
+    let choosing = blocking(move || {
+        let times = batches.iter().map(|batch| selector.times(batch)).collect::<Result<Vec<_>, _>>()?;
+        let chosen =
+            batches.into_iter().zip(portion.choose(&times)).filter(|(_, rows)| rows.values().count_set_bits() > 0);
+        Ok(select_chosen(selector, chosen.map(|(batch, rows)| Chosen { batch, rows: Some(rows) }).collect()))
+    });
+    stream::once(choosing).try_flatten().boxed()
+}
+
+fn select_chosen(selector: Arc<Selector>, batches: Vec<Chosen>) -> Batches {
+    let mut groups = Vec::<Vec<Chosen>>::new();
     let mut rows = 0;
-    for batch in batches {
-        rows += batch.num_rows();
+    for chosen in batches {
+        rows += chosen.batch.num_rows();
         match groups.last_mut() {
-            Some(group) if rows <= BATCH_ROWS_MIN => group.push(batch.clone()),
+            Some(group) if rows <= BATCH_ROWS_MIN => group.push(chosen),
             _ => {
-                groups.push(vec![batch.clone()]);
-                rows = batch.num_rows();
+                rows = chosen.batch.num_rows();
+                groups.push(vec![chosen]);
             }
         }
     }
     let selected = stream::iter(groups).then(move |group| {
         let selector = Arc::clone(&selector);
         blocking(move || {
-            let parts = group.iter().map(|batch| selector.apply(batch)).collect::<Result<Vec<_>, _>>()?;
+            let parts = group.iter().map(|chosen| chosen.select(&selector)).collect::<Result<Vec<_>, _>>()?;
             concat_batches(parts[0].schema_ref(), &parts)
         })
     });

@@ -5,6 +5,8 @@
 //! all that is left. The windows cover all time, so where they are cut affects only the cost.
 use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourWindow, Hours, Pruning, WantedRows};
+use crate::scan::peers::Limit;
+use crate::scan::peers::newest::PeerPortion;
 use crate::scan::predicate::{Predicate, terms};
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
@@ -46,6 +48,9 @@ const DAYS_BY_HOUR: usize = 2;
 /// [`SHORT_HOURS`].
 const GROWTH_MAX: usize = 4;
 const SHORT_HOURS: usize = 32;
+
+/// The window in which only the rest of the peers' rows is read.
+const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
 
 /// Rewrites the sorts of an optimised plan that want the newest rows of a table.
 ///
@@ -142,10 +147,13 @@ impl NewestRows {
         Ok(Windows { unread: periods, hours_read: 0, from: None, end, is_search })
     }
 
-    async fn plan(&self, window: HourWindow) -> Result<Plan> {
+    async fn plan(&self, window: HourWindow, of_peers: Option<Arc<PeerPortion>>) -> Result<Plan> {
         let mut state = SessionState::clone(&self.state);
         state.config_mut().set_extension(Arc::new(window));
         state.config_mut().set_extension(Arc::new(WantedRows(self.limit)));
+        if let Some(of_peers) = of_peers {
+            state.config_mut().set_extension(of_peers);
+        }
         state.query_planner().create_physical_plan(&LogicalPlan::Sort(self.sort.clone()), &state).await
     }
 }
@@ -210,8 +218,10 @@ impl TableProvider for NewestRows {
 impl NewestRows {
     async fn plan_scan(&self, _: &dyn Session, _: Option<&Vec<usize>>, _: &[Expr], _: Option<usize>) -> Result<Plan> {
         let mut windows = self.windows().await?;
+        let limit = Limit { rows: self.limit, has_ties: self.sort.expr.len() > 1 };
+        let of_peers = Arc::new(PeerPortion::new(self.table.definition().time, limit));
         // Planned now, so that a mistake in the query or a failing store is known before the result starts.
-        let first = self.plan(windows.next(1)).await?;
+        let first = self.plan(windows.next(1), Some(Arc::clone(&of_peers))).await?;
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(first.schema()),
             Partitioning::UnknownPartitioning(1),
@@ -219,7 +229,13 @@ impl NewestRows {
             Boundedness::Bounded,
         ));
         let plans = Arc::new(Mutex::new(vec![first]));
-        Ok(Arc::new(NewestFirstExec { rows: Arc::new(self.clone()), windows, plans, properties }))
+        Ok(Arc::new(NewestFirstExec {
+            rows: Arc::new(self.clone()),
+            windows,
+            of_peers: Some(of_peers),
+            plans,
+            properties,
+        }))
     }
 }
 
@@ -229,6 +245,8 @@ pub(crate) struct NewestFirstExec {
     rows: Arc<NewestRows>,
     /// Those after the first.
     windows: Windows,
+    /// What the first window reads from peers, until it has ended.
+    of_peers: Option<Arc<PeerPortion>>,
     plans: Arc<Mutex<Vec<Plan>>>,
     properties: Arc<PlanProperties>,
 }
@@ -256,8 +274,13 @@ impl Progress {
                 self.times.extend(times.ok_or_else(|| internal_datafusion_err!("unexpected time type"))?.values());
                 return Ok(Some((batch, self)));
             }
-            let Some(window) = self.node.windows.after(&self.times, self.node.rows.limit) else { return Ok(None) };
-            let plan = self.node.rows.plan(window).await?;
+            let rest = self.node.of_peers.take().and_then(|newest| newest.rest(&self.times)).map(Arc::new);
+            let window = match rest {
+                Some(_) => Some(NO_HOURS),
+                None => self.node.windows.after(&self.times, self.node.rows.limit),
+            };
+            let Some(window) = window else { return Ok(None) };
+            let plan = self.node.rows.plan(window, rest).await?;
             self.node.plans.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&plan));
             self.rows = execute_stream(plan, Arc::clone(&self.context))?;
         }

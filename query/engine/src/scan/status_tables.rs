@@ -3,7 +3,7 @@
 use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::forward::forward_scan;
-use crate::scan::peers::{Peers, SENDERS, Selection};
+use crate::scan::peers::{Peers, Portion, SENDERS, Selection};
 use crate::scan::snapshot::Sources;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -52,7 +52,7 @@ impl StatusTable {
             Kind::Senders(permissions) => {
                 let selection = Selection { table: SENDERS.to_owned(), ..Selection::default() };
                 let mut batches: Vec<RecordBatch> = match self.sources.peers().await? {
-                    Some(peers) => peers.read(selection, self.schema()).try_collect().await?,
+                    Some(peers) => peers.read(selection, Portion::All, self.schema()).try_collect().await?,
                     None => Vec::new(),
                 };
                 batches.push(self.own.clone());

@@ -8,6 +8,7 @@ use crate::scan::hot::external::External;
 use crate::scan::objects::estimate::{self, Extent, HasJoin};
 use crate::scan::objects::{Object, Reading, TimeBounds, count_pieces, summary_of};
 use crate::scan::partition::{Hours, Pruning, WantedRows};
+use crate::scan::peers::newest::PeerPortion;
 use crate::scan::predicate::{Predicate, terms};
 use crate::scan::restricted::{is_of_times, may_be_visible};
 use crate::scan::snapshot::Sources;
@@ -157,8 +158,10 @@ impl FactTable {
                 hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), &predicates, limit_below, partitions);
             inputs.extend(rows.await?);
         }
-        if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned()) {
-            inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), &times, &predicates)?);
+        let portion = state.config().get_extension::<PeerPortion>();
+        if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned() || portion.is_some())
+        {
+            inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), &times, &predicates, portion)?);
         }
         if let Some(external) = external.filter(|_| self.table == Table::Messages && pruning.keeps_unpartitioned()) {
             inputs.push(external.scan(&self.schema, columns.as_ref(), self.sources.keys().cloned())?);

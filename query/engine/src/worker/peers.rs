@@ -4,7 +4,7 @@ use super::frame::FrameKind;
 use super::remote::Channel;
 use crate::permissions::Permissions;
 use crate::scan::hot::missing;
-use crate::scan::peers::{PeerRows, PeerSnapshot, Peers, Piece, Selection};
+use crate::scan::peers::{PeerRows, PeerSnapshot, Peers, Piece, Portion, Selection};
 use arrow::error::ArrowError;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -25,7 +25,7 @@ pub(super) enum Request {
     /// The reply is the coverage.
     Snapshot { latest: i64 },
     /// The reply is the number of a new scan of the last snapshot.
-    Open(Selection),
+    Open(Selection, Portion),
     /// The reply is the next pieces of a scan, each after its length; empty at the end.
     Read(u64),
     /// The reply is a [`FleetStatus`].
@@ -54,8 +54,8 @@ impl PeerSession {
                 self.rows = Some(snapshot.rows);
                 serde_json::to_vec(&snapshot.coverage)
             }
-            Request::Open(selection) => {
-                let pieces = self.rows.as_ref().ok_or_else(|| missing("snapshot"))?.read(selection);
+            Request::Open(selection, portion) => {
+                let pieces = self.rows.as_ref().ok_or_else(|| missing("snapshot"))?.read_portion(selection, portion);
                 self.opened += 1;
                 self.scans.insert(self.opened, pieces.ready_chunks(PIECES_MAX));
                 serde_json::to_vec(&self.opened)
@@ -116,9 +116,13 @@ impl Peers for RemotePeers {
 
 impl PeerRows for RemotePeers {
     fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>> {
+        self.read_portion(selection, Portion::All)
+    }
+
+    fn read_portion(&self, selection: Selection, portion: Portion) -> BoxStream<'static, Result<Piece, ArrowError>> {
         let peers = self.clone();
         let replies = stream::once(async move {
-            let scan: u64 = peers.request(Request::Open(selection)).await?;
+            let scan: u64 = peers.request(Request::Open(selection, portion)).await?;
             Ok::<_, ArrowError>(stream::try_unfold(peers, move |peers| peers.pieces(scan)))
         });
         replies.try_flatten().map_ok(|pieces| stream::iter(pieces).map(Ok)).try_flatten().boxed()

@@ -1,13 +1,15 @@
 //! The unstored rows of other listeners: the interface between a query and whoever fetches them.
+mod portion;
 mod selection;
 
+pub use portion::{Limit, Portion};
 pub use selection::{Selection, Selector};
 
 use crate::permissions::Permissions;
 use arrow::error::ArrowError;
 use arrow_flight::FlightData;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
 use metlog_model::fleet::FleetStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +32,7 @@ pub trait Peers: Send + Sync + 'static {
 }
 
 /// The peers' snapshots, which they keep until this is dropped.
+#[derive(Clone)]
 pub struct PeerSnapshot {
     /// What they hold.
     pub coverage: Coverage,
@@ -38,7 +41,7 @@ pub struct PeerSnapshot {
 }
 
 /// Which rows come from peers, and which are missing.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Coverage {
     /// See [`crate::HotRows::first_segment`]; for each peer that responded.
     pub first_segments: BTreeMap<String, u64>,
@@ -56,6 +59,13 @@ pub struct Coverage {
 pub trait PeerRows: Send + Sync {
     /// The Flight messages of all peers, interleaved.
     fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>>;
+    /// Like [`PeerRows::read`], for a portion of each peer's rows.
+    fn read_portion(&self, selection: Selection, portion: Portion) -> BoxStream<'static, Result<Piece, ArrowError>> {
+        match portion {
+            Portion::All | Portion::Newest(_) => self.read(selection),
+            Portion::Rest(_) => Box::pin(stream::empty()),
+        }
+    }
 }
 
 /// One message from a peer. It is decoded only in a query's own process, which has a memory limit.

@@ -4,8 +4,8 @@ use crate::filter::Filter;
 use crate::hot::CompiledPushdown;
 use crate::hot::pushdown::Pushdown;
 use crate::permissions::Permissions;
-use arrow::array::{AsArray, BooleanArray, RecordBatch};
-use arrow::compute::{and, filter_record_batch};
+use arrow::array::{AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray};
+use arrow::compute::{and, filter, filter_record_batch};
 use arrow::datatypes::TimestampMicrosecondType;
 use arrow::error::ArrowError;
 use metlog_model::streams::expand;
@@ -78,24 +78,40 @@ impl Selector {
         let Some(table) = self.table else {
             return self.project(&self.permissions.filter_senders(batch)?);
         };
+        let (batch, mask) = self.search(table, batch)?;
+        self.compiled.finish(&filter_record_batch(&self.project(&batch)?, &mask)?)
+    }
+
+    /// The times of the rows that [`Selector::apply`] returns, in µs.
+    ///
+    /// # Errors
+    /// If the rows are from another table.
+    pub fn times(&self, batch: &RecordBatch) -> Result<Vec<i64>, ArrowError> {
+        let timeless = || ArrowError::InvalidArgumentError(format!("{} has no times", self.selection.table));
+        let table = self.table.ok_or_else(timeless)?;
+        let (batch, mask) = self.search(table, batch)?;
+        let times = filter(time_column(table, &batch).ok_or_else(timeless)?, &mask)?;
+        Ok(times.as_primitive::<TimestampMicrosecondType>().values().to_vec())
+    }
+
+    /// Some rows of a batch, and which of those are selected.
+    fn search(&self, table: Table, batch: &RecordBatch) -> Result<(RecordBatch, BooleanArray), ArrowError> {
         // How long the conditions take must not depend on rows that the reader may not see.
         let is_restricted = self.permissions.is_restricted();
         let batch = if is_restricted { self.permissions.filter(table, &expand(batch)?)? } else { batch.clone() };
         let mut mask = BooleanArray::new(self.compiled.select(&batch), None);
-        let times = batch.column_by_name(table.definition().time);
-        let times = times.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
-        if let Some((times, (first, last))) = times.zip(self.selection.times) {
+        if let Some((times, (first, last))) = time_column(table, &batch).zip(self.selection.times) {
             mask = and(&mask, &BooleanArray::from_unary(times, |time| (first..=last).contains(&time)))?;
         }
         if self.filters.is_empty() {
-            return self.compiled.finish(&filter_record_batch(&self.project(&batch)?, &mask)?);
+            return Ok((batch, mask));
         }
         let batch = expand(&filter_record_batch(&batch, &mask)?)?;
         let mut mask = BooleanArray::from(vec![true; batch.num_rows()]);
         for filter in &self.filters {
             mask = and(&mask, &filter.select(&batch)?)?;
         }
-        self.compiled.finish(&filter_record_batch(&self.project(&batch)?, &mask)?)
+        Ok((batch, mask))
     }
 
     fn project(&self, batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
@@ -103,4 +119,8 @@ impl Selector {
         let wanted = fields.filter(|(_, field)| self.selection.columns.contains(field.name()));
         batch.project(&wanted.map(|(at, _)| at).collect::<Vec<_>>())
     }
+}
+
+fn time_column(table: Table, batch: &RecordBatch) -> Option<&TimestampMicrosecondArray> {
+    batch.column_by_name(table.definition().time)?.as_primitive_opt()
 }

@@ -1,6 +1,7 @@
 //! A query engine and a fleet over simulated listeners, each with the real announcer and the real service on loopback.
 mod access;
 mod discovery;
+mod newest;
 mod queries;
 mod simulation;
 mod successors;

@@ -5,6 +5,7 @@ use metlog_engine::ErrorKind;
 use metlog_engine::peers::{PeerRows, PeerSnapshot, Piece, Selection};
 use metlog_model::fleet::FleetStatus;
 use metlog_model::time::{Hour, rfc3339};
+use metlog_read::peers::Portion;
 
 #[tokio::test]
 async fn down_peer_is_named_and_its_stored_rows_are_read() {
@@ -134,8 +135,12 @@ struct SpyRows(Arc<dyn PeerRows>, Spy);
 
 impl PeerRows for SpyRows {
     fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>> {
+        self.read_portion(selection, Portion::All)
+    }
+
+    fn read_portion(&self, selection: Selection, portion: Portion) -> BoxStream<'static, Result<Piece, ArrowError>> {
         let sent = Arc::clone(&self.1.sent);
-        let pieces = self.0.read(selection);
+        let pieces = self.0.read_portion(selection, portion);
         pieces.inspect(move |piece| sent.lock().unwrap().extend(piece.as_ref().unwrap().data.clone())).boxed()
     }
 }

@@ -1,5 +1,6 @@
 //! The plan that reads peers' rows. A peer that fails on the way leaves a gap in the result.
-use super::{Coverage, PeerRows, PeerSnapshot, Piece, Selection};
+use super::newest::PeerPortion;
+use super::{Coverage, PeerRows, PeerSnapshot, Piece, Portion, Selection};
 use crate::error::HotError;
 use crate::memory::batches::measured;
 use crate::scan::hot::plan::Columns;
@@ -53,6 +54,7 @@ impl PeerView {
         projection: Option<&Vec<usize>>,
         times: &Times,
         predicates: &[Predicate],
+        portion: Option<Arc<PeerPortion>>,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         if !self.coverage.tables.contains(table.name()) {
             return Ok(None);
@@ -60,16 +62,18 @@ impl PeerView {
         let columns = Arc::new(Columns::new(table, schema, projection)?);
         // A range of times is sent as `times`, and need not be repeated as a filter.
         let others = predicates.iter().filter(|it| time_range::range(table.definition().time, it).is_none());
+        let (first, last) = times.range().unwrap_or((i64::MIN, i64::MAX));
+        let first = portion.as_ref().map_or(first, |portion| first.max(portion.since));
         let selection = Selection {
             table: table.name().to_owned(),
-            times: times.range(),
+            times: Some((first, last)),
             filters: filter_text::filters(table, others),
             ..Selection::default()
         };
         let selection = selection.with_pushdown(&hot::pushdown(predicates, self.keys.as_ref()));
         let read = Arc::new(table.schema().project(&columns.read)?);
         let schema = Arc::clone(&columns.schema);
-        let partition = Arc::new(Partition { view: Arc::clone(self), selection, read, columns });
+        let partition = Arc::new(Partition { view: Arc::clone(self), selection, portion, read, columns });
         Ok(Some(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, None, false, None)?)))
     }
 
@@ -77,12 +81,14 @@ impl PeerView {
     pub(crate) fn read(
         &self,
         selection: Selection,
+        portion: Portion,
         schema: SchemaRef,
     ) -> impl Stream<Item = Result<RecordBatch>> + use<> {
         let columns = schema.fields().iter().map(|field| field.name().clone()).collect();
         let gaps = self.gaps.clone();
         let mut schemas = HashMap::new();
-        let pieces = self.rows.read(Selection { columns, ..selection }).map_err(|error| HotError(error).into());
+        let pieces =
+            self.rows.read_portion(Selection { columns, ..selection }, portion).map_err(|error| HotError(error).into());
         pieces.try_filter_map(move |piece| {
             ready(decode(&piece, &mut schemas, &schema).or_else(|error| {
                 let why = if piece.data.is_none() { piece.failure } else { format!("its rows are invalid: {error}") };
@@ -115,6 +121,7 @@ fn decode(
 struct Partition {
     view: Arc<PeerView>,
     selection: Selection,
+    portion: Option<Arc<PeerPortion>>,
     /// The columns that are fetched.
     read: SchemaRef,
     columns: Arc<Columns>,
@@ -133,7 +140,10 @@ impl PartitionStream for Partition {
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let columns = Arc::clone(&self.columns);
-        let rows = self.view.read(self.selection.clone(), Arc::clone(&self.read));
+        let portion = self.portion.clone();
+        let wanted = portion.as_ref().map_or(Portion::All, |it| it.portion);
+        let rows = self.view.read(self.selection.clone(), wanted, Arc::clone(&self.read));
+        let rows = rows.inspect_ok(move |batch| portion.iter().for_each(|it| it.receive(batch)));
         let rows = rows.map(move |batch| columns.finish(&batch?));
         measured(Arc::clone(&self.columns.schema), rows, &context)
     }

@@ -1,0 +1,48 @@
+//! How a peer divides the selected rows for a query that wants only the newest.
+use arrow::array::BooleanArray;
+use serde::{Deserialize, Serialize};
+
+/// Some of the rows of a [`Selection`](super::Selection). With the same limit, the newest and the rest of a snapshot
+/// have each row once, also if the rest is selected from a later time on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Portion {
+    /// Every row.
+    #[default]
+    All,
+    /// At least the newest rows. A peer that cannot divide its rows sends all.
+    Newest(Limit),
+    /// Those that were not sent as the newest.
+    Rest(Limit),
+}
+
+/// Which rows count as the newest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limit {
+    /// How many.
+    pub rows: usize,
+    /// True if all rows with the time of the last one count too, because the query sorts them by other columns.
+    pub has_ties: bool,
+}
+
+impl Portion {
+    /// Which rows of some batches belong to it, given their times.
+    pub fn choose(self, times: &[Vec<i64>]) -> Vec<BooleanArray> {
+        let (limit, wants_newest) = match self {
+            Portion::All => (Limit { rows: usize::MAX, has_ties: true }, true),
+            Portion::Newest(limit) => (limit, true),
+            Portion::Rest(limit) => (limit, false),
+        };
+        let mut all = times.concat();
+        let place = all.len().checked_sub(limit.rows.max(1));
+        let last = place.map_or(i64::MIN, |place| *all.select_nth_unstable(place).1);
+        let newer = all.iter().filter(|time| **time > last).count();
+        let mut ties_left = if limit.has_ties { usize::MAX } else { limit.rows - newer };
+        let mut is_wanted = |time: &i64| {
+            let is_tie = *time == last && ties_left > 0;
+            ties_left -= usize::from(is_tie);
+            (*time > last || is_tie) == wants_newest
+        };
+        times.iter().map(|times| BooleanArray::from(Vec::from_iter(times.iter().map(&mut is_wanted)))).collect()
+    }
+}
