@@ -25,6 +25,7 @@ mod worker;
 
 use metlog_read::{error, exception, filter, permissions, service};
 
+pub use engine::as_of::AsOf;
 pub use engine::condition::Condition;
 pub use engine::result::ResultRows;
 pub use engine::{Config, Engine};
@@ -43,5 +44,5 @@ pub use scan::series::SeriesScan;
 pub use scan::snapshot::SERIES;
 pub use scan::store::cache::ObjectCache;
 pub use scan::text_condition::{TextCondition, Values};
-pub use worker::{DEFAULT_EVALUATOR, Evaluator, Task, run_worker_with};
+pub use worker::{DEFAULT_EVALUATOR, Evaluator, Round, Task, run_worker_with};
 pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};

@@ -68,15 +68,16 @@ pub(crate) fn start(at: i64, length: i64) -> i64 {
 /// The lengths that SQL in lower case names.
 pub(crate) fn named(sql: &str) -> impl Iterator<Item = i64> {
     CALL.captures_iter(sql).filter_map(|call| {
-        let length = |group: usize| {
-            let count = call.get(group)?.as_str();
-            let unit = call.get(group + 1)?.as_str();
-            let singular = unit.strip_suffix('s').filter(|rest| rest.len() > 1).unwrap_or(unit);
-            let (_, seconds) = UNITS.iter().find(|(name, _)| name.starts_with(singular))?;
-            count.parse().unwrap_or(1_i64).checked_mul(seconds * SECOND).filter(|length| *length > 0)
-        };
+        let length = |group: usize| interval(call.get(group)?.as_str(), call.get(group + 1)?.as_str());
         length(1).max(length(3))
     })
+}
+
+/// The length of an interval of SQL, such as `5` `minutes`, in µs.
+pub(crate) fn interval(count: &str, unit: &str) -> Option<i64> {
+    let singular = unit.strip_suffix('s').filter(|rest| rest.len() > 1).unwrap_or(unit);
+    let (_, seconds) = UNITS.iter().find(|(name, _)| name.starts_with(singular))?;
+    count.parse().unwrap_or(1_i64).checked_mul(seconds * SECOND).filter(|length| *length > 0)
 }
 
 fn divisor(a: i64, b: i64) -> i64 {

@@ -4,8 +4,9 @@ use crate::exceptions::{self, Run};
 use crate::parameter::{self, Filled, Value, of_range};
 use crate::range::{Micros, Range};
 use crate::saved::Library;
-use metlog_engine::{Error, Permissions, Query};
+use metlog_engine::{AsOf, Error, Permissions, Query, Round};
 use metlog_promql::Timing;
+use std::sync::Arc;
 
 /// The language of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,7 +103,7 @@ impl Statement {
 
     fn prepare(&self, range: &Range, timing: Result<Timing, Error>) -> Prepared {
         let timing = (self.language == Language::Promql).then_some(timing);
-        Prepared { filled: self.fill(&of_range(range)), timing, range: range.clone() }
+        Prepared { filled: self.fill(&of_range(range)), timing, range: range.clone(), round: None, as_of: None }
     }
 }
 
@@ -114,6 +115,9 @@ pub struct Prepared {
     /// `None` for SQL.
     pub(crate) timing: Option<Result<Timing, Error>>,
     pub(crate) range: Range,
+    /// For an alert rule, the queries of the rules that were due with it.
+    pub(crate) round: Option<Arc<Round>>,
+    pub(crate) as_of: Option<AsOf>,
 }
 
 impl Prepared {
@@ -149,12 +153,12 @@ impl Prepared {
     pub(crate) fn from_text(text: &str, timing: Option<Result<Timing, Error>>) -> Prepared {
         let range = Range { from: String::new(), to: String::new(), start: 0, end: 0 };
         let filled = if timing.is_some() { parameter::fill_promql(text, &[]) } else { parameter::fill(text, &[]) };
-        Prepared { filled, timing, range }
+        Prepared { filled, timing, range, round: None, as_of: None }
     }
 
     /// Other SQL, which has no parameters.
     pub(crate) fn with_sql(&self, sql: &str) -> Prepared {
-        Prepared { filled: parameter::fill(sql, &[]), timing: None, range: self.range.clone() }
+        Prepared { filled: parameter::fill(sql, &[]), timing: None, ..self.clone() }
     }
 
     /// `make` is [`Query::batches`] or [`Query::streamed`].
@@ -164,7 +168,7 @@ impl Prepared {
     pub fn query(&self, make: fn(String, &Permissions) -> Query, permissions: &Permissions) -> Result<Query, Error> {
         Ok(match self.timing.clone().transpose()? {
             Some(timing) => make(metlog_promql::rows_request(&self.filled.sql, timing), permissions).for_evaluator(),
-            None => make(self.filled.sql.clone(), permissions),
+            None => make(self.filled.sql.clone(), permissions).with_moment(self.as_of),
         })
     }
 }

@@ -1,4 +1,5 @@
 //! The engine: what is set up once (functions, limits, the footer cache), and how one query runs.
+pub(crate) mod as_of;
 pub(crate) mod condition;
 pub(crate) mod result;
 mod run;
@@ -26,6 +27,7 @@ use crate::scan::snapshot::{CATALOG, SCHEMA};
 use crate::scan::store::cache::RangeCache;
 use crate::scan::store::{Gaps, SharedStore, Stage};
 use crate::trace::find::{SpanScan, SpanSource};
+use as_of::AsOf;
 use datafusion::error::DataFusionError;
 use datafusion::execution::TaskContext;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -106,6 +108,9 @@ pub struct Engine {
     is_for_influxdb: bool,
     /// True if its queries begin with the plan that spills.
     prefers_spilling: bool,
+    as_of: Option<AsOf>,
+    /// Queries with the same number share their listings: see [`crate::Round`].
+    view_number: Option<u64>,
 }
 
 impl Engine {
@@ -150,6 +155,8 @@ impl Engine {
             spill: None,
             is_for_influxdb: false,
             prefers_spilling: false,
+            as_of: None,
+            view_number: None,
         })
     }
 
@@ -192,6 +199,11 @@ impl Engine {
     /// A copy of the engine for a query that is known not to fit into memory.
     pub(crate) fn spilling(&self) -> Engine {
         Engine { prefers_spilling: true, ..self.clone() }
+    }
+
+    /// A copy of the engine for a query that need not see the present.
+    pub(crate) fn at(&self, as_of: Option<AsOf>, view_number: Option<u64>) -> Engine {
+        Engine { as_of, view_number, ..self.clone() }
     }
 
     /// The limits it was created with.

@@ -121,7 +121,7 @@ impl Run {
     async fn start(&self) -> Result<SendableRecordBatchStream, Error> {
         let Run { engine, statement, permissions, gaps, until, .. } = self;
         let store = engine.store.for_query(engine.config.store_wait, engine.config.memory_bytes, gaps.clone());
-        let sources = Sources::new(store, engine.source.clone(), engine.peers.clone(), permissions);
+        let sources = Sources::new(store, engine.source.clone(), engine.peers.clone(), permissions, engine.view_number);
         let sql = match statement {
             Statement::Sql(sql) => sql,
             Statement::Spans(scan) => {
@@ -146,6 +146,10 @@ impl Run {
         // sorts all of them unless they are the same object. Those that differ by query are only for planning.
         state.execution_props_mut().config_options = Some(Arc::clone(engine.state.config_options()));
         let logical = iox::plan(&mut state, sql, engine.is_for_influxdb).await?;
+        let logical = match engine.as_of {
+            Some(as_of) => as_of.apply(logical, &mut state)?,
+            None => logical,
+        };
         explain::check(&logical, permissions)?;
         corrections::before_optimizing(&logical, state.config_mut().options_mut());
         // A restricted reader's tables take other filters, and the plan that spills has other rules.

@@ -83,7 +83,7 @@ impl Engine {
         gaps: &Gaps,
     ) -> Result<ScannedRows, DataFusionError> {
         let store = self.store.for_query(self.config.store_wait, self.config.memory_bytes, gaps.clone());
-        let sources = Sources::new(store, self.source.clone(), self.peers.clone(), permissions);
+        let sources = Sources::new(store, self.source.clone(), self.peers.clone(), permissions, self.view_number);
         sources.end_at(scans.iter().map(|scan| scan.times.1).max().unwrap_or(i64::MIN));
         let memory_pool = Arc::new(GreedyMemoryPool::new(self.config.memory_bytes));
         let context =

@@ -44,6 +44,8 @@ pub(crate) struct Sources {
     listener: Option<Arc<dyn Source>>,
     peers: Option<Arc<dyn Peers>>,
     permissions: Arc<Permissions>,
+    /// See [`Progress::new`].
+    view_number: Option<u64>,
     /// No scan wants rows from after this time.
     latest: OnceLock<i64>,
     /// No scan wants other keys of `fields`.
@@ -63,6 +65,7 @@ impl Sources {
         listener: Option<Arc<dyn Source>>,
         peers: Option<Arc<dyn Peers>>,
         permissions: &Permissions,
+        view_number: Option<u64>,
     ) -> Arc<Sources> {
         let permissions = Arc::new(permissions.clone());
         Arc::new(Sources {
@@ -70,6 +73,7 @@ impl Sources {
             listener,
             peers,
             permissions,
+            view_number,
             latest: OnceLock::new(),
             keys: OnceLock::new(),
             taken: OnceCell::new(),
@@ -137,7 +141,8 @@ impl Sources {
             peers.map(|peers| PeerView::new(peers, self.gaps().clone(), self.keys.get().cloned())).transpose()?;
         let own = hot.as_ref().map(|hot| (hot.snapshot.listener().to_owned(), hot.snapshot.first_segment()));
         let first_segments = peers.iter().flat_map(|peers| peers.coverage.first_segments.clone());
-        let progress = Progress::new(own, first_segments, peers.as_ref().map_or(0, |peers| peers.coverage.others));
+        let others = peers.as_ref().map_or(0, |peers| peers.coverage.others);
+        let progress = Progress::new(own, first_segments, others, self.view_number);
         Ok(Taken { hot, peers, warehouse: Warehouse::new(Arc::clone(&self.store), progress) })
     }
 }

@@ -1,13 +1,12 @@
 //! Runs one query on one worker: serves its requests for hot rows, and forwards its result as fast as it is read.
 use super::affinity::Lease;
 use super::frame::{Frame, FrameKind};
-use super::messages::{Begin, BytesOf, Cold, Done, Failed, Taken, to_ipc, write_hot_reply};
+use super::messages::{Begin, BytesOf, Cold, Done, Failed, Query, Taken, to_ipc, write_hot_reply};
 use super::peers::PeerSession;
 use super::pool::Pool;
 use super::process::{Failure, Worker};
 use super::scheduler::Permit;
 use crate::error::{Error, ErrorKind, too_late};
-use crate::permissions::Permissions;
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::{Request, chunk, missing};
 use crate::scan::store::cache::RangeCache;
@@ -61,7 +60,7 @@ pub(crate) async fn start(
     lease: Lease,
     permit: Permit,
     until: Instant,
-    permissions: Permissions,
+    query: &Query,
     progress: watch::Sender<Scanned>,
 ) -> Result<Reply, Failure> {
     let (body, chunks) = mpsc::channel(CHUNKS_MAX);
@@ -69,7 +68,9 @@ pub(crate) async fn start(
     let is_complete = Arc::new(AtomicBool::new(false));
     let failure = Arc::new(OnceLock::new());
     let exchange = Exchange {
-        peers: pool.peers().map(|peers| PeerSession::new(Arc::clone(peers), permissions)),
+        peers: pool
+            .peers()
+            .map(|peers| PeerSession::new(Arc::clone(peers), query.permissions.clone(), query.view.clone())),
         pool,
         worker,
         lease,

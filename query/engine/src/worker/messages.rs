@@ -2,7 +2,9 @@
 //!
 //! The store's options hold secrets, so they travel over the channel and never on the command line.
 use super::StoreOptions;
+use super::shared_view::SharedView;
 use crate::engine::Config;
+use crate::engine::as_of::AsOf;
 use crate::error::{Error, ErrorKind};
 use crate::memory::spill::Spill;
 use crate::output::Format;
@@ -17,6 +19,7 @@ use arrow::ipc::writer::StreamWriter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::ffi::OsString;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The first message to a worker.
@@ -99,6 +102,11 @@ pub struct Query {
     pub(crate) evaluator: Option<String>,
     /// If set, it is run instead of `sql`, which has the same result.
     pub(crate) spans: Option<SpanScan>,
+    pub(crate) as_of: Option<AsOf>,
+    /// What it shares with other queries. This stays in the server, and the worker gets its number.
+    #[serde(skip)]
+    pub(crate) view: Option<Arc<SharedView>>,
+    pub(crate) view_number: Option<u64>,
     /// The user's permissions.
     pub(crate) permissions: Permissions,
     /// Its remaining time.
@@ -120,6 +128,9 @@ impl Query {
             prefers_spilling: false,
             evaluator: None,
             spans: None,
+            as_of: None,
+            view: None,
+            view_number: None,
             time: Duration::ZERO,
         }
     }
@@ -147,6 +158,15 @@ impl Query {
     /// Marks the query's text as a request for the evaluator with this name.
     pub fn for_named_evaluator(self, name: &str) -> Query {
         Query { evaluator: Some(name.to_owned()), ..self }
+    }
+
+    /// Runs its SQL as of an earlier moment.
+    pub fn with_moment(self, as_of: Option<AsOf>) -> Query {
+        Query { as_of, ..self }
+    }
+
+    pub(super) fn in_view(self, view: Arc<SharedView>) -> Query {
+        Query { view_number: Some(view.number), view: Some(view), ..self }
     }
 
     pub(crate) fn format(&self) -> Format {

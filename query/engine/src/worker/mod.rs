@@ -19,8 +19,10 @@ mod peers;
 mod pool;
 mod process;
 mod remote;
+mod round;
 mod run;
 mod scheduler;
+mod shared_view;
 mod text;
 
 pub use batches::Streamed;
@@ -28,4 +30,5 @@ pub use evaluator::{DEFAULT_EVALUATOR, Evaluator, Task};
 pub(crate) use exchange::Reply;
 pub use messages::Query;
 pub use pool::{Launch, Pool, PoolConfig, StoreOptions, memory_within};
+pub use round::Round;
 pub use run::{Opened, run_worker, run_worker_with};

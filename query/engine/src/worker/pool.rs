@@ -251,7 +251,7 @@ impl Pool {
             Err(error) => Err(error),
         };
         sent.map_err(|error| internal(&format!("a query worker is not responding: {error}")))?;
-        exchange::start(Arc::clone(self), worker, lease, permit, until, query.permissions.clone(), progress).await
+        exchange::start(Arc::clone(self), worker, lease, permit, until, query, progress).await
     }
 
     /// Waits for memory; `None` on timeout.

@@ -187,8 +187,9 @@ async fn run(
     query: Query,
     line: &Arc<Channel>,
 ) -> (Result<(), Error>, bool) {
-    let engine = if query.is_for_influxdb { Arc::new(engine.for_influxdb()) } else { Arc::clone(engine) };
-    let engine = if query.prefers_spilling { Arc::new(engine.spilling()) } else { engine };
+    let engine = engine.at(query.as_of, query.view_number);
+    let engine = if query.is_for_influxdb { engine.for_influxdb() } else { engine };
+    let engine = if query.prefers_spilling { engine.spilling() } else { engine };
     let line = Arc::clone(line);
     let mut task = JoinSet::new();
     task.spawn(async move {

@@ -74,6 +74,8 @@ pub struct Alerts {
     pub(super) config: Config,
     pub(super) run_query: RunQueryAs,
     pub(super) schedule: Schedule,
+    /// False if `run_query` gets only the text of a query, and so cannot run it as of an earlier moment.
+    pub(super) can_rewind: bool,
     /// What the file holds. Locked while it is written: evaluating and notifying both do that.
     saved: Mutex<State>,
     pub(super) receivers: watch::Sender<Receivers>,
@@ -133,6 +135,7 @@ impl Alerts {
             config,
             run_query,
             schedule,
+            can_rewind: false,
             saved,
             receivers,
             notifying,
@@ -175,7 +178,7 @@ impl Alerts {
         let peers = pool.peers().cloned();
         let run_query: RunQueryAs = Box::new(move |query, user| Box::pin(rows_at_hand(Arc::clone(&pool), query, user)));
         let alerts = Alerts::resume(config, run_query, saved_rules, receivers).map_err(|error| error.to_string())?;
-        let alerts = Arc::new(Alerts { schedule, ..alerts });
+        let alerts = Arc::new(Alerts { schedule, can_rewind: true, ..alerts });
         tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts), peers));
         alerts.start_notifying();
         tokio::spawn(check_sharing_periodically(Arc::downgrade(&alerts)));
@@ -267,8 +270,9 @@ impl Alerts {
 
 /// The last batch is empty, and marked if the result is partial.
 async fn rows_at_hand(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Result<Vec<RecordBatch>, String> {
+    let round = query.round.clone().unwrap_or_default();
     let query = query.query(Query::batches, &user).map_err(|error| error.to_string())?;
-    let mut found = pool.query(query).await.map_err(|error| error.to_string())?.report(|_| ());
+    let mut found = round.query(&pool, query).await.map_err(|error| error.to_string())?.report(|_| ());
     found.batches.push(MaybePartial::new(RecordBatch::new_empty(found.schema), found.partial).into_marked());
     Ok(found.batches)
 }

@@ -9,6 +9,9 @@ use tokio::time::{Instant, timeout};
 
 /// How long the next rule waits for the one before. Quick rules thus share one query worker, and its caches.
 const PATIENCE: Duration = Duration::from_millis(250);
+/// The wait is longer for a rule that prepares for many, since a second worker would have to repeat that.
+const PATIENCE_PER_RULE: Duration = Duration::from_millis(20);
+const PATIENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(super) struct Schedule {
     /// When the rules were first read.
@@ -73,12 +76,13 @@ impl Schedule {
         self.rules().entry(rule.to_owned()).or_default().skipped += time;
     }
 
-    /// Runs an evaluation when its turn has come.
-    pub async fn in_turn<T>(&self, evaluation: impl Future<Output = T>) -> T {
+    /// Runs an evaluation when its turn has come. What it lists will serve so many rules.
+    pub async fn in_turn<T>(&self, served: usize, evaluation: impl Future<Output = T>) -> T {
         let turn = self.turn.lock().await;
         let _slot = self.slots.acquire().await;
         let mut evaluation = std::pin::pin!(evaluation);
-        if let Ok(outcome) = timeout(PATIENCE, &mut evaluation).await {
+        let patience = (PATIENCE_PER_RULE * served as u32).clamp(PATIENCE, PATIENCE_MAX);
+        if let Ok(outcome) = timeout(patience, &mut evaluation).await {
             return outcome;
         }
         drop(turn);

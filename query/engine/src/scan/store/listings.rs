@@ -6,6 +6,9 @@
 //! segment, the listing is refreshed. Other listeners' objects can appear at any time, and become visible within
 //! [`LISTING_REUSE_TIME`]. Without a listener in this process nothing is reused unless the store fails: then a stale
 //! listing is better than none, and the result says so.
+//!
+//! The queries of a [`crate::Round`] need no rows from after it began. They reuse each other's listings, with or
+//! without a listener, for as long as they share a view.
 use metlog_catalog::{DailyPart, Hot, IndexDemands, Loss, Object};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
@@ -69,19 +72,24 @@ pub(crate) struct Progress {
     pub(crate) hot: Hot,
     /// Equal for queries that may share listings; `None` if this one shares none.
     pub(crate) digest: Option<u64>,
+    view_number: Option<u64>,
 }
 
 impl Progress {
     /// `own` is the listener of this process, and `others` is [`crate::peers::Coverage::others`].
+    /// `view_number` is that of the view which the query shares with others of its round.
     pub(crate) fn new(
         own: Option<(String, u64)>,
         peers: impl Iterator<Item = (String, u64)>,
         others: u64,
+        view_number: Option<u64>,
     ) -> Arc<Self> {
         let has_own = own.is_some();
         let hot: Hot = peers.chain(own).collect();
-        let digest = has_own.then(|| BuildHasherDefault::<DefaultHasher>::default().hash_one((&hot, others)));
-        Arc::new(Progress { hot, digest })
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        let only_in_view = view_number.filter(|_| !has_own);
+        let digest = (has_own || view_number.is_some()).then(|| hasher.hash_one((&hot, others, only_in_view)));
+        Arc::new(Progress { hot, digest, view_number })
     }
 }
 
@@ -113,7 +121,9 @@ impl Listings {
         let kept = self.kept();
         let found = kept.listings.get(of)?;
         let is_fresh = progress.digest.is_some() && found.progress.digest == progress.digest;
-        (is_fresh && now.duration_since(found.made) < LISTING_REUSE_TIME).then(|| Arc::clone(&found.listing))
+        let is_of_view = progress.view_number.is_some() && found.progress.view_number == progress.view_number;
+        let is_recent = now.duration_since(found.made) < LISTING_REUSE_TIME;
+        (is_fresh && (is_of_view || is_recent)).then(|| Arc::clone(&found.listing))
     }
 
     /// The latest listing, however old, unless it may have rows that are hot for this query.
@@ -149,7 +159,7 @@ mod tests {
     use super::*;
 
     fn own(first_segment: Option<u64>) -> Arc<Progress> {
-        Progress::new(first_segment.map(|first| ("a".to_owned(), first)), std::iter::empty(), 0)
+        Progress::new(first_segment.map(|first| ("a".to_owned(), first)), std::iter::empty(), 0, None)
     }
 
     #[test]
@@ -159,7 +169,7 @@ mod tests {
         let made = Instant::now();
         let with = |peers: &[(&str, u64)], others| {
             let peers = peers.iter().map(|(name, first)| ((*name).to_owned(), *first));
-            Progress::new(Some(("a".to_owned(), 7)), peers, others)
+            Progress::new(Some(("a".to_owned(), 7)), peers, others, None)
         };
         listings.keep(of.clone(), made, &with(&[("b", 3)], 0), Listing::default());
         assert!(listings.fresh(&of, &with(&[("b", 3)], 0), made).is_some());
@@ -185,6 +195,19 @@ mod tests {
         assert!(listings.last(&of, &own(Some(6))).is_none(), "it may have rows that are hot again");
         listings.clear();
         assert!(listings.last(&of, &own(Some(8))).is_none());
+    }
+
+    #[test]
+    fn a_server_without_a_listener_reuses_a_listing_only_within_a_view() {
+        let listings = Listings::default();
+        let of = Of::Directories(Path::from("messages"));
+        let made = Instant::now();
+        let with = |first, view| Progress::new(None, std::iter::once(("b".to_owned(), first)), 0, view);
+        listings.keep(of.clone(), made, &with(3, Some(1)), Listing::default());
+        assert!(listings.fresh(&of, &with(3, Some(1)), made + 2 * LISTING_REUSE_TIME).is_some());
+        for other in [with(4, Some(1)), with(3, Some(2)), with(3, None)] {
+            assert!(listings.fresh(&of, &other, made).is_none(), "{other:?}");
+        }
     }
 
     #[test]

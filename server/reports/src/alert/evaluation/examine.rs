@@ -2,6 +2,7 @@
 //!
 //! The *present* window ends now, or as much earlier as forwarded rows are behind. *Missed* windows lie between the
 //! last evaluation and that one. *Early* windows come after it, and lack the rows that are still on their way.
+use super::reach::Reach;
 use crate::alert::instances::{compared_column, instances};
 use crate::alert::rule::{Comparison, Rule};
 use crate::alert::runner::{Alerts, lock};
@@ -14,7 +15,7 @@ use crate::statement::{Language, Prepared};
 use arrow::array::RecordBatch;
 use futures::FutureExt;
 use metlog_engine::output::MaybePartial;
-use metlog_engine::{Bound, Error, ErrorKind, Permissions};
+use metlog_engine::{AsOf, Bound, Error, ErrorKind, Permissions, Round};
 use metlog_incidents::Incident;
 use metlog_model::time::{HOUR, SECOND};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -28,15 +29,26 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(30);
 /// Missed evaluations of PromQL are spaced out to about this many.
 const PROMQL_STEPS_MAX: i64 = 60;
 const EARLY_WINDOWS_MAX: i64 = 4;
+/// A query without an end may see later rows for up to this fraction of its window, since hiding them is slower.
+const OVERSHOOT_FRACTION: i64 = 100;
+
+/// What the rules that are due together have in common.
+pub(super) struct Occasion {
+    pub now: Micros,
+    /// The same moment, by the monotonic clock.
+    pub began: Instant,
+    /// Rows from after this time may still be on their way.
+    pub stored_until: Micros,
+    pub round: Arc<Round>,
+}
 
 /// One evaluation of one rule.
 pub(super) struct Examination<'e> {
     pub alerts: &'e Alerts,
     pub rule: &'e Rule,
+    pub reach: Reach,
     pub user: &'e Permissions,
-    pub now: Micros,
-    /// Rows from after this time may still be on their way.
-    pub stored_until: Micros,
+    pub occasion: &'e Occasion,
     /// When this process began to evaluate rules.
     pub started: Micros,
 }
@@ -58,10 +70,17 @@ impl Examination<'_> {
     /// # Errors
     /// If the present window cannot be evaluated.
     pub(super) async fn run(&self, before: Option<Examined>) -> Result<Outcome, Error> {
-        let Examination { rule, now, .. } = *self;
+        let Occasion { now, stored_until, .. } = *self.occasion;
+        let rule = self.rule;
+        let window = self.window();
+        let can_look_back = match self.reach {
+            Reach::Window => true,
+            Reach::Since(_) => self.alerts.can_rewind,
+            Reach::Timeless => false,
+        };
         // A clock that was set back starts the rule anew.
-        let before = before.filter(|before| before.partly <= now && can_look_back(rule));
-        let end = if can_look_back(rule) { self.stored_until } else { now };
+        let before = before.filter(|before| before.partly <= now && can_look_back);
+        let end = if can_look_back { stored_until } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
         // Just after a restart, every service would seem to have fallen silent.
         let has_restarted = reads_incidents(rule) && before.is_some_and(|before| before.partly < self.started);
@@ -78,7 +97,7 @@ impl Examination<'_> {
         // With `for`, a window that merely lacks its rows would interrupt the breach.
         let looks_ahead = rule.hold == 0 && present.withstands_gaps && !reads_incidents(rule);
         findings.push(present);
-        let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now - back * rule.window);
+        let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now.saturating_sub(window.saturating_mul(back)));
         let early: Vec<Micros> = early.filter(|early| looks_ahead && *early > end).collect();
         for end in early {
             // If it fails, it will do so again as the present window, and be reported then.
@@ -86,7 +105,7 @@ impl Examination<'_> {
         }
         let first_breach = findings.iter().find(|it| !it.evaluation.breaches.is_empty()).map(|it| it.end);
         let exceptions = match first_breach {
-            Some(end) if reads_exceptions(rule) => self.new_exceptions(end - rule.window).await,
+            Some(end) if reads_exceptions(rule) => self.new_exceptions(end - window).await,
             _ => Vec::new(),
         };
         Ok(Outcome { findings, gap, examined, skipped, exceptions })
@@ -95,19 +114,20 @@ impl Examination<'_> {
     /// The missed windows that end between two times, and how much of that time could not be examined.
     async fn catch_up(&self, after: Micros, before: Micros) -> (Vec<Finding>, Micros) {
         let rule = self.rule;
+        let window = self.window();
         let first = after.max(before - rule.every - CATCH_UP_MAX);
         let (step, last) = match rule.statement().language {
             // Windows overlap by half, so that a burst is whole in one of them, unless the rule itself asks for less.
-            Language::Sql => (rule.every.clamp(rule.window / 2, rule.window).max(SECOND), before - 1),
+            Language::Sql => (rule.every.clamp(window / 2, window).max(SECOND), before - 1),
             // An expression has its own ranges, so only evaluations that were left out altogether are made up for.
             Language::Promql => (rule.every.max((before - first) / PROMQL_STEPS_MAX), before - rule.every),
         };
         let deadline = Instant::now() + CATCH_UP_TIME;
         let mut findings = Vec::new();
-        let mut skipped = (first + step - rule.window - after).clamp(0, first - after);
+        let mut skipped = (first + step - window - after).clamp(0, first - after);
         for end in (first + step..=last).step_by(step as usize) {
             // While this process was down, it received nothing. That is no silence of the senders.
-            let is_settled = end - rule.window >= self.started;
+            let is_settled = end - window >= self.started;
             let found = if Instant::now() < deadline { self.read(end, is_settled).await.ok() } else { None };
             if found.as_ref().is_none_or(|found| found.gap.is_some()) {
                 skipped += step;
@@ -122,7 +142,9 @@ impl Examination<'_> {
         let rule = self.rule;
         let gap = Arc::default();
         let incidents = Mutex::default();
-        let rows = rule.rows(end, |query| self.rows_with_tables(query, &gap, is_settled, &incidents)).await?;
+        let as_of = self.moment(end);
+        let run = |query| self.rows_with_tables(Prepared { as_of, ..query }, &gap, is_settled, &incidents);
+        let rows = rule.rows(end, run).await?;
         let incidents = std::mem::take(&mut *lock(&incidents));
         let gap: Option<String> = gap.get().cloned();
         // Without stored history, an old exception would seem new.
@@ -141,15 +163,40 @@ impl Examination<'_> {
         Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure, notes, incidents })
     }
 
+    /// The length of the time that one query reads.
+    fn window(&self) -> Micros {
+        if let Reach::Since(length) = self.reach { length } else { self.rule.window }
+    }
+
+    /// When the query for a window seems to run. That is never after the round began, since it may lack later rows.
+    fn moment(&self, end: Micros) -> Option<AsOf> {
+        let Occasion { now, began, .. } = *self.occasion;
+        let lateness = now - end + began.elapsed().as_micros() as Micros;
+        match self.reach {
+            Reach::Window => Some(AsOf { now, hides_later_rows: false }),
+            Reach::Since(length) => Some(AsOf { now: end, hides_later_rows: lateness > length / OVERSHOOT_FRACTION }),
+            Reach::Timeless => None,
+        }
+    }
+
+    fn rows(
+        &self,
+        query: Prepared,
+        gap: Arc<OnceLock<String>>,
+    ) -> impl Future<Output = Result<Vec<RecordBatch>, Error>> + Send + use<> {
+        let round = Some(Arc::clone(&self.occasion.round));
+        self.alerts.rows(Prepared { round, ..query }, self.user, gap)
+    }
+
     fn backlogs_since(&self) -> Option<Micros> {
         lock(&self.alerts.state).backlogs_since
     }
 
     /// If they cannot be read, the alerts go without their texts.
     async fn new_exceptions(&self, start: Micros) -> Vec<Exception> {
-        let query = self.rule.prepare(self.now);
-        let range = Range { from: String::new(), to: String::new(), start, end: self.now };
-        let run = |sql: String| self.alerts.rows(query.with_sql(&sql), self.user, Arc::default()).boxed();
+        let query = self.rule.prepare(self.occasion.now);
+        let range = Range { from: String::new(), to: String::new(), start, end: self.occasion.now };
+        let run = |sql: String| self.rows(query.with_sql(&sql), Arc::default()).boxed();
         exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }
 
@@ -161,17 +208,17 @@ impl Examination<'_> {
         is_settled: bool,
         incidents: &Mutex<Vec<Incident>>,
     ) -> Result<Vec<RecordBatch>, Error> {
-        let run = |sql: String| self.alerts.rows(query.with_sql(&sql), self.user, Arc::clone(gap)).boxed();
+        let run = |sql: String| self.rows(query.with_sql(&sql), Arc::clone(gap)).boxed();
         let whole = query.with_exceptions(&run, self.alerts.library(), self.backlogs_since()).await?;
         let reader = Reader {
-            run: Box::new(|query| self.alerts.rows(query, self.user, Arc::clone(gap)).boxed()),
+            run: Box::new(|query| self.rows(query, Arc::clone(gap)).boxed()),
             baselines: Some(self.alerts.baselines()),
             user: self.user,
             is_partial: &|| !is_settled || gap.get().is_some(),
         };
         let (whole, found) = whole.with_incidents(&reader).await?;
         *lock(incidents) = found;
-        self.alerts.rows(whole, self.user, Arc::clone(gap)).await
+        self.rows(whole, Arc::clone(gap)).await
     }
 }
 
@@ -190,14 +237,6 @@ impl Alerts {
             Ok(batches.into_iter().map(unmarked).collect())
         }
     }
-}
-
-/// False for SQL that reads up to the present whatever its window, as with `now()`.
-fn can_look_back(rule: &Rule) -> bool {
-    rule.statement().language == Language::Promql
-        || parameter::names(&rule.sql).contains(&"to")
-        || reads_exceptions(rule)
-        || reads_incidents(rule)
 }
 
 fn reads_incidents(rule: &Rule) -> bool {

@@ -1,5 +1,6 @@
 //! Reads the rules, evaluates those that are due side by side, and records what they find.
 mod examine;
+mod reach;
 mod rounds;
 
 use super::details::Details;
@@ -10,10 +11,13 @@ use super::runner::{Alerts, lock};
 use super::schedule::Schedule;
 use super::state::{Finding, OUTAGE, RuleState, State};
 use crate::range::Micros;
-use examine::{Examination, Outcome};
+use examine::{Examination, Occasion, Outcome};
 use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
 use metlog_model::time::{MINUTE, SECOND};
+use reach::Reach;
+use std::sync::Arc;
+use tokio::time::Instant;
 
 /// A rule whose result was partial is evaluated at least this often, to notice the end of the outage.
 const RETRY_INTERVAL: Micros = MINUTE;
@@ -113,7 +117,11 @@ impl Alerts {
     /// Rows from after `stored_until` may still be on their way.
     pub(super) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
         let stored_until = stored_until.map_or(now, |until| until.min(now));
-        let evaluations: Vec<_> = jobs.iter().map(|job| self.evaluate_one(job, now, stored_until)).collect();
+        let occasion = Occasion { now, began: Instant::now(), stored_until, round: Arc::default() };
+        // The first rule lists the store for all of them.
+        let served = std::iter::once(jobs.len()).chain(std::iter::repeat(1));
+        let evaluations: Vec<_> =
+            jobs.iter().zip(served).map(|(job, served)| self.evaluate_one(job, &occasion, served)).collect();
         join_all(evaluations).await;
         let has_default = self.receiver(DEFAULT_RECEIVER).is_some();
         let names: Vec<String> = lock(&self.rules).iter().map(|rule| rule.name.clone()).collect();
@@ -121,13 +129,14 @@ impl Alerts {
         self.save();
     }
 
-    async fn evaluate_one(&self, job: &Job, now: Micros, stored_until: Micros) {
+    async fn evaluate_one(&self, job: &Job, occasion: &Occasion, served: usize) {
+        let now = occasion.now;
         let Job { rule, user, .. } = job;
         let _running = Running(&self.schedule, &rule.name);
         let before = lock(&self.state).rules.get(&rule.name).and_then(|known| known.examined);
         let started = self.schedule.started.get().copied().unwrap_or(now);
-        let examination = Examination { alerts: self, rule, user, now, stored_until, started };
-        let outcome = self.schedule.in_turn(examination.run(before)).await;
+        let examination = Examination { alerts: self, rule, reach: Reach::from_rule(rule), user, occasion, started };
+        let outcome = self.schedule.in_turn(served, examination.run(before)).await;
         // The rule may have been edited, or replaced by one that others may see, while its query ran.
         let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
         if has_same_access && lock(&self.rules).contains(rule) {

@@ -1,0 +1,47 @@
+//! Gives a query the result that it would have had at an earlier moment.
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, ScalarValue};
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, TableScan, lit};
+use metlog_model::table::Table;
+use metlog_model::trace_summary;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The first of these columns that a table has tells since when a row exists.
+const ARRIVAL_COLUMNS: [&str; 2] = ["received_at", "timestamp"];
+
+/// A moment in the past.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct AsOf {
+    /// The value of `now()`, in µs.
+    pub now: i64,
+    /// True if the rows that have arrived since are left out, which takes a look at each row.
+    pub hides_later_rows: bool,
+}
+
+impl AsOf {
+    /// Changes a plan that has yet to be optimised, and its session.
+    pub(super) fn apply(self, plan: LogicalPlan, state: &mut SessionState) -> Result<LogicalPlan> {
+        state.execution_props_mut().query_execution_start_time = chrono::DateTime::from_timestamp_micros(self.now);
+        if !self.hides_later_rows {
+            return Ok(plan);
+        }
+        let end = lit(ScalarValue::TimestampMicrosecond(Some(self.now), Some("UTC".into())));
+        let filtered = plan.transform_up_with_subqueries(|node| {
+            let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
+            let Some(arrival) = arrival(scan) else { return Ok(Transformed::no(node)) };
+            let filter = Filter::try_new(arrival.lt(end.clone()), Arc::new(node))?;
+            Ok(Transformed::yes(LogicalPlan::Filter(filter)))
+        });
+        Ok(filtered?.data)
+    }
+}
+
+fn arrival(scan: &TableScan) -> Option<Expr> {
+    let table = scan.table_name.table();
+    let is_stored = Table::from_name(table).is_some() || table == trace_summary::NAME;
+    let name = ARRIVAL_COLUMNS.into_iter().find(|name| scan.projected_schema.has_column_with_unqualified_name(name))?;
+    is_stored.then(|| Expr::Column(Column::new(Some(scan.table_name.clone()), name)))
+}

@@ -1,0 +1,49 @@
+//! Runs queries that are all due at one moment, such as alert rules, on a [shared view](SharedView).
+use super::messages::Query;
+use super::pool::Pool;
+use super::shared_view::SharedView;
+use crate::error::Error;
+use crate::output::{Batches, MaybePartial};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Peers keep a view's rows in memory, so it gets no more queries after the time that one query may take by default.
+const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
+
+/// Queries that see every row from before the first of them, and need not see later ones.
+#[derive(Debug, Default)]
+pub struct Round(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    view: Option<Arc<SharedView>>,
+    /// Why results were partial even in a new view.
+    lasting_gaps: BTreeSet<String>,
+}
+
+impl Round {
+    /// Like [`Pool::query`].
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn query(&self, pool: &Arc<Pool>, query: Query) -> Result<MaybePartial<Batches>, Error> {
+        let earlier = self.state().view.clone().filter(|view| view.began.elapsed() < VIEW_AGE_MAX);
+        if let Some(view) = earlier {
+            let found = pool.query(query.clone().in_view(view)).await?;
+            // A gap may come only from the age of the view, as when a peer has since stopped or restarted.
+            if found.reason().is_none_or(|why| self.state().lasting_gaps.contains(why)) {
+                return Ok(found);
+            }
+        }
+        let view = Arc::new(SharedView::new());
+        self.state().view = Some(Arc::clone(&view));
+        let found = pool.query(query.in_view(view)).await?;
+        self.state().lasting_gaps.extend(found.reason().map(str::to_owned));
+        Ok(found)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
