@@ -3,11 +3,8 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use std::time::Duration;
 
-/// Retry delay while the listener is stopping.
-const STOPPING_WAIT: Duration = Duration::from_secs(5);
-
-/// Requests wait for the store, and it fails. [`Unavailable`] is released, so only the delay can tell this cause apart.
-pub const NOT_STORING: Unavailable = Unavailable::Full(Duration::from_secs(5));
+/// Retry delay while the listener is stopping, or cannot store.
+const OUTAGE_WAIT: Duration = Duration::from_secs(5);
 
 /// Why no part of a request was accepted. It can be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +17,7 @@ pub enum Unavailable {
     Stopping,
 }
 
-/// Only a request that was [`Failure::Unavailable`] can succeed if it is sent again.
+/// Only a request with a [`Failure::retry_after`] can succeed if it is sent again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// The body has more than this many bytes, as it was sent or once it is decompressed.
@@ -41,12 +38,14 @@ pub enum Failure {
     Forbidden(&'static str),
     #[error("{}: nothing was accepted, retry later", cause(.0))]
     Unavailable(Unavailable),
+    /// Requests wait for the store, and it fails.
+    #[error("the warehouse cannot be written: retry later")]
+    NotStoring,
 }
 
 fn cause(unavailable: &Unavailable) -> &'static str {
     match unavailable {
         Unavailable::Busy(_) => "too many concurrent requests",
-        Unavailable::Full(_) if *unavailable == NOT_STORING => "the warehouse cannot be written",
         Unavailable::Full(_) => "the journal is full",
         Unavailable::Stopping => "the listener is stopping",
     }
@@ -66,7 +65,7 @@ impl Failure {
             Failure::Unsupported(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Failure::Forbidden(_) => StatusCode::FORBIDDEN,
             Failure::Unavailable(Unavailable::Busy(_)) => StatusCode::TOO_MANY_REQUESTS,
-            Failure::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Failure::Unavailable(_) | Failure::NotStoring => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
@@ -74,7 +73,7 @@ impl Failure {
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Failure::Unavailable(Unavailable::Busy(wait) | Unavailable::Full(wait)) => Some(*wait),
-            Failure::Unavailable(Unavailable::Stopping) => Some(STOPPING_WAIT),
+            Failure::Unavailable(Unavailable::Stopping) | Failure::NotStoring => Some(OUTAGE_WAIT),
             _ => None,
         }
     }

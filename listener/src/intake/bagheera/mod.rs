@@ -15,6 +15,7 @@ use super::response::refusal;
 use super::submit::{Room, Submit, Submitted};
 use crate::clock::wall_seconds;
 use crate::config::submit::{Denied, SubmitConfig};
+use crate::pipeline::Trust;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -119,16 +120,19 @@ impl Intake {
         let ending = ending(&logger, id.as_deref());
         let items = items.into_iter().map(|item| with_ending(item, &ending)).collect();
         let submit = self.submit.clone();
+        let journal = move |submit: &Submit, _: &mut Room| {
+            submit.journal_items(metlog_json::RECORD_CODE, &items, source, Trust::Authorised).map_err(Failure::from)
+        };
         // A separate task keeps running if the client disconnects: the id of anything journaled must be remembered.
         let journaled = tokio::spawn(async move {
-            let submitted = submit.submit_authorised(metlog_json::RECORD_CODE, items, source, room).await?;
+            let submitted = submit.submit_with(room, journal).await?;
             if submitted.accepted > 0 {
                 under_way.into_iter().for_each(repeats::UnderWay::done);
             }
             Ok(submitted)
         });
-        match journaled.await.unwrap_or(Err(Unavailable::Stopping)) {
-            Err(unavailable) => Failure::from(unavailable).into_response(),
+        match journaled.await.unwrap_or(Err(Failure::Unavailable(Unavailable::Stopping))) {
+            Err(failure) => failure.into_response(),
             Ok(submitted) if submitted.accepted == 0 => super::response::answer(&submitted),
             Ok(Submitted { rejected, .. }) => created(&id.unwrap_or_else(new_id), &rejected),
         }

@@ -207,7 +207,7 @@ impl Scraper {
                 Trust::Authorised,
             )
         };
-        self.submit.submit_with(room, journal).await?;
+        self.submit.sync_with(room, journal).await?;
         let (prepared, page) = outcome.await.map_err(|_| Unavailable::Stopping)?;
         let memory = self.submit.ingest.budget().charge(Use::Requests, page.bytes() as u64);
         self.quota.shrink(page.bytes() as u64);

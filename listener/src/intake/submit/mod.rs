@@ -9,7 +9,7 @@ pub(super) mod turns;
 pub(super) mod uploads;
 
 use super::cors::Origins;
-use super::failure::{Failure, NOT_STORING, Unavailable};
+use super::failure::{Failure, Unavailable};
 use super::former::FormerFields;
 use crate::config::Options;
 use crate::config::scale::{is_small, scaled};
@@ -232,7 +232,8 @@ impl Submit {
         source: Source,
         room: Room,
     ) -> Result<Submitted, Unavailable> {
-        self.journaled(code, items, source, room, Trust::Signature).await
+        let journal = move |this: &Submit, _: &mut Room| this.journal_items(code, &items, source, Trust::Signature);
+        self.sync_with(room, journal).await
     }
 
     /// Like [`Submit::submit`], for senders that are already authorised and need no signature.
@@ -246,45 +247,62 @@ impl Submit {
         source: Source,
         room: Room,
     ) -> Result<Submitted, Unavailable> {
-        self.journaled(code, items, source, room, Trust::Authorised).await
+        let journal = move |this: &Submit, _: &mut Room| this.journal_items(code, &items, source, Trust::Authorised);
+        self.sync_with(room, journal).await
     }
 
-    async fn journaled(
+    /// Like [`Submit::journal`], but rejects the items that are too long.
+    pub(super) fn journal_items(
         &self,
         code: u8,
-        items: Vec<Vec<u8>>,
+        items: &[Vec<u8>],
         source: Source,
-        room: Room,
         trust: Trust,
-    ) -> Result<Submitted, Unavailable> {
-        let journal = move |this: &Submit, _: &mut Room| {
-            let is_too_long = |item: &Vec<u8>| item.len() > ITEM_BYTES_MAX;
-            let (too_long, fitting): (Vec<_>, Vec<_>) = (0..items.len()).partition(|at| is_too_long(&items[*at]));
-            let mut unsynced = this.journal(code, fitting.iter().map(|at| items[*at].as_slice()), source, trust)?;
-            let rejected = &mut unsynced.outcome.rejected;
-            rejected.iter_mut().for_each(|(at, _)| *at = fitting[*at]);
-            for at in too_long {
-                this.refuse(TOO_LONG, source, &items[at]);
-                rejected.push((at, TOO_LONG));
-            }
-            rejected.sort_unstable();
-            Ok(unsynced)
-        };
-        self.submit_with(room, journal).await
+    ) -> Result<Unsynced<Submitted>, Unavailable> {
+        let (too_long, fitting): (Vec<_>, Vec<_>) = (0..items.len()).partition(|at| items[*at].len() > ITEM_BYTES_MAX);
+        let mut unsynced = self.journal(code, fitting.iter().map(|at| items[*at].as_slice()), source, trust)?;
+        let rejected = &mut unsynced.outcome.rejected;
+        rejected.iter_mut().for_each(|(at, _)| *at = fitting[*at]);
+        for at in too_long {
+            self.refuse(TOO_LONG, source, &items[at]);
+            rejected.push((at, TOO_LONG));
+        }
+        rejected.sort_unstable();
+        Ok(unsynced)
+    }
+
+    /// Like [`Submit::sync_with`], for a request over the network: it also waits for the store, if that is configured.
+    pub(super) async fn submit_with<T: Send + 'static>(
+        &self,
+        room: Room,
+        journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced<T>, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        if self.storing.as_ref().is_some_and(|storing| storing.is_stalled()) {
+            return Err(Failure::NotStoring);
+        }
+        let (Unsynced { outcome, position, window }, mut room) = self.append_and_sync(room, journal).await?;
+        let Some((storing, position)) = self.storing.as_ref().zip(position) else { return Ok(outcome) };
+        // The request's memory is free for others, but a stop must still wait for its response.
+        let _in_flight = room.permit.split(1);
+        drop(room);
+        if storing.wait(position, window).await { Ok(outcome) } else { Err(Failure::NotStoring) }
     }
 
     /// Runs `journal`, which ends with an append such as [`Submit::journal`], on a thread that may block, and returns
-    /// once that is on disk, or in the store if that is configured.
-    pub(super) async fn submit_with<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
+    /// once that is on disk.
+    pub(super) async fn sync_with<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
+        &self,
+        room: Room,
+        journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced<T>, E> + Send + 'static,
+    ) -> Result<T, E> {
+        self.append_and_sync(room, journal).await.map(|(appended, _)| appended.outcome)
+    }
+
+    async fn append_and_sync<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
         &self,
         mut room: Room,
         journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced<T>, E> + Send + 'static,
-    ) -> Result<T, E> {
-        // What the process submits itself, such as a scrape, has no sender who could try elsewhere.
-        let storing = self.storing.as_ref().filter(|_| self.input.is_some());
-        if storing.is_some_and(|storing| storing.is_stalled()) {
-            return Err(NOT_STORING.into());
-        }
+    ) -> Result<(Unsynced<T>, Room), E> {
         let this = self.clone();
         let thread = self.threads.clone().acquire_owned().await.map_err(|_| Unavailable::Stopping)?;
         let work = move || {
@@ -297,21 +315,14 @@ impl Submit {
             // waits for it.
             (journaled, room)
         };
-        let (journaled, mut room) = tokio::task::spawn_blocking(work).await.map_err(|_| Unavailable::Stopping)?;
-        let Unsynced { outcome, position, window } = journaled?;
-        let Some(position) = position else { return Ok(outcome) };
-        if !self.syncer.synced(position).wait().await {
+        let (journaled, room) = tokio::task::spawn_blocking(work).await.map_err(|_| Unavailable::Stopping)?;
+        let journaled = journaled?;
+        if let Some(position) = journaled.position
+            && !self.syncer.synced(position).wait().await
+        {
             return Err(FULL.into());
         }
-        if let Some(storing) = storing {
-            // The request's memory is free for others, but a stop must still wait for its response.
-            let _in_flight = room.permit.split(1);
-            drop(room);
-            if !storing.wait(position, window).await {
-                return Err(NOT_STORING.into());
-            }
-        }
-        Ok(outcome)
+        Ok((journaled, room))
     }
 
     /// Journals a request as a whole, all or nothing, and returns once it is on disk. Rejected parts are counted and
@@ -331,37 +342,45 @@ impl Submit {
         B: AsRef<[u8]>,
         E: From<Unavailable> + Send + 'static,
     {
-        self.submit_request(code, source, room, |_| false, make).await
+        let journal = move |this: &Submit, room: &mut Room| {
+            this.journal_whole(code, make(room)?.as_ref(), source, false).map_err(E::from)
+        };
+        self.sync_with(room, journal).await
     }
 
-    /// Like [`Submit::submit_whole`], and a retry of a request that `is_unique` is acknowledged without being stored
-    /// again.
-    pub(super) async fn submit_request<B, E>(
+    /// Like [`Submit::submit_whole`], for a request over the network. A retry of one that `is_unique` is acknowledged
+    /// without being stored again.
+    pub(super) async fn submit_request<B: AsRef<[u8]>>(
         &self,
         code: u8,
         source: Source,
         room: Room,
         is_unique: impl FnOnce(&[u8]) -> bool + Send + 'static,
-        make: impl FnOnce(&mut Room) -> Result<B, E> + Send + 'static,
-    ) -> Result<Whole, E>
-    where
-        B: AsRef<[u8]>,
-        E: From<Unavailable> + Send + 'static,
-    {
+        make: impl FnOnce(&mut Room) -> Result<B, Failure> + Send + 'static,
+    ) -> Result<Whole, Failure> {
         let journal = move |this: &Submit, room: &mut Room| {
             let request = make(room)?;
-            let request = request.as_ref();
-            let inlet = this.inlet();
-            let outcome = match is_unique(request) {
-                true => this.ingest.offer_unique(inlet, code, request, source),
-                false => this.ingest.offer(inlet, code, std::iter::once((request, source)), Trust::Signature),
-            };
-            Unsynced::of(outcome, |contents| contents.counts).map_err(E::from)
+            this.journal_whole(code, request.as_ref(), source, is_unique(request.as_ref())).map_err(Failure::from)
         };
-        let mut counts = self.submit_with(room, journal).await?;
-        // To the sender of a retry, its items are accepted.
-        let accepted = counts.facts + counts.rejected.remove(DUPLICATE).unwrap_or_default();
-        Ok(Whole { accepted, rejected: counts.rejected.into_iter().collect() })
+        self.submit_with(room, journal).await
+    }
+
+    fn journal_whole(
+        &self,
+        code: u8,
+        request: &[u8],
+        source: Source,
+        is_unique: bool,
+    ) -> Result<Unsynced<Whole>, Unavailable> {
+        let outcome = match is_unique {
+            true => self.ingest.offer_unique(self.inlet(), code, request, source),
+            false => self.ingest.offer(self.inlet(), code, std::iter::once((request, source)), Trust::Signature),
+        };
+        Unsynced::of(outcome, |Contents { mut counts, .. }| {
+            // To the sender of a retry, its items are accepted.
+            let accepted = counts.facts + counts.rejected.remove(DUPLICATE).unwrap_or_default();
+            Whole { accepted, rejected: counts.rejected.into_iter().collect() }
+        })
     }
 
     /// What clients are told to sample.

@@ -93,7 +93,7 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
                 let with = match take(&submit, LOG, Encoding::Identity, list, Some(peer), room).await {
                     // Rejected entries are counted, and a retry would be rejected too.
                     Ok(_) => Reply::Result(OK),
-                    Err(Failure::Unavailable(_)) => Reply::Result(TRY_LATER),
+                    Err(Failure::Unavailable(_) | Failure::NotStoring) => Reply::Result(TRY_LATER),
                     Err(failure @ Failure::OverBudget) => Reply::Exception(PROTOCOL_ERROR, failure.to_string()),
                     Err(_) => Reply::Exception(PROTOCOL_ERROR, "bad arguments".to_owned()),
                 };
