@@ -45,6 +45,7 @@ use metlog_formats::Transport;
 use metlog_listener::config::{At, Listen};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Everything a configuration file can set.
 #[derive(Debug, Clone)]
@@ -275,7 +276,12 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let mut sink = root.section("sink");
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
-    let (listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
+    let (mut listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
+    // A request with counters waits for their window. But carbon needs windows as long as its own steps.
+    if intake.acknowledges_stored && !document.sets("statsd.flush_interval") && !document.sets("sink.graphite.address")
+    {
+        listener.statsd_windows.flush_interval = Duration::from_secs(1);
+    }
     intake.rules.rules = rules::read(&mut root);
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level);
     let query = query::read(&mut root, &context.addresses);
