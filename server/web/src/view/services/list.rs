@@ -17,7 +17,7 @@ use metlog_read::service::{OF_MESSAGE, OWNER_TAGS, prefixes, rules};
 use metlog_reports::range::Range;
 use std::collections::BTreeMap;
 
-/// Maximum services listed.
+/// So many of the busiest services are listed, and up to as many others that have errors.
 const SERVICES_MAX: usize = 200;
 /// What the clients' middlewares call their series. These add up the requests of all services.
 const SHARED_PREFIXES: [&str; 3] = ["http.request", "http.response", "http.grpc"];
@@ -125,6 +125,11 @@ fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) {
     }
 }
 
+/// A service's requests and messages in the time range itself.
+fn present(summary: &Summary) -> impl Iterator<Item = Totals> {
+    summary.requests.iter().map(|requests| requests.totals).chain(summary.messages).map(|totals| totals[0])
+}
+
 fn table(request: &RequestContext, services: BTreeMap<String, Summary>) -> Markup {
     let wanted = request.get("find").unwrap_or_default().to_lowercase();
     let mut services: Vec<_> = services.into_iter().filter(|(name, _)| name.to_lowercase().contains(&wanted)).collect();
@@ -134,18 +139,16 @@ fn table(request: &RequestContext, services: BTreeMap<String, Summary>) -> Marku
             "A service appears when it sends a message, a span or a metric.",
         );
     }
-    let traffic = |summary: &Summary| {
-        summary
-            .requests
-            .iter()
-            .map(|requests| requests.totals)
-            .chain(summary.messages)
-            .map(|totals| totals[0].count)
-            .sum::<f64>()
-    };
+    let found = services.len();
+    let traffic = |summary: &Summary| present(summary).map(|totals| totals.count).sum::<f64>();
     services.sort_by(|(_, one), (_, two)| traffic(two).total_cmp(&traffic(one)));
+    let error_share = |summary: &Summary| present(summary).map(|it| it.errors / it.count).fold(0.0, f64::max);
+    let mut quieter = services.split_off(found.min(SERVICES_MAX));
+    quieter.retain(|(_, summary)| error_share(summary) > 0.0);
+    quieter.sort_by(|(_, one), (_, two)| error_share(two).total_cmp(&error_share(one)));
+    services.extend(quieter.into_iter().take(SERVICES_MAX));
     let rows = |are_prefixes: bool| {
-        let listed = services.iter().take(SERVICES_MAX).filter(|(_, summary)| summary.is_prefix == are_prefixes);
+        let listed = services.iter().filter(|(_, summary)| summary.is_prefix == are_prefixes);
         let rows = html! { @for (name, summary) in listed {
             @let service = Service::new(request, name);
             tr {
@@ -167,6 +170,10 @@ fn table(request: &RequestContext, services: BTreeMap<String, Summary>) -> Marku
             }
             (super::table("Metrics without a service", &["prefix"], &TITLES, &["requests from"], rows))
         }
-        @if services.len() > SERVICES_MAX { (block::truncated(SERVICES_MAX, Some(services.len() as u64))) }
+        @if services.len() < found {
+            p.banner.warn {
+                "Showing " (services.len()) " of " (found) " services: the busiest, and those that fail most often."
+            }
+        }
     }
 }
