@@ -318,3 +318,33 @@ def test_rules_fire_beside_a_dead_listener_unless_its_rows_could_be_the_cause(st
         start_again(dead)
         until("the outage ends", lambda: "metlog/outage" in told("resolved") and "absence" in told("firing"))
         assert "silence" not in told("firing")
+
+
+def test_rules_without_an_end_catch_up_one_window_at_a_time(start, tmp_path):
+    starts = {"from": ":from", "now": "now() - interval '4 seconds'"}
+    (tmp_path / "rules").mkdir()
+    for name, since in starts.items():
+        sql = f"select logger, count(*) from messages where timestamp >= {since} group by 1"
+        window = 'window = "4s"' if name == "from" else ""
+        (tmp_path / f"rules/{name}.toml").write_text(f'sql = "{sql}"\n[alert]\nthreshold = 1\nevery = "1s"\n{window}')
+    listener = start("web")
+    with Stub() as hook:
+
+        def told(status):
+            alerts = [alert for sent in hook.requests for alert in json.loads(sent.body)["alerts"]]
+            return {(it["labels"]["rule"], it["labels"].get("logger")) for it in alerts if it["status"] == status}
+
+        extra = f'{PATIENT}[web]\nreports = "{tmp_path}/rules"\n[alert]\nwebhook = "http://{hook.address}/"\n'
+        server = start("server", "serve", extra)
+        state = server.folder / "data/alerts.json"
+        until("both have run", lambda: state.exists() and state.read_text().count('"wholly"') >= 2)
+        server.kill()
+        send(listener, "first", logger="spread")
+        send(listener, "first", "second", logger="burst")
+        # No window may reach from these messages to the next, or to the server's return.
+        time.sleep(4.5)
+        send(listener, "second", logger="spread")
+        server.start()
+        expected = {(name, "burst") for name in starts}
+        until("the bursts are reported", lambda: told("resolved") >= expected)
+        assert told("firing") == expected

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// Peers keep a view's rows in memory, so it gets no more queries after the time that one query may take by default.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
+/// With so many different gaps, the store is failing, and second attempts would only double the wait.
+const GAPS_MAX: usize = 4;
 
 /// Queries that see every row from before the first of them, and need not see later ones.
 #[derive(Debug, Default)]
@@ -22,6 +24,12 @@ struct State {
     lasting_gaps: BTreeSet<String>,
 }
 
+impl State {
+    fn is_lasting(&self, gap: &str) -> bool {
+        self.lasting_gaps.len() >= GAPS_MAX || self.lasting_gaps.contains(gap)
+    }
+}
+
 impl Round {
     /// Like [`Pool::query`].
     ///
@@ -32,7 +40,7 @@ impl Round {
         if let Some(view) = earlier {
             let found = pool.query(query.clone().in_view(view)).await?;
             // A gap may come only from the age of the view, as when a peer has since stopped or restarted.
-            if found.reason().is_none_or(|why| self.state().lasting_gaps.contains(why)) {
+            if found.reason().is_none_or(|why| self.state().is_lasting(why)) {
                 return Ok(found);
             }
         }
