@@ -348,3 +348,14 @@ def test_rules_without_an_end_catch_up_one_window_at_a_time(start, tmp_path):
         expected = {(name, "burst") for name in starts}
         until("the bursts are reported", lambda: told("resolved") >= expected)
         assert told("firing") == expected
+
+
+def test_a_quiet_service_that_fails_is_listed_among_many(start):
+    server = start("server", "up")
+    for _ in range(2):
+        for first in range(0, 210, 30):
+            names = [f"busy{number}" for number in range(first, first + 30)]
+            deliver(server, [json.dumps({"type": "t", "logger": name, "severity": 6}) for name in names])
+    deliver(server, [json.dumps({"type": "t", "logger": "quiet", "severity": 3})])
+    page = server.get(f"/services?from={int(time.time()) - 600}&to={int(time.time()) + 600}").decode()
+    assert ">quiet</a>" in page and "Showing 201 of 211 services" in page

@@ -88,7 +88,7 @@ impl SeriesScan {
             unstored.extend(hot::plan::scan(hot, table, &plain, Some(&tested), &predicates, None, partitions).await?);
         }
         if let Some(peers) = sources.peers().await? {
-            unstored.extend(peers.scan(table, &plain, Some(&tested), &times, &predicates)?);
+            unstored.extend(peers.scan(table, &plain, Some(&tested), &times, &predicates, None)?);
         }
         let mut inputs = Vec::new();
         for plan in unstored {

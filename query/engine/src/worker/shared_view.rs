@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-/// A query that ends earlier than this many µs ago takes its own snapshot, so that it misses no peer that it can spare.
+/// A query that ends over this many µs ago takes its own snapshot, since it may not need a peer that is down.
 const RECENT: i64 = 10 * MINUTE;
 
 pub(crate) struct SharedView {
@@ -40,6 +40,9 @@ impl SharedView {
         self.snapshot.get_or_try_init(|| peers.snapshot(i64::MAX, permissions)).await.cloned()
     }
 }
+
+/// Its snapshot is set once, so a panic cannot leave it half changed. This keeps [`super::Query`] unwind safe.
+impl std::panic::RefUnwindSafe for SharedView {}
 
 impl fmt::Debug for SharedView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
