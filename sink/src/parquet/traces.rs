@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use metlog_model::table::Table;
 use metlog_model::trace_index::{FOLDER, IndexPath, UNKNOWN_HOUR, current, schema, to_merge};
+use metlog_store::Store;
 use metlog_store::checksum::{check_parquet, finish_parquet};
 use metlog_store::parquet::Config;
 use object_store::{ObjectStore, ObjectStoreExt};
@@ -45,6 +46,9 @@ const DELETES_MAX: usize = 64;
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many undeleted objects are remembered. The next listing finds the others.
 const OBSOLETE_MAX: usize = 10_000;
+
+/// A listing is taken to be sorted once it has been so for this many keys after a listener's own.
+const SORTED_KEYS_MIN: usize = 32;
 
 /// A trace, and the segment and hour of one object with its spans. An index is sorted by these fields, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -140,8 +144,9 @@ fn writer(level: u32, buffer: Vec<u8>, config: &Config) -> Result<ArrowWriter<Ve
 
 /// Keeps the number of a listener's index objects low.
 ///
-/// Where deletes fail, the directory grows with every batch. So while any are outstanding, it is not listed again: this sink
-/// is the only one to add objects under its name, and keeps count of them here.
+/// This sink is the only one to add objects under its name, so it keeps count of them here. But a compactor may take
+/// them away, so it lists them before a merge, unless deletes are outstanding: the directory then grows with every
+/// batch.
 #[derive(Debug, Default)]
 pub(super) struct Merger {
     /// The objects that readers use, with their sizes.
@@ -175,31 +180,26 @@ impl Merger {
     ) -> Result<(), SinkError> {
         let store = destination.store();
         let mut objects = std::mem::take(&mut self.current);
-        if self.obsolete.is_empty() || objects.first().is_none_or(|(path, _)| path.listener != written.listener) {
-            let own = |meta: object_store::ObjectMeta| {
-                let path = IndexPath::parse(&format!("{FOLDER}/{}", meta.location.filename()?))?;
-                (path.listener == written.listener).then_some((path, meta.size))
-            };
-            let listing = store.objects.list(Some(&store.path(FOLDER)));
-            let listing = listing.try_filter_map(|meta| std::future::ready(Ok(own(meta))));
-            objects = listing.try_collect().await.map_err(SinkError::retry)?;
+        let listener = written.listener.clone();
+        let is_known = objects.first().is_some_and(|(path, _)| path.listener == listener);
+        objects.retain(|(path, _)| *path != written);
+        objects.push((written, size));
+        if !is_known || (self.obsolete.is_empty() && self.next_merge(&objects).is_some()) {
+            objects = list_own(store, &listener).await.map_err(SinkError::retry)?;
             self.obsolete.clear();
-        } else {
-            objects.retain(|(path, _)| *path != written);
-            objects.push((written, size));
         }
         loop {
             let covered;
             (objects, covered) = current(objects, |(path, _)| path);
             self.obsolete.extend(covered.into_iter().map(|(path, _)| path));
-            let Some((inputs, merged)) = to_merge(&objects) else { break };
-            let sizes = objects.iter().filter(|(path, _)| inputs.contains(path)).map(|(_, size)| size);
-            if self.bytes_max.is_some_and(|bytes_max| sizes.sum::<u64>() > bytes_max) {
-                break;
-            }
+            let Some((inputs, merged)) = self.next_merge(&objects) else { break };
             let mut bytes = Vec::with_capacity(inputs.len());
             for input in &inputs {
-                let object = store.objects.get(&store.path(&input.key())).await.map_err(SinkError::retry)?;
+                let object = match store.objects.get(&store.path(&input.key())).await {
+                    // A compactor has merged it. The next batch lists what is left.
+                    Err(object_store::Error::NotFound { .. }) => return Ok(()),
+                    other => other.map_err(SinkError::retry)?,
+                };
                 bytes.push((input.key(), object.bytes().await.map_err(SinkError::retry)?));
             }
             let level = merged.level;
@@ -211,6 +211,14 @@ impl Merger {
         }
         self.current = objects;
         Ok(())
+    }
+
+    /// The inputs and the result of the merge that is due, if it fits in memory.
+    fn next_merge(&self, objects: &[(IndexPath, u64)]) -> Option<(Vec<IndexPath>, IndexPath)> {
+        to_merge(objects).filter(|(inputs, _)| {
+            let sizes = objects.iter().filter(|(path, _)| inputs.contains(path)).map(|(_, size)| size);
+            self.bytes_max.is_none_or(|bytes_max| sizes.sum::<u64>() <= bytes_max)
+        })
     }
 
     /// Deletes obsolete objects until one fails. That one goes to the end of the queue, so that it cannot hold up the
@@ -230,6 +238,28 @@ impl Merger {
             return;
         }
     }
+}
+
+/// A listener's objects, with their sizes. In a store that lists in order, that takes one request in any fleet.
+async fn list_own(store: &Store, listener: &str) -> object_store::Result<Vec<(IndexPath, u64)>> {
+    let mut previous = store.path(&format!("{FOLDER}/{listener}-"));
+    let mut listing = store.objects.list_with_offset(Some(&store.path(FOLDER)), &previous);
+    let mut own = Vec::new();
+    let mut others = 0;
+    // A merged object would hide one that the listing has missed. So an unsorted listing is read to its end.
+    let mut is_sorted = store.folder.is_none();
+    while !(is_sorted && others >= SORTED_KEYS_MIN)
+        && let Some(meta) = listing.try_next().await?
+    {
+        match meta.location.filename().and_then(|name| IndexPath::parse(&format!("{FOLDER}/{name}"))) {
+            Some(path) if path.listener == listener => own.push((path, meta.size)),
+            Some(_) => others += 1,
+            None => (),
+        }
+        is_sorted = is_sorted && previous < meta.location;
+        previous = meta.location;
+    }
+    Ok(own)
 }
 
 /// A cursor over an object's sorted entries.

@@ -15,7 +15,7 @@ async fn denied_deletes_cost_one_request_a_batch_and_are_made_up_for() {
         sink.write(&spans(segment)).await.unwrap();
         assert_eq!(store.take_count(Request::Delete), usize::from(segment >= first_merge), "{segment}");
         let listings = store.take_count(Request::List);
-        assert!(segment <= first_merge || listings == 0, "the growing index is not listed again: {segment}");
+        assert!([1, first_merge].contains(&segment) || listings == 0, "the index is not listed again: {segment}");
     }
     sink.write(&spans(last)).await.unwrap();
     let (current, rows) = index_of(&store.objects).await;

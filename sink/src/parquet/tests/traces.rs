@@ -86,7 +86,7 @@ async fn the_index_is_complete_and_small_after_every_batch() {
 #[tokio::test]
 async fn what_a_kill_leaves_behind_is_deleted() {
     let (objects, store) = in_memory("w");
-    let mut sink = Parquet::new(Config::default(), store);
+    let mut sink = Parquet::new(Config::default(), store.clone());
     for segment in 1..MERGED_AT_ONCE as u64 {
         sink.write(&spans(segment)).await.unwrap();
     }
@@ -101,6 +101,7 @@ async fn what_a_kill_leaves_behind_is_deleted() {
     }
     let (current, rows) = index_of(&objects).await;
     assert_eq!((current.len(), rows), (1, expected(1..MERGED_AT_ONCE as u64 + 1)));
+    let mut sink = Parquet::new(Config::default(), store);
     sink.write(&spans(MERGED_AT_ONCE as u64 + 1)).await.unwrap();
     let left: Vec<_> = objects.list(Some(&Path::from("w/trace_index"))).try_collect().await.unwrap();
     assert_eq!(left.len(), 2);
