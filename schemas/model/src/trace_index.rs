@@ -6,6 +6,9 @@
 //! covers the same segments, and only then deletes them. So there are few objects however many segments exist, and a
 //! trace can always be found. Readers that see both use [`current`].
 //!
+//! In a fleet, a compactor merges the listeners' objects into *shards*. Their names begin with `metlog.shard`, and they
+//! have a fourth column, `listener`.
+//!
 //! It is not a SQL table, because other engines would see rows twice during a merge.
 use crate::object_path::is_listener_name;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};

@@ -8,6 +8,7 @@ mod lookup;
 mod losses;
 mod manifest;
 mod moves;
+mod shard;
 mod survey;
 mod unpartitioned;
 
@@ -22,6 +23,7 @@ pub use manifest::{
     TRUST_MICROS, fingerprint,
 };
 pub use moves::{Move, Moves};
+pub use shard::{IndexScope, Shard, needs_sharding};
 pub use survey::REPLACES_KEY;
 
 use crate::error::{Error, Result};

@@ -16,7 +16,7 @@ mod split;
 mod tests;
 
 pub(crate) use daily::combine_sides;
-pub(crate) use index::{build_index, prune_index, read_index};
+pub(crate) use index::{ShardBuilder, build_index, index_batches, index_entries, prune_index, read_index};
 pub(crate) use join::{is_joined, lacks_index};
 pub(crate) use mend::Remains;
 pub(crate) use split::{Piece, Pieces, times};

@@ -70,6 +70,8 @@ pub(crate) struct Limits {
     pub(super) memory_bytes: u64,
     /// An hour's only original is copied if it has this many rows.
     pub(crate) indexed_rows_min: i64,
+    /// This many entries of the trace index are sorted at a time.
+    pub(crate) shard_entries_max: u64,
 }
 
 /// An input of a merged object that cannot be decoded.
@@ -94,6 +96,7 @@ impl Context {
                 copy_bytes_max: policy::GROWN_BYTES_MAX,
                 memory_bytes: u64::MAX,
                 indexed_rows_min: metlog_catalog::search::ROWS_MIN as i64,
+                shard_entries_max: 1 << 21,
             },
             generator: RefCell::new(StdRng::seed_from_u64(rand::random())),
         }

@@ -15,6 +15,7 @@
 //! | `replace` | `Replacer` | puts a copy in the place of its originals |
 //! | `expire` | `Expirer`, `CapPlanner`, `Sweeper` | removes rows for their age, for the size cap, or for an erasure |
 //! | `moves` | `Mover` | moves rows from the unknown partition to their hours |
+//! | `shards` | `ShardMerger` | merges the trace index across listeners |
 //! | `garbage` | `GarbageCollector` | deletes the copies and manifests that no query needs |
 //! | `daily` | `DailyBuilder` | builds daily objects |
 //! | `export` | `Exporter` | writes the Iceberg metadata |
@@ -48,6 +49,7 @@ mod replace;
 mod report;
 mod room;
 mod settings;
+mod shards;
 mod soundness;
 mod traces;
 mod verify;

@@ -16,6 +16,7 @@ use super::moves::Extent;
 use super::one_copy::Replacement;
 use super::report::{Progress, Report, STATUS_KEY, read_status};
 use super::settings::{Mode, Task};
+use super::shards::ShardMerger;
 use super::work::remove_expired;
 use crate::catalog::{self, Cover, HourState, Versions};
 use crate::error::{Error, Result};
@@ -88,7 +89,9 @@ impl Compactor {
         if mode != Mode::DryRun {
             Box::pin(self.note_checker().enter_notes(notes, mode != Mode::Background, &mut report)).await;
             let Compactor { context, freed, outlines, index_health, lease, .. } = self;
-            IndexKeeper { context, freed, outlines, index_health }.complete(lease, &mut report).await;
+            let mut index = IndexKeeper { context, freed, outlines, index_health };
+            index.complete(lease, &mut report).await;
+            ShardMerger { index, lease }.run(mode, &mut report).await;
         }
         status.tables = self.outlines.measure(&self.context, tables, &empty).await?;
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();

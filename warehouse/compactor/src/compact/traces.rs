@@ -1,9 +1,9 @@
-//! Removes erased traces from the trace index, and adds those that no listener has entered.
+//! Lists the trace index, removes erased traces from it, and adds those that no listener has entered.
 //!
-//! Their IDs are noted in the catalog before their spans go, so that an interrupted erasure still finds them.
+//! Erased IDs are noted in the catalog before their spans go, so that an interrupted erasure still finds them.
 use super::context::Context;
 use super::report::Report;
-use crate::catalog::{Cover, covered_segments};
+use crate::catalog::{Cover, Shard, covered_segments};
 use crate::codec::{RowFilter, build_index, prune_index};
 use crate::error::{Error, Result};
 use crate::layout;
@@ -12,9 +12,9 @@ use arrow::error::ArrowError;
 use bytes::Bytes;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
-use metlog_model::time::{Hour, SECOND};
+use metlog_model::time::{HOUR, Hour, SECOND};
 use metlog_model::trace_index::{IndexPath, UNKNOWN_HOUR};
-use metlog_store::checksum::Damage;
+use metlog_store::checksum::{Damage, encode_json};
 use object_store::ObjectMeta;
 use rand::RngExt;
 use std::cell::RefCell;
@@ -22,14 +22,48 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Each object here is named `<hour>_<random>_<checksum>`, and has a trace ID on each line.
 const NOTES: &str = "catalog/erased-traces";
+/// Gets new content whenever an erasure has pruned the index.
+const PRUNING_KEY: &str = "catalog/pruned-traces.json";
+/// An erasure whose newest note is older than this many µs is taken to have been interrupted.
+const ERASURE_MICROS: i64 = HOUR;
+/// The number of an object with added entries is its time in seconds, followed by this many random bits.
+const RANDOM_BITS: u32 = 24;
 /// The listener name of added entries. It has no objects, so a lookup reads all those of an entry's hour.
 pub(super) const REBUILT: &str = "metlog.rebuilt";
 /// Entries that are added in one object.
 pub(super) const ADDED_ENTRIES_MAX: usize = 1 << 20;
 /// Bytes of notes that are handled in one rewrite of the index.
 const NOTE_BYTES_MAX: u64 = 16 << 20;
-/// How often the index is listed again because listeners were merging it.
+/// How often the index is listed again because it was being merged.
 const CONFLICTS_MAX: usize = 4;
+
+/// An object of the index.
+pub(super) struct IndexObject {
+    pub(super) path: IndexPath,
+    pub(super) meta: ObjectMeta,
+}
+
+pub(super) async fn list_index(context: &Context) -> Result<Vec<IndexObject>> {
+    let parse =
+        |meta: ObjectMeta| Some(IndexObject { path: IndexPath::parse(context.storage.key(&meta.location))?, meta });
+    Ok(context.index_objects(Table::Spans).await?.into_iter().filter_map(parse).collect())
+}
+
+/// True if spans are being erased. Merging the index meanwhile is safe, but makes the erasure start again.
+pub(super) async fn is_erasing(context: &Context) -> Result<bool> {
+    let since = context.store_time() - ERASURE_MICROS;
+    Ok(context.storage.list(NOTES).await?.iter().any(|note| note.last_modified.timestamp_micros() > since))
+}
+
+/// Identifies the last time that an erasure pruned the index.
+pub(super) async fn last_pruning(context: &Context) -> Result<Option<Bytes>> {
+    context.storage.get(&context.storage.path(PRUNING_KEY)).await
+}
+
+/// True for entries that were added in the last minute. Retiring their number could retire that of the next ones.
+pub(super) fn is_newly_added(context: &Context, path: &IndexPath) -> bool {
+    path.listener == REBUILT && (path.first >> RANDOM_BITS) + 60 > (context.now() / SECOND).unsigned_abs()
+}
 
 fn checksum(note: &[u8]) -> String {
     format!("{:08x}", crc32c::crc32c(note))
@@ -109,8 +143,8 @@ pub(super) async fn store_traces(context: &Context, mut entries: Vec<(String, i6
     entries.sort_unstable();
     entries.dedup();
     // These numbers must grow like those of segments, because retiring one also retires the unused ones below it.
-    let number =
-        (context.now() / SECOND).unsigned_abs() << 24 | context.generator.borrow_mut().random_range(0..1_u64 << 24);
+    let random = context.generator.borrow_mut().random_range(0..1_u64 << RANDOM_BITS);
+    let number = ((context.now() / SECOND).unsigned_abs() << RANDOM_BITS) | random;
     let path = IndexPath { listener: REBUILT.to_owned(), level: 0, first: number, last: number };
     context.storage.put(&path.key(), build_index(&entries)?).await?;
     Ok(covered_segments([&path]))
@@ -139,7 +173,7 @@ pub(super) async fn forget_traces(context: &Context, report: &mut Report) -> Res
 
 async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Report) -> Result<()> {
     // An entry is written after its spans, so a later scan finds the spans of every entry that is still needed.
-    let index = context.index_objects(Table::Spans).await?;
+    let index = list_index(context).await?;
     let mut gone: BTreeMap<i64, BTreeSet<String>> = BTreeMap::new();
     for note in notes {
         let hour = note.location.filename().and_then(|name| name.split_once('_')?.0.parse().ok());
@@ -172,12 +206,19 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
         };
         context.count_rows(Table::Spans, objects, &Inspect(spare.into()), report).await?;
     }
-    for meta in index {
+    for IndexObject { path, meta } in &index {
         let bytes = context.storage.get(&meta.location).await?.ok_or(Error::Conflict)?;
-        let pruned = prune_index(bytes, |trace, _, hour| gone.get(&hour).is_none_or(|gone| !gone.contains(trace)));
-        if let Some((rest, _)) = context.skip_unreadable(&meta, pruned, report)?.flatten() {
-            context.storage.update(&meta, rest).await?;
+        let pruned = prune_index(path, bytes, |it| gone.get(&it.hour).is_none_or(|gone| !gone.contains(it.trace)));
+        if let Some((rest, _)) = context.skip_unreadable(meta, pruned, report)?.flatten() {
+            context.storage.update(meta, rest).await?;
         }
+    }
+    // A merge that has read the old entries either sees this write and gives up, or has its outputs in the listing.
+    context.storage.put(PRUNING_KEY, encode_json(&[context.random::<u64>()])).await?;
+    let pruned: BTreeSet<&IndexPath> = index.iter().map(|object| &object.path).collect();
+    let is_output = |path: &IndexPath| Shard::from_name(&path.listener).is_some() && !pruned.contains(path);
+    if list_index(context).await?.iter().any(|object| is_output(&object.path)) {
+        return Err(Error::Conflict);
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ mod actors;
 mod rows;
 mod stall;
 mod store;
+mod traces;
 
 use crate::{Mode, Retention, Settings};
 use actors::{LISTENERS, Run};
@@ -127,6 +128,7 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         bug,
         objects: BTreeMap::new(),
         table_changes: 0,
+        requests: 0,
         writes: 0,
         deleted: BTreeSet::new(),
     };

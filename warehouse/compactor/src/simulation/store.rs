@@ -40,6 +40,7 @@ pub(super) struct World {
     pub(super) objects: BTreeMap<String, (ObjectMeta, Bytes)>,
     /// Counts the writes to the table's directory.
     pub(super) table_changes: u64,
+    pub(super) requests: u64,
     pub(super) writes: u64,
     pub(super) deleted: BTreeSet<Path>,
 }
@@ -199,6 +200,7 @@ impl Client {
     async fn request<T>(&self, effect: impl FnOnce(&mut World) -> Result<T>) -> Result<T> {
         pause().await;
         let mut world = self.world();
+        world.requests += 1;
         world.fail()?;
         let response = effect(&mut world);
         world.fail().and(response)
@@ -272,10 +274,12 @@ impl ObjectStore for Client {
         Err(failure())
     }
 
-    async fn get_opts(&self, path: &Path, _: GetOptions) -> Result<GetResult> {
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let (meta, bytes) = self.request(|world| world.get(path)).await?;
+        let range = options.range.and_then(|range| range.as_range(meta.size).ok()).unwrap_or(0..meta.size);
+        let bytes = bytes.slice(range.start as usize..range.end as usize);
         let payload = GetResultPayload::Stream(stream::iter([Ok(bytes)]).boxed());
-        Ok(GetResult { payload, range: 0..meta.size, meta, attributes: Default::default() })
+        Ok(GetResult { payload, range, meta, attributes: Default::default() })
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {

@@ -48,8 +48,9 @@ async fn an_erasure_writes_checksums_keeps_key_values_and_refuses_damage() {
     }
 
     warehouse.store_rows(Table::Spans, spans(time, &[(1, "a"), (2, "b")])).await;
-    let index = stored(&warehouse, &warehouse.keys("trace_index").await[0]).await;
-    let prune = |index| prune_index(index, |trace, _, _| trace.ends_with('1'));
+    let path = metlog_model::trace_index::IndexPath::parse(&warehouse.keys("trace_index").await[0]).unwrap();
+    let index = stored(&warehouse, &path.key()).await;
+    let prune = |index| prune_index(&path, index, |entry| entry.trace.ends_with('1'));
     assert_eq!(check_parquet(&prune(index.clone()).unwrap().unwrap().0), Ok(Integrity::Verified));
     (0..index.len()).for_each(|at| assert!(prune(flipped(&index, at)).is_err(), "byte {at}"));
 }

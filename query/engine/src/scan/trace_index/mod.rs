@@ -15,7 +15,7 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::Operator;
 use digest::Digest;
 use futures::{StreamExt, TryStreamExt};
-use metlog_catalog::catalog::covered_segments;
+use metlog_catalog::catalog::{IndexScope, IndexedSegments};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -38,6 +38,8 @@ const DIGEST_ROWS_MAX: usize = 128 * 1024;
 const BATCH_ROWS: usize = 512;
 /// Maximum number of traces to look up; beyond that, the table is listed.
 const TRACES_MAX: usize = 1_000;
+/// A lookup is tried at most this often while the index keeps changing.
+const ATTEMPTS_MAX: usize = 8;
 /// Maximum number of concurrent object requests.
 const REQUESTS_AT_ONCE: usize = 32;
 
@@ -89,19 +91,24 @@ impl Warehouse {
     /// # Errors
     /// Store errors, if the query is strict.
     pub(crate) async fn with_traces(&self, state: &dyn Session, ids: &BTreeSet<String>) -> Result<Option<Vec<Object>>> {
-        let mut is_last_try = false;
+        let scope = IndexScope::new(ids);
+        let mut previous = None;
+        let mut attempts = 0;
         loop {
             let demands = self.index_demands().await;
-            let listed = self.indexes().await?;
-            if listed.is_empty() {
+            let mut listed = self.indexes().await?;
+            if listed.is_empty() && !demands.as_ref().is_ok_and(|demands| demands.segments.has_shards()) {
                 return Ok(None);
             }
+            let paths: Vec<IndexPath> = listed.iter().map(|(path, _)| path.clone()).collect();
+            listed.retain(|(path, _)| scope.includes(&path.listener));
+            attempts += 1;
+            let is_last_try = attempts == ATTEMPTS_MAX || previous.as_ref() == Some(&paths);
             let lookup = async {
                 let demands = demands?;
-                if !demands.segments.gaps(&covered_segments(listed.iter().map(|(path, _)| path))).is_empty() {
-                    return Err(exec_datafusion_err!("one of its objects is missing; run `metlog verify --repair`"));
-                }
-                Ok((demands.epoch, self.look_up(state, listed, ids).await?))
+                self.check_listing(&demands.segments, &paths, &scope).await?;
+                let (current, _) = trace_index::current(listed, |(path, _): &(IndexPath, ObjectMeta)| path);
+                Result::<_>::Ok((demands.epoch, self.look_up(state, current, ids).await?))
             };
             let error = match lookup.await {
                 Ok((epoch, originals)) => match self.locate_within(epoch, originals).await {
@@ -117,8 +124,19 @@ impl Warehouse {
             }
             // Objects are deleted after being merged, so the next listing has their replacement.
             self.forget_files(trace_index::FOLDER);
-            is_last_try = true;
+            previous = Some(paths);
         }
+    }
+
+    /// Fails unless the listing has all that a lookup needs. `before` is what the catalog said before it was made.
+    async fn check_listing(&self, before: &IndexedSegments, listed: &[IndexPath], scope: &IndexScope) -> Result<()> {
+        if before.misses_object(listed, scope) {
+            return Err(exec_datafusion_err!("one of its objects is missing; run `metlog verify --repair`"));
+        }
+        if before.may_be_sharding(listed) && self.current_index_demands().await?.segments.misses_shard(listed, scope) {
+            return Err(exec_datafusion_err!("it is being merged"));
+        }
+        Ok(())
     }
 
     /// Fails if some of these originals may have been moved to their hours since the index was listed in `epoch`.
@@ -131,14 +149,14 @@ impl Warehouse {
         Ok(objects)
     }
 
-    /// The index objects to read.
+    /// All objects of the index.
     async fn indexes(&self) -> Result<Vec<(IndexPath, ObjectMeta)>> {
         let files = self.files(&[trace_index::FOLDER.to_owned()]).await?;
         let parsed = files.iter().filter_map(|meta| {
             let name = meta.location.filename()?;
             Some((IndexPath::parse(&format!("{}/{name}", trace_index::FOLDER))?, meta.clone()))
         });
-        Ok(trace_index::current(parsed.collect(), |(path, _): &(IndexPath, ObjectMeta)| path).0)
+        Ok(parsed.collect())
     }
 
     async fn look_up(
@@ -197,6 +215,8 @@ async fn search(
         && let Some(rows) = batches.try_next().await?
     {
         let number = |column: usize, row| rows.column(column).as_primitive::<Int64Type>().value(row);
+        // Only the objects of shards have this column.
+        let listeners = rows.column_by_name("listener").and_then(|column| column.as_string_opt::<i32>());
         for (row, id) in rows.column(0).as_string::<i32>().iter().flatten().enumerate() {
             // Both are sorted.
             left = &left[left.iter().take_while(|wanted| wanted.as_str() < id).count()..];
@@ -206,7 +226,7 @@ async fn search(
                     UNKNOWN_HOUR => Partition::Unknown,
                     hour => Partition::Hour(Hour(hour)),
                 };
-                let listener = index.listener.clone();
+                let listener = listeners.map_or(index.listener.as_str(), |names| names.value(row)).to_owned();
                 let segment = number(1, row).cast_unsigned();
                 found.push(ObjectPath { table: Table::Spans, partition, listener, segment });
             }

@@ -1,6 +1,8 @@
 //! Trace lookup by id alone: through the index, with few requests, even while index objects are merged and deleted.
 use super::fake_store::FakeStore;
+use super::merged::{compact, keys, store_segment};
 use super::*;
+use metlog_catalog::catalog::Shard;
 use metlog_model::span::{self, SpanRows};
 use metlog_model::trace_index::{self, IndexPath};
 use serde_json::json;
@@ -158,4 +160,34 @@ async fn a_lookup_reads_only_what_has_the_trace() {
     store.requests();
     check(ask(&engine, &query(&id(other(9)))).await, json!([{"n": 0, "hours": 0}]));
     assert_eq!(store.requests().1, 0);
+}
+
+/// Guarantees: once a compactor has merged the index, a lookup costs the same for any number of listeners. It still
+/// finds what is stored later, and all spans if the merged object is lost.
+#[tokio::test]
+async fn a_fleet_has_one_index() {
+    let store = FakeStore::new(Arc::default());
+    for host in 0..40 {
+        let rows = spans(HOUR, &[if host < 2 { TRACE } else { other(host) }]);
+        store_segment(&store, &format!("h{host}"), 1, vec![(Table::Spans, rows)]).await;
+    }
+    compact(&store, 0, None).await;
+    let merged = keys(&store, "trace_index").await;
+    assert_eq!(merged.len(), 1);
+    let earlier = Hour(HOUR.0 - 30);
+    store_segment(&store, "h0", 2, vec![(Table::Spans, spans(earlier, &[TRACE]))]).await;
+    // Reading one of these would make the lookup search all spans.
+    for shard in Shard::ROOT.children().unwrap().into_iter().filter(|shard| !shard.may_have(id(TRACE).as_bytes())) {
+        let path = IndexPath { listener: shard.name(), level: 0, first: 1, last: 1 };
+        store.inner.put(&Path::from(path.key()), "damaged".into()).await.unwrap();
+    }
+    let engine = store.engine(Config::default(), None);
+    store.requests();
+    check(ask(&engine, &query(&id(TRACE))).await, json!([{"n": 3, "hours": 2}]));
+    let (listed, reads) = store.requests();
+    assert!(listed.iter().all(|directory| LISTED_BY_A_LOOKUP.contains(&directory.as_str())), "{listed:?}");
+    assert!(reads <= 15, "{reads} reads");
+
+    store.inner.delete(&Path::from(merged[0].as_str())).await.unwrap();
+    check(ask(&engine, &query(&id(TRACE))).await, json!([{"n": 3, "hours": 2}]));
 }

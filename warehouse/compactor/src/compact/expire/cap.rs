@@ -276,8 +276,8 @@ impl CapPlanner<'_> {
             }
             let Some(path) = IndexPath::parse(self.context.storage.key(&meta.location)) else { continue };
             let Some(content) = self.context.storage.get(&meta.location).await? else { continue };
-            let pruned = prune_index(content, |_, segment, hour| match hour {
-                UNKNOWN_HOUR => unpartitioned_spans.contains(&(path.listener.as_str(), segment)),
+            let pruned = prune_index(&path, content, |entry| match entry.hour {
+                UNKNOWN_HOUR => unpartitioned_spans.contains(&(entry.listener, entry.segment)),
                 hour => is_kept(&Hour(hour)),
             });
             bytes += match self.context.skip_unreadable(meta, pruned, report)? {

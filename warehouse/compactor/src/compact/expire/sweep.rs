@@ -106,11 +106,10 @@ impl Sweeper<'_> {
             }
         }
         let unknown = self.context.list_unpartitioned(Table::Spans).await?;
-        let own = unknown.iter().filter(|object| object.path.listener == path.listener);
-        let segments: BTreeSet<u64> = own.map(|object| object.path.segment).collect();
-        let pruned = prune_index(bytes, |_, segment, hour| match hour {
-            UNKNOWN_HOUR if path.listener == REBUILT => !unknown.is_empty(),
-            UNKNOWN_HOUR => segments.contains(&segment),
+        let segments: BTreeSet<_> = unknown.iter().map(|it| (it.path.listener.as_str(), it.path.segment)).collect();
+        let pruned = prune_index(&path, bytes, |entry| match entry.hour {
+            UNKNOWN_HOUR if entry.listener == REBUILT => !unknown.is_empty(),
+            UNKNOWN_HOUR => segments.contains(&(entry.listener, entry.segment)),
             hour => hours.contains(&Hour(hour)),
         });
         match self.context.skip_unreadable(meta, pruned, report)?.flatten() {
@@ -120,7 +119,7 @@ impl Sweeper<'_> {
                 self.context.storage.delete(vec![meta.location.clone()]).await
             }
             Some((rest, _)) => match self.context.storage.update(meta, rest).await {
-                // Its listener has merged it; the next sweep finds the result.
+                // It has been merged; the next sweep finds the result.
                 Err(Error::Conflict) => Ok(()),
                 other => other,
             },

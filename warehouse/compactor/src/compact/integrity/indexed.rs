@@ -1,23 +1,28 @@
 //! Records which segments the trace index must cover (see `catalog::IndexedSegments`), and notices when it does not.
 use super::unpartitioned::{UnpartitionedKeeper, load_unpartitioned};
-use crate::catalog::{self, Cover, HourState, Manifest, Versions, covered_segments};
+use crate::catalog::{self, Cover, HourState, IndexedSegments, Manifest, Shard, Versions, covered_segments};
 use crate::compact::context::Context;
 use crate::compact::lease::Lease;
 use crate::compact::outlines::Outlines;
 use crate::compact::report::Report;
-use crate::compact::traces::{ADDED_ENTRIES_MAX, store_traces, traces_in};
+use crate::compact::traces::{ADDED_ENTRIES_MAX, IndexObject, list_index, store_traces, traces_in};
 use crate::error::{Error, Result};
 use crate::layout::Day;
 use crate::storage::Storage;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
-use metlog_model::trace_index::{IndexPath, UNKNOWN_HOUR};
+use metlog_model::trace_index::UNKNOWN_HOUR;
+use metlog_store::checksum::{decode_json, encode_json};
 use object_store::path::Path;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
-/// Objects with such a listener name are no listener's segments, so no object of the index is named after them.
-const OWN_PREFIX: &str = "metlog.";
+/// Objects with such a listener name are no listener's segments, but the compactor's work.
+pub(in crate::compact) const OWN_PREFIX: &str = "metlog.";
+/// A copy of the catalog's record. The names of shards do not tell whose segments they have, so without it all those
+/// would have to be indexed again once the catalog is lost.
+const HISTORY_KEY: &str = "history/trace_index.json";
 
 fn segments_of(state: &HourState) -> Cover {
     state.merged.iter().fold(state.unmerged.clone(), |all, merged| all.union(&merged.cover))
@@ -30,9 +35,15 @@ pub(in crate::compact) struct IndexHealth {
     has_gaps: bool,
     /// True if the index has never been compared with the stored spans.
     is_comparison_due: bool,
+    listing: Vec<IndexObject>,
 }
 
 impl IndexHealth {
+    /// The objects that the survey listed, unless they have been taken already.
+    pub(in crate::compact) fn take_listing(&mut self) -> Vec<IndexObject> {
+        std::mem::take(&mut self.listing)
+    }
+
     /// What the status says about the index, if anything.
     pub(in crate::compact) fn warning(&self) -> Option<String> {
         let text = "an object of the trace index is missing, so lookups search all spans; run `metlog verify --repair`";
@@ -83,10 +94,19 @@ impl IndexKeeper<'_> {
         Ok(())
     }
 
-    async fn list_indexed_segments(&self) -> Result<Cover> {
-        let objects = self.context.index_objects(Table::Spans).await?;
-        let paths = objects.iter().filter_map(|meta| IndexPath::parse(self.context.storage.key(&meta.location)));
-        Ok(covered_segments(&paths.collect::<Vec<_>>()))
+    async fn list_indexed_segments(&mut self) -> Result<Cover> {
+        self.index_health.listing = list_index(self.context).await?;
+        Ok(covered_segments(self.index_health.listing.iter().map(|object| &object.path)))
+    }
+
+    /// The record in `history/`, if the index has shards, and all that this record expects.
+    async fn read_history(&self, seen: &Cover) -> Result<Option<IndexedSegments>> {
+        if seen.listeners().all(|(name, _)| Shard::from_name(name).is_none()) {
+            return Ok(None);
+        }
+        let bytes = self.context.storage.get(&self.context.storage.path(HISTORY_KEY)).await?;
+        let record: Option<IndexedSegments> = bytes.and_then(|bytes| decode_json(&bytes).ok());
+        Ok(record.filter(|record| record.gaps(seen).is_empty()))
     }
 
     /// Records in the catalog that the index must cover what it covers now, and the `noted` segments with spans.
@@ -105,9 +125,17 @@ impl IndexKeeper<'_> {
         if !indexed.gaps(&seen).is_empty() {
             seen = seen.union(&self.list_indexed_segments().await?);
         }
+        let may_be_restored = !indexed.is_compared || !indexed.gaps(&seen).is_empty();
+        let history = if may_be_restored { self.read_history(&seen).await? } else { None };
+        if let Some(history) = &history {
+            indexed.adopt(history);
+        }
         let gaps = indexed.gaps(&seen);
         let record = |manifest: &mut Manifest| {
             manifest.indexed.expect(&seen.union(noted));
+            if let Some(history) = &history {
+                manifest.indexed.adopt(history);
+            }
             manifest.indexed.note_lost(&gaps);
             Ok(())
         };
@@ -164,6 +192,26 @@ impl IndexKeeper<'_> {
             manifest.indexed.retire(segments);
             Ok(())
         };
-        self.unpartitioned().change(Table::Spans, &Cover::default(), retire).await
+        self.commit(retire).await
+    }
+
+    /// Records that the entries of `inputs` are now in `outputs`.
+    pub(in crate::compact) async fn replace(&mut self, inputs: &Cover, outputs: &Cover) -> Result<()> {
+        self.commit(|manifest| manifest.indexed.replace(inputs, outputs)).await
+    }
+
+    /// Commits a change after which objects are deleted, and copies the result to `history/` if there are shards.
+    async fn commit(&mut self, change: impl Fn(&mut Manifest) -> Result<()>) -> Result<()> {
+        let record = Cell::new(None);
+        let change = |manifest: &mut Manifest| {
+            change(manifest)?;
+            record.set(manifest.indexed.has_shards().then(|| encode_json(&manifest.indexed)));
+            Ok(())
+        };
+        self.unpartitioned().change(Table::Spans, &Cover::default(), change).await?;
+        match record.take() {
+            Some(record) => self.context.storage.put(HISTORY_KEY, record).await,
+            None => Ok(()),
+        }
     }
 }

@@ -7,8 +7,8 @@ use super::{ATTEMPTS_MAX, Inspector, Problem, Verifier};
 use crate::catalog::{Cover, Defect};
 use crate::codec::read_index;
 use crate::compact::context::download;
-use crate::compact::integrity::indexed::span_partitions;
-use crate::compact::traces::{ADDED_ENTRIES_MAX, REBUILT, traces_in};
+use crate::compact::integrity::indexed::{OWN_PREFIX, span_partitions};
+use crate::compact::traces::{ADDED_ENTRIES_MAX, IndexObject, list_index, traces_in};
 use crate::error::{Error, Result};
 use crate::layout;
 use crate::storage::Listed;
@@ -30,13 +30,13 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(super) struct TraceIndex {
     /// The objects that lookups use.
-    objects: Vec<IndexObject>,
+    objects: BTreeMap<IndexPath, CountedObject>,
     loaded: Range<i64>,
     /// The sorted hashes of the entries of the hours that are loaded.
     hashes: Vec<u64>,
 }
 
-struct IndexObject {
+struct CountedObject {
     meta: ObjectMeta,
     /// The number of its entries for each hour. A damaged object has none.
     counts: BTreeMap<i64, u64>,
@@ -73,25 +73,26 @@ impl Inspector<'_> {
     /// Reads the objects that are new since the last call.
     async fn list_index(&mut self) -> Result<()> {
         let storage = &self.context.storage;
-        let listed = self.context.index_objects(self.table).await?.into_iter().filter(|meta| meta.size > 0);
-        let named = listed.filter_map(|meta| Some((IndexPath::parse(storage.key(&meta.location))?, meta)));
-        let (used, _) = current(named.collect(), |(path, _): &(IndexPath, ObjectMeta)| path);
+        let mut listed = list_index(self.context).await?;
+        listed.retain(|object| object.meta.size > 0);
+        let (used, _) = current(listed, |object: &IndexObject| &object.path);
+        let used: BTreeMap<_, _> = used.into_iter().map(|object| (object.path, object.meta)).collect();
         let index = &mut self.state.index;
-        index.objects.retain(|known| used.iter().any(|(_, meta)| *meta == known.meta));
-        for (_, meta) in used {
-            if index.objects.iter().any(|known| known.meta == meta) {
+        index.objects.retain(|path, known| used.get(path) == Some(&known.meta));
+        for (path, meta) in used {
+            if index.objects.contains_key(&path) {
                 continue;
             }
             // If it has been merged, the next listing has its entries.
             let Some(bytes) = storage.get(&meta.location).await? else { continue };
             let mut counts = BTreeMap::new();
-            if read_index(bytes, |_, hour| *counts.entry(hour).or_default() += 1).is_err() {
+            if read_index(&path, bytes, |entry| *counts.entry(entry.hour).or_default() += 1).is_err() {
                 counts.clear();
             }
             if counts.keys().any(|hour| index.loaded.contains(hour)) {
                 index.loaded = Range::default();
             }
-            index.objects.push(IndexObject { meta, counts });
+            index.objects.insert(path, CountedObject { meta, counts });
         }
         Ok(())
     }
@@ -100,7 +101,7 @@ impl Inspector<'_> {
     async fn load_index(&mut self, first: i64) -> Result<()> {
         let index = &mut self.state.index;
         let mut counts = BTreeMap::<i64, u64>::new();
-        for (hour, count) in index.objects.iter().flat_map(|object| object.counts.range(first..)) {
+        for (hour, count) in index.objects.values().flat_map(|object| object.counts.range(first..)) {
             *counts.entry(*hour).or_default() += count;
         }
         let mut total = 0;
@@ -109,13 +110,16 @@ impl Inspector<'_> {
             total > LOADED_ENTRIES_MAX && *hour > first
         });
         let hours = first..too_much.map_or(i64::MAX, |(hour, _)| hour);
-        let needed = index.objects.iter().filter(|object| object.counts.range(hours.clone()).next().is_some());
-        let needed = needed.map(|object| object.meta.clone()).collect();
+        let needed = index.objects.iter().filter(|(_, object)| object.counts.range(hours.clone()).next().is_some());
+        let (paths, needed): (Vec<_>, Vec<_>) = needed.map(|(path, it)| (path.clone(), it.meta.clone())).unzip();
         index.loaded = Range::default();
         index.hashes.clear();
         let mut downloads = std::pin::pin!(download(&self.context.storage, needed));
-        while let Some((_, bytes)) = downloads.try_next().await? {
-            read_index(bytes, |trace, hour| index.hashes.extend(hours.contains(&hour).then(|| hash(trace, hour))))?;
+        for path in paths {
+            let (_, bytes) = downloads.try_next().await?.ok_or(Error::Conflict)?;
+            read_index(&path, bytes, |it| {
+                index.hashes.extend(hours.contains(&it.hour).then(|| hash(it.trace, it.hour)))
+            })?;
         }
         index.hashes.sort_unstable();
         index.loaded = hours;
@@ -127,7 +131,7 @@ impl Inspector<'_> {
         if !self.state.index.loaded.contains(&hour)
             && let Err(error) = self.load_index(hour).await
         {
-            // A listener may have merged some of its objects.
+            // Some of its objects may have been merged.
             self.list_index().await?;
             return Err(error);
         }
@@ -173,9 +177,9 @@ impl Verifier<'_> {
     /// that is left makes such a trace look indexed, but leads a lookup to only one of its objects.
     pub(super) async fn add_split_traces(&mut self, gaps: &Cover) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
-        // Added entries may be for any partition.
-        let is_affected =
-            |segments: &Cover| segments.overlaps(gaps) || (gaps.last(REBUILT).is_some() && !segments.is_empty());
+        // Added entries, and those of shards, may be for any partition.
+        let affects_all = gaps.listeners().any(|(name, _)| name.starts_with(OWN_PREFIX));
+        let is_affected = |segments: &Cover| segments.overlaps(gaps) || (affects_all && !segments.is_empty());
         for partition in span_partitions(&self.compactor.context.storage, is_affected).await? {
             let hour = partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0);
             let mut seen = HashSet::new();

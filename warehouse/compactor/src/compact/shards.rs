@@ -1,0 +1,244 @@
+//! Merges the listeners' objects of the trace index into its shards (see `catalog::Shard`), and keeps those few.
+//!
+//! Each merge reads either some listeners' objects, which count as the root's, or four objects of one shard. Few
+//! entries become one object of that shard, and many are divided among its children. So memory does not grow with the
+//! index.
+//!
+//! # Invariants
+//!
+//! - An entry may be in any number of objects, so a merge that is killed, or runs twice, does no harm.
+//! - An input is deleted only after its entries have been stored and read back, and the catalog expects them there.
+use super::context::{Context, download};
+use super::integrity::indexed::IndexKeeper;
+use super::integrity::notes::read_notes;
+use super::integrity::unpartitioned::load_unpartitioned;
+use super::lease::Lease;
+use super::report::Report;
+use super::settings::Mode;
+use super::traces::{IndexObject, is_erasing, is_newly_added, last_pruning};
+use crate::catalog::{Cover, IndexedSegments, Shard, covered_segments, needs_sharding};
+use crate::codec::{ShardBuilder, index_batches, index_entries};
+use crate::error::{Error, Result};
+use bytes::Bytes;
+use futures::StreamExt;
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, SECOND};
+use metlog_model::trace_index::{FOLDER, IndexPath};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// A shard is merged once it has this many objects. As it has four children, their objects are as large as its own.
+const SHARD_OBJECTS_DUE: usize = 4;
+/// One merge takes listeners' objects until it has this many bytes.
+const INPUT_BYTES: u64 = 16 << 20;
+/// The entries that are being sorted take at most the compactor's memory divided by this.
+const MEMORY_DIVISOR: u64 = 8;
+/// A background pass begins no merge after this many µs, so that a backlog holds up neither rows nor retention.
+const BACKGROUND_MICROS: i64 = 60 * SECOND;
+
+/// The objects that a pass may still merge.
+#[derive(Default)]
+struct Candidates {
+    /// Largest first. The small ones go first, since each costs a lookup about as much as a large one.
+    of_listeners: Vec<IndexObject>,
+    of_shards: BTreeMap<Shard, Vec<IndexObject>>,
+}
+
+impl Candidates {
+    fn new(objects: Vec<IndexObject>) -> Candidates {
+        let mut candidates = Candidates::default();
+        candidates.extend(objects);
+        if !needs_sharding(candidates.of_listeners.iter().map(|object| &object.path)) {
+            candidates.of_listeners.clear();
+        }
+        candidates.of_listeners.sort_by_key(|object| Reverse(object.meta.size));
+        candidates
+    }
+
+    fn extend(&mut self, objects: Vec<IndexObject>) {
+        for object in objects {
+            match Shard::from_name(&object.path.listener) {
+                Some(shard) if shard.children().is_none() => (),
+                Some(shard) => self.of_shards.entry(shard).or_default().push(object),
+                None => self.of_listeners.push(object),
+            }
+        }
+    }
+
+    /// Takes the inputs of the next merge, if any is due.
+    fn take_next(&mut self) -> Option<(Shard, Vec<IndexObject>)> {
+        if self.of_listeners.is_empty() {
+            let due = self.of_shards.iter().filter(|(_, objects)| objects.len() >= SHARD_OBJECTS_DUE);
+            let fullest = *due.min_by_key(|(_, objects)| Reverse(objects.len()))?.0;
+            let objects = self.of_shards.get_mut(&fullest)?;
+            return Some((fullest, objects.drain(..SHARD_OBJECTS_DUE).collect()));
+        }
+        let mut inputs = Vec::new();
+        let mut bytes = 0;
+        while bytes < INPUT_BYTES
+            && let Some(object) = self.of_listeners.pop()
+        {
+            bytes += object.meta.size;
+            inputs.push(object);
+        }
+        Some((Shard::ROOT, inputs))
+    }
+}
+
+/// Merges the trace index across listeners.
+pub(super) struct ShardMerger<'a> {
+    pub(super) index: IndexKeeper<'a>,
+    pub(super) lease: &'a mut Lease,
+}
+
+impl ShardMerger<'_> {
+    /// Merges what is due among the objects that the last survey listed. If that is nothing, it makes no request.
+    pub(super) async fn run(&mut self, mode: Mode, report: &mut Report) {
+        match Box::pin(self.merge_due(mode, report)).await {
+            // The next pass tries again.
+            Ok(()) | Err(Error::Conflict) => (),
+            Err(error) => report.errors.push((Table::Spans, Hour::of(self.index.context.now()).into(), error)),
+        }
+    }
+
+    async fn merge_due(&mut self, mode: Mode, report: &mut Report) -> Result<()> {
+        let context = self.index.context;
+        let started = context.now();
+        let mut listed = self.index.index_health.take_listing();
+        listed.retain(|it| it.meta.size <= context.limits.memory_bytes / 4 && !is_newly_added(context, &it.path));
+        let mut candidates = Candidates::new(listed);
+        let mut is_prepared = false;
+        while let Some((shard, inputs)) = candidates.take_next() {
+            let is_late = mode == Mode::Background && context.now() - started > BACKGROUND_MICROS;
+            is_prepared = is_prepared || Box::pin(self.prepare()).await?;
+            if is_late || !is_prepared || context.is_low_on_disk() || is_erasing(context).await? {
+                break;
+            }
+            self.lease.renew(&context.storage, context.clock.unchecked()).await?;
+            candidates.extend(Box::pin(self.merge(shard, inputs, report)).await?);
+        }
+        Ok(())
+    }
+
+    /// Returns false if inputs could not be deleted: each pass would then only add to the index.
+    async fn prepare(&mut self) -> Result<bool> {
+        let storage = &self.index.context.storage;
+        if let Err(error) = storage.delete(vec![storage.path(&format!("{FOLDER}/delete-check"))]).await {
+            tracing::warn!("warehouse: cannot merge the trace index, so lookups by trace ID will be slow: {error}");
+            return Ok(false);
+        }
+        // Retiring a segment retires the lower ones that are not expected, which would hide the loss of their objects.
+        // Notes that are read after the listing have them all.
+        let noted = read_notes(storage).await?.of_table(Table::Spans);
+        let noted = noted.values().fold(Cover::default(), |all, some| all.union(some));
+        self.index.survey(&noted, true).await?;
+        self.index.index_health.take_listing();
+        Ok(true)
+    }
+
+    /// Replaces those of the inputs that can be read, and returns the new objects.
+    async fn merge(&mut self, shard: Shard, inputs: Vec<IndexObject>, report: &mut Report) -> Result<Vec<IndexObject>> {
+        let context = self.index.context;
+        let indexed = load_unpartitioned(&context.storage, Table::Spans).await?.indexed;
+        if !indexed.is_compared {
+            return Err(Error::Conflict);
+        }
+        let mut merge = Merge { context, shard, indexed, builder: ShardBuilder::default(), outputs: Vec::new() };
+        let copied = merge.copy_all(inputs, report).await;
+        let outputs = merge.outputs;
+        match copied {
+            Ok(inputs) => {
+                Box::pin(self.index.replace(&segments(&inputs), &segments(&outputs))).await?;
+                delete(context, inputs).await?;
+                Ok(outputs)
+            }
+            Err(error) => {
+                // Another compactor's survey may have come to expect them.
+                Box::pin(self.index.retire(&segments(&outputs))).await?;
+                delete(context, outputs).await?;
+                Err(error)
+            }
+        }
+    }
+}
+
+fn segments(objects: &[IndexObject]) -> Cover {
+    covered_segments(objects.iter().map(|object| &object.path))
+}
+
+async fn delete(context: &Context, objects: Vec<IndexObject>) -> Result<()> {
+    context.storage.delete(objects.into_iter().map(|object| object.meta.location).collect()).await
+}
+
+/// Copies entries into new objects of one shard, or of its children.
+struct Merge<'a> {
+    context: &'a Context,
+    shard: Shard,
+    indexed: IndexedSegments,
+    builder: ShardBuilder,
+    outputs: Vec<IndexObject>,
+}
+
+impl Merge<'_> {
+    fn entries_max(&self) -> usize {
+        let limits = &self.context.limits;
+        limits.shard_entries_max.min(limits.memory_bytes / MEMORY_DIVISOR / ShardBuilder::ENTRY_BYTES) as usize
+    }
+
+    /// Returns the inputs whose entries are all in the outputs. After an error, the outputs must not stay.
+    async fn copy_all(&mut self, inputs: Vec<IndexObject>, report: &mut Report) -> Result<Vec<IndexObject>> {
+        let context = self.context;
+        let pruning = last_pruning(context).await?;
+        let metas = inputs.iter().map(|input| input.meta.clone()).collect();
+        let mut downloads = std::pin::pin!(download(&context.storage, metas).zip(futures::stream::iter(inputs)));
+        let mut copied = Vec::new();
+        while let Some((downloaded, input)) = downloads.next().await {
+            let bytes = match downloaded {
+                // Its listener or another compactor has merged it.
+                Err(Error::Conflict) => continue,
+                other => other?.1,
+            };
+            let outcome = self.copy(&input.path, bytes).await;
+            if context.skip_unreadable(&input.meta, outcome, report)?.is_some() {
+                copied.push(input);
+            }
+        }
+        self.flush().await?;
+        // Otherwise the outputs may bring back erased traces.
+        if last_pruning(context).await? == pruning { Ok(copied) } else { Err(Error::Conflict) }
+    }
+
+    async fn copy(&mut self, path: &IndexPath, object: Bytes) -> Result<()> {
+        let entries_max = self.entries_max();
+        for batch in index_batches(path, object)? {
+            let batch = batch?;
+            for entry in index_entries(path, &batch) {
+                if self.builder.entry_count() >= entries_max {
+                    self.flush().await?;
+                }
+                self.builder.push(entry)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        let is_large = self.builder.entry_count() > self.entries_max() / 2;
+        let shards = self.shard.children().filter(|_| is_large).map_or(vec![self.shard], Vec::from);
+        for (shard, bytes) in self.builder.drain(&shards)? {
+            self.store(shard, bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn store(&mut self, shard: Shard, bytes: Bytes) -> Result<()> {
+        let storage = &self.context.storage;
+        let path = self.indexed.new_path(shard, self.context.random());
+        let key = path.key();
+        storage.put(&key, bytes).await?;
+        let meta = storage.head(&key).await?.ok_or(Error::Conflict)?;
+        let checked = storage.check_parquet(&meta).await;
+        self.outputs.push(IndexObject { path, meta });
+        checked?.map(drop).map_err(|_| Error::BadWrite(key))
+    }
+}
