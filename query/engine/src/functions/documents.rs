@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 44] = [
+const OWN: [(&str, &str, &str); 45] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -19,6 +19,7 @@ const OWN: [(&str, &str, &str); 44] = [
         "calendar_bucket(interval, timestamp, zone)",
         "Like time_bucket, but intervals of whole days begin at midnight in the time zone.",
     ),
+    ("cohorts", "cohorts(user, period, is_first, is_again)", "The users of each first period, and their return."),
     ("date_add", "date_add(date, days)", "The date that many days later."),
     ("date_sub", "date_sub(date, days)", "The date that many days earlier."),
     ("datediff", "datediff(end, start)", "The number of days from one date to another."),

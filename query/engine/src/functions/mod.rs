@@ -62,6 +62,7 @@ fn own_aggregate() -> Vec<Arc<AggregateUDF>> {
     [
         percentile::continuous(),
         sketch::merge(),
+        charts::cohorts::function(),
         charts::distinct::function(),
         charts::quantile::function(),
         extreme::arg_max(),

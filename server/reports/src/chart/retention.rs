@@ -49,11 +49,10 @@ impl Retention {
             "with events as (\n  select {who} as who, {period} as period, ({first}) as is_first, \
              ({again}) as is_again\n  \
              from {rows} and (({first}) or ({again}))),\n\
-             users as (\n  select min(period) filter (where is_first) as cohort,\n         \
-             array_agg(case when is_again then period end) as periods\n  from events where who != '' group by who)\n\
-             select cohort, period, count(*) as users\n\
-             from (select cohort, unnest(array_distinct(array_append(periods, cohort))) as period from users)\n\
-             where period >= cohort\ngroup by 1, 2\norder by 1, 2",
+             cells as (\n  select unnest(cohorts(who, period, is_first, is_again)) as cell \
+             from events where who != '')\n\
+             select cell['cohort'] as cohort, cell['period'] as period, cell['users'] as users\n\
+             from cells\norder by 1, 2",
             who = self.user.text(),
             period = self.events.bucket(&interval(self.every)),
             first = self.first.to_sql(),

@@ -1,6 +1,7 @@
 //! `hashed_distinct(text)`: counts distinct texts by their 64-bit hashes, in eight bytes each.
 //!
 //! Among a million texts, the chance that any two are taken for one is 3 in 100 million.
+use super::hash;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_string_array};
@@ -8,7 +9,6 @@ use datafusion::common::{HashSet, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
-use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
 pub(crate) fn function() -> AggregateUDF {
@@ -19,13 +19,6 @@ pub(crate) fn function() -> AggregateUDF {
 
 #[derive(Debug, Default)]
 struct Hashes(HashSet<u64>);
-
-/// States never leave the process, so the hash may change with Rust's version.
-fn hash(text: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(text.as_bytes());
-    hasher.finish()
-}
 
 impl Accumulator for Hashes {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {

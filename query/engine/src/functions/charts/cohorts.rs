@@ -1,0 +1,153 @@
+//! `cohorts(user, period, is_first, is_again)`: of the users who began in each period, how many came back in each later
+//! one. Users are told apart by their hashes.
+use super::hash;
+use arrow::array::{ArrayRef, Int64Array, StructArray, TimestampNanosecondArray};
+use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
+use datafusion::common::cast::{as_binary_array, as_boolean_array, as_string_array, as_timestamp_nanosecond_array};
+use datafusion::common::utils::SingleRowListArrayBuilder;
+use datafusion::common::{HashMap, ScalarValue, exec_err};
+use datafusion::error::Result;
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
+use std::sync::Arc;
+
+const PERIODS_MAX: usize = 128;
+/// A *visit* is a user's hash, whose lowest bits say what they did in a period.
+const IS_FIRST: u64 = 1;
+const IS_AGAIN: u64 = 2;
+const USER: u64 = !(IS_FIRST | IS_AGAIN);
+
+fn time_type() -> DataType {
+    DataType::Timestamp(TimeUnit::Nanosecond, Some("UTC".into()))
+}
+
+fn cell_fields() -> Fields {
+    let fields = [("cohort", time_type()), ("period", time_type()), ("users", DataType::Int64)];
+    fields.into_iter().map(|(name, kind)| Field::new(name, kind, true)).collect()
+}
+
+pub(crate) fn function() -> AggregateUDF {
+    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Cohorts::default()) as Box<dyn Accumulator>));
+    let takes = vec![DataType::Utf8, time_type(), DataType::Boolean, DataType::Boolean];
+    let returns = Arc::new(DataType::new_list(DataType::Struct(cell_fields()), true));
+    create_udaf("cohorts", takes, returns, Volatility::Immutable, new, Arc::new(vec![DataType::Binary]))
+}
+
+/// A user's periods, by their places in [`Cohorts::periods`].
+#[derive(Debug, Default)]
+struct User {
+    first: Option<u8>,
+    /// A bit for each. As a `u128`, its alignment would make a user half as large again.
+    again: [u8; PERIODS_MAX / 8],
+}
+
+impl User {
+    fn first(&self) -> Option<usize> {
+        self.first.map(usize::from)
+    }
+
+    fn is_back_in(&self, place: usize) -> bool {
+        self.again[place / 8] & (1 << (place % 8)) != 0
+    }
+}
+
+#[derive(Debug, Default)]
+struct Cohorts {
+    /// Their starts, in the order in which they were met.
+    periods: Vec<i64>,
+    users: HashMap<u64, User>,
+}
+
+impl Cohorts {
+    fn place(&mut self, period: i64) -> Result<usize> {
+        if let Some(place) = self.periods.iter().rposition(|known| *known == period) {
+            return Ok(place);
+        }
+        if self.periods.len() == PERIODS_MAX {
+            return exec_err!("cohorts: there are more than {PERIODS_MAX} periods");
+        }
+        self.periods.push(period);
+        Ok(self.periods.len() - 1)
+    }
+
+    fn add(&mut self, place: usize, visit: u64) {
+        let user = self.users.entry(visit & USER).or_default();
+        if visit & IS_FIRST != 0 && user.first().is_none_or(|first| self.periods[place] < self.periods[first]) {
+            user.first = Some(place as u8);
+        }
+        if visit & IS_AGAIN != 0 {
+            user.again[place / 8] |= 1 << (place % 8);
+        }
+    }
+}
+
+fn visit(user: u64, is_first: bool, is_again: bool) -> u64 {
+    (user & USER) | (IS_FIRST * u64::from(is_first)) | (IS_AGAIN * u64::from(is_again))
+}
+
+impl Accumulator for Cohorts {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        let rows = as_string_array(&values[0])?.iter().zip(as_timestamp_nanosecond_array(&values[1])?);
+        let matches = as_boolean_array(&values[2])?.iter().zip(as_boolean_array(&values[3])?);
+        for (row, (is_first, is_again)) in rows.zip(matches) {
+            if let (Some(user), Some(period)) = row {
+                let place = self.place(period)?;
+                self.add(place, visit(hash(user), is_first == Some(true), is_again == Some(true)));
+            }
+        }
+        Ok(())
+    }
+
+    /// For each period its start, the number of its visits, and those, in eight bytes each.
+    fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        let mut words = Vec::new();
+        for (place, period) in self.periods.iter().enumerate() {
+            let users = self.users.iter();
+            let visits = users.map(|(id, user)| visit(*id, user.first() == Some(place), user.is_back_in(place)));
+            let visits = Vec::from_iter(visits.filter(|visit| visit & !USER != 0).map(u64::to_le_bytes));
+            words.extend([period.to_le_bytes(), (visits.len() as u64).to_le_bytes()]);
+            words.extend(visits);
+        }
+        Ok(vec![ScalarValue::Binary(Some(words.into_flattened()))])
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        for state in as_binary_array(&states[0])?.iter().flatten() {
+            let mut words = state.as_chunks::<8>().0.iter().copied();
+            while let Some((period, count)) = words.next().zip(words.next()) {
+                let place = self.place(i64::from_le_bytes(period))?;
+                for visit in words.by_ref().take(u64::from_le_bytes(count) as usize) {
+                    self.add(place, u64::from_le_bytes(visit));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn evaluate(&mut self) -> Result<ScalarValue> {
+        let periods = &self.periods;
+        let mut counts = vec![vec![0_i64; periods.len()]; periods.len()];
+        for user in self.users.values() {
+            let Some(first) = user.first() else { continue };
+            for (place, count) in counts[first].iter_mut().enumerate() {
+                *count += i64::from(place == first || user.is_back_in(place));
+            }
+        }
+        let mut cells = Vec::new();
+        for (cohort, counts) in periods.iter().zip(counts) {
+            let later = periods.iter().zip(counts).filter(|(period, users)| *period >= cohort && *users > 0);
+            cells.extend(later.map(|(period, users)| [*cohort, *period, users]));
+        }
+        cells.sort_unstable();
+        let column = |at: usize| Vec::from_iter(cells.iter().map(|cell| cell[at]));
+        let times = |at: usize| TimestampNanosecondArray::from(column(at)).with_data_type(time_type());
+        let columns: Vec<ArrayRef> =
+            vec![Arc::new(times(0)), Arc::new(times(1)), Arc::new(Int64Array::from(column(2)))];
+        let cells = StructArray::try_new(cell_fields(), columns, None)?;
+        Ok(SingleRowListArrayBuilder::new(Arc::new(cells)).build_list_scalar())
+    }
+
+    fn size(&self) -> usize {
+        size_of_val(self) + size_of_val(self.periods.as_slice()) + self.users.allocation_size()
+    }
+}
