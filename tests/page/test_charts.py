@@ -310,6 +310,10 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
         ("Slow", {"measure": "p95", "field": "ms", "filter": "service=shop"}, ">", 500, {"service": "shop"}, 700),
         ("Share", {"kind": "ratio", "part": "severity=3"}, ">", 20, {}, 25),
         ("Funnel", {"kind": "funnel", "step": ["type=log", "severity=3"], "within": "1h"}, "<", 60, {}, 50),
+        ("No traffic", {"kind": "ratio", "part": "severity=6", "filter": "type=none"}, "<", 50, {}, 0),
+        ("Silent share", {"kind": "ratio", "part": "severity!=3", "by": "plan"}, "<", 50, {"plan": "free"}, 0),
+        ("All fail", {"kind": "ratio", "part": "severity=3", "whole": "type=none"}, ">", 5, {}, 100),
+        ("Nobody", {"kind": "funnel", "step": ["type=none", "type=log"]}, "<", 60, {}, 0),
     ]:
         address = dict(links(result(metlog, **keys, **{"from": "-7d"})))["Alert on this"]
         rule = {"title": title, "alert.comparison": comparison, "alert.threshold": threshold}
@@ -358,6 +362,9 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     ]:
         assert [values[-1] for values in chart(part("chart", query))["values"]] == pytest.approx(expected), query
 
-    address = dict(links(part("chart", {"name": "failed_total", "by": "tag:plan"})))["Alert on this"]
-    save(metlog, address, query_of(address) | {"alert.comparison": "<", "alert.threshold": 0.1, "alert.window": "5m"})
-    until("the stopped counter fires", lambda: alerts(metlog) == {"failed_total: rate": [({"plan": "free"}, 0)]}, 120)
+    for title, per in [("Rate", ""), ("Share", "orders_total")]:
+        address = dict(links(part("chart", {"name": "failed_total", "by": "tag:plan", "per": per})))["Alert on this"]
+        rule = {"title": title, "alert.comparison": "<", "alert.threshold": 0.1, "alert.window": "5m"}
+        save(metlog, address, query_of(address) | rule)
+    expected = {"Rate": [({"plan": "free"}, 0)], "Share": [({"plan": "free"}, 0), ({"plan": 'p"$to'}, 0)]}
+    until("the stopped counters fire", lambda: alerts(metlog) == expected, 120)

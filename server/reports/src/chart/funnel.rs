@@ -1,5 +1,5 @@
 //! A funnel: how many users took each of several steps in order, within a time of the first.
-use super::events::Events;
+use super::events::{Events, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::DAY_SECONDS;
@@ -44,6 +44,11 @@ impl Funnel {
     pub(super) fn title(&self) -> String {
         let steps = Vec::from_iter(self.steps.iter().map(Filter::to_string));
         self.events.titled(&format!("Funnel {}", steps.join(" → ")))
+    }
+
+    /// The percentage who took all steps, which is 0 if nobody took the first.
+    pub(super) fn alert_sql(&self) -> String {
+        format!("select {}coalesce(percent, 0) as percent from ({})", service_label(&self.events.filter), self.sql())
     }
 
     /// One row, with the users of each step, and then the percentage who took all.

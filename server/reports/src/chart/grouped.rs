@@ -13,6 +13,7 @@ use metlog_read::filter::Filter;
 pub(super) const KEYS: &[&str] =
     &["of", "filter", "measure", "field", "part", "whole", "by", "show", "every", "top", "previous", "scaled", "unit"];
 const TOP_MAX: usize = 100;
+const ONLY_PART: &str = " filter (where is_part)";
 
 /// A group's value for each field; `None` where its rows lack the field.
 pub type Group = Vec<Option<String>>;
@@ -189,7 +190,7 @@ impl Grouped {
     fn values(&self, length: Option<&str>) -> Vec<String> {
         let aggregates = |only: &str| self.measure.aggregates(self.weight().is_some(), only).into_iter();
         if self.ratio.is_some() {
-            let pairs = aggregates(" filter (where is_part)").zip(aggregates(" filter (where is_whole)"));
+            let pairs = aggregates(ONLY_PART).zip(aggregates(" filter (where is_whole)"));
             return pairs.map(|(part, whole)| format!("100.0 * {part} / nullif({whole}, 0)")).collect();
         }
         match self.measure {
@@ -211,9 +212,13 @@ impl Grouped {
     /// A row for each bucket, if there are any, and each combination of `groups`.
     fn select(&self, length: Option<&str>, groups: &[String]) -> String {
         let time = length.map(|length| format!("{} as time", self.events.bucket(length)));
-        let mut columns = Vec::from_iter(time.into_iter().chain(groups.iter().cloned()));
+        self.select_values(time.into_iter().chain(groups.iter().cloned()).collect(), self.values(length))
+    }
+
+    /// A row of `values` for each combination of `columns`.
+    fn select_values(&self, mut columns: Vec<String>, values: Vec<String>) -> String {
         let grouping = group_by(columns.len());
-        let values = self.values(length).into_iter().zip(self.names());
+        let values = values.into_iter().zip(self.names());
         columns.extend(values.map(|(value, name)| format!("{value} as {}", identifier(&name))));
         format!("select {}\nfrom {}{grouping}", columns.join(",\n       "), self.rows(":from"))
     }
@@ -276,11 +281,22 @@ impl Grouped {
         )
     }
 
+    /// An alert's value for each combination of `groups`. A ratio of totals has one even without a whole, or the alert
+    /// would be silent when the traffic stops, or when all of it fails.
+    fn alert_select(&self, groups: &[String]) -> String {
+        let mut values = self.values(None);
+        if self.ratio.is_some() && self.measure.is_total() {
+            let part = self.measure.aggregates(self.weight().is_some(), ONLY_PART).concat();
+            values = vec![format!("coalesce({}, case when {part} > 0 then 100.0 else 0.0 end)", values.concat())];
+        }
+        self.select_values(groups.to_vec(), values)
+    }
+
     pub(super) fn alert_sql(&self, is_zero_a_breach: bool) -> String {
         let is_by_service = self.by.iter().any(|field| field.name == "service");
         let service = if is_by_service { String::new() } else { service_label(&self.events.filter) };
-        if self.by.is_empty() || !self.is_total() || !is_zero_a_breach {
-            return format!("select {service}* from ({})", self.select(None, &self.named_keys()));
+        if self.by.is_empty() || !self.measure.is_total() || !is_zero_a_breach {
+            return format!("select {service}* from ({})", self.alert_select(&self.named_keys()));
         }
         let keys = self.keys().join(", ");
         let value = identifier(&self.names().concat());
@@ -288,7 +304,7 @@ impl Grouped {
             "select {service}* from (select {}, sum({value}) as {value}\n\
              from ({}\nunion all select {keys}, 0 from {} group by {keys}){})",
             self.named_keys().join(", "),
-            self.select(None, &self.keys()),
+            self.alert_select(&self.keys()),
             self.rows(SEEN_SINCE),
             group_by(self.by.len())
         )

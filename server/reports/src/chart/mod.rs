@@ -163,7 +163,7 @@ impl Description {
     pub fn alert_statement(&self, is_zero_a_breach: bool) -> Result<Statement, InvalidChart> {
         let (language, text) = match &self.kind {
             Kind::Grouped(grouped) => (Language::Sql, grouped.alert_sql(is_zero_a_breach)),
-            Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
+            Kind::Funnel(funnel) => (Language::Sql, funnel.alert_sql()),
             Kind::Retention(_) => return Err(InvalidChart::new("alert", "retention has no single value to compare")),
             Kind::List(list) => (Language::Sql, list.alert_sql()),
             Kind::Metric(metric) => (Language::Sql, metric.alert_sql()),

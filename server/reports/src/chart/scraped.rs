@@ -236,13 +236,18 @@ impl Scraped {
         self.expression("$__rate_interval", &format!("{}s", self.increase_seconds))
     }
 
-    /// A counter whose series have ended is 0.
+    /// A counter whose series have ended is 0. Without a whole, a ratio is 100 % if there is a part, and otherwise 0.
     pub(super) fn alert_promql(&self, is_zero_a_breach: bool) -> String {
-        let value = self.expression("$__range", "$__range");
-        if !is_zero_a_breach || self.kind == Type::Gauge || self.per.is_some() || !self.statistic.is_total() {
+        let mut value = self.expression("$__range", "$__range");
+        let is_count = self.kind != Type::Gauge && self.statistic.is_total();
+        if is_count && self.per.is_some() {
+            value = format!("{value} or 100 * ({} > bool 0)", self.measured(&self.name, "$__range", "$__range"));
+        }
+        if !is_count || !is_zero_a_breach {
             return value;
         }
-        let seen = self.across("group", &format!("last_over_time({}[1d])", self.selector(&self.name)));
+        let name = self.per.as_ref().unwrap_or(&self.name);
+        let seen = self.across("group", &format!("last_over_time({}[1d])", self.selector(name)));
         if self.by.is_some() { format!("{value} or 0 * {seen}") } else { format!("{value} or vector(0)") }
     }
 }
