@@ -34,7 +34,7 @@ def inputs(page):
 def alert_on(metlog, markup, **changes):
     """Saves the form behind a button, and returns its fields."""
     address, page = follow(metlog, markup, "Alert on")
-    assert 'class="fault"' not in page
+    assert 'class="fault"' not in page and 'name="query.kind"' in page
     fields = dict(urllib.parse.parse_qsl(address.partition("?")[2])) | inputs(page)
     fields |= {f"alert.{key}": value for key, value in changes.items()}
     save(metlog, address, fields)

@@ -1,4 +1,6 @@
 //! The web UI's own queries: SQL in, columns out, or an error that is shown in place of the rows.
+mod typed;
+
 use crate::cell::Cell;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;

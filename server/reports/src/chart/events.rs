@@ -3,6 +3,12 @@ use super::keys::{InvalidChart, Keys};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, term};
+use regex::Regex;
+use std::sync::LazyLock;
+
+/// A term or a keyword of a search.
+pub(super) static WORD: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r#"(?:"(?:\\"|[^"])*"|[^\s()"])+"#).expect("a constant pattern is valid"));
 
 /// A window of metrics belongs to the bucket that contains its last instant.
 pub(super) const LAST_INSTANT: &str = "timestamp - interval '1 microsecond'";
@@ -100,9 +106,8 @@ pub fn all_of(searches: impl IntoIterator<Item = String>) -> String {
         .join(" ")
 }
 
-/// The column, operator and value of a filter that is one comparison of text.
-pub(super) fn single_term(filter: &Filter) -> Option<(String, &'static str, String)> {
-    let text = filter.to_string();
+/// The column, operator and value of a search that is one comparison of text.
+pub(super) fn single_term(text: &str) -> Option<(String, &'static str, String)> {
     let (column, rest) = text.split_at(text.find(['=', '!', '~'])?);
     let operator = ["!=", "!~", "=", "~"].into_iter().find(|operator| rest.starts_with(operator))?;
     let value = &rest[operator.len()..];
@@ -113,7 +118,7 @@ pub(super) fn single_term(filter: &Filter) -> Option<(String, &'static str, Stri
 
 /// The start of a select list that labels an alert with its search's service, so that the service's page shows it.
 pub(super) fn service_label(filter: &Filter) -> String {
-    let parts = filter.parts();
-    let service = parts.iter().filter_map(single_term).find(|(column, sign, _)| column == "service" && *sign == "=");
+    let mut terms = filter.parts().into_iter().filter_map(|part| single_term(&part.to_string()));
+    let service = terms.find(|(column, sign, _)| column == "service" && *sign == "=");
     service.map(|(.., name)| format!("{} as service, ", string(&name))).unwrap_or_default()
 }

@@ -5,6 +5,7 @@
 //!
 //! **Invariant.** What a user typed reaches a query only as a literal or a quoted name.
 mod events;
+mod exceptions;
 mod field;
 mod funnel;
 mod grouped;
@@ -17,6 +18,7 @@ mod scraped;
 mod statistic;
 
 pub use events::{Events, Source, all_of};
+pub use exceptions::Exceptions;
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
 pub use grouped::{Group, Grouped, Show};
@@ -25,7 +27,7 @@ pub use list::List;
 pub use measure::{MEASURES, Measure};
 pub use metric::{EVERY_MIN, Metric, ROWS_MAX};
 pub use retention::Retention;
-pub use scraped::{Scraped, scraped_names};
+pub use scraped::{Scraped, scraped_among, scraped_names};
 pub use statistic::Statistic;
 
 use crate::calendar::{Calendar, DAY_SECONDS};
@@ -51,6 +53,8 @@ pub enum Kind {
     Metric(Box<Metric>),
     /// A metric that was scraped, or sent by remote write.
     Scraped(Box<Scraped>),
+    /// The new and regressed exceptions.
+    Exceptions(Exceptions),
 }
 
 /// A valid description.
@@ -81,8 +85,9 @@ impl Description {
             "list" => (Kind::List(List::from_keys(keys)?.into()), list::KEYS),
             "metric" => (Kind::Metric(Metric::from_keys(keys)?.into()), metric::KEYS),
             "scraped" => (Kind::Scraped(Scraped::from_keys(keys)?.into()), scraped::KEYS),
+            "exceptions" => (Kind::Exceptions(Exceptions::from_keys(keys)), exceptions::KEYS),
             _ => {
-                let message = "must be measure, ratio, funnel, retention, list, metric or scraped";
+                let message = "must be measure, ratio, funnel, retention, list, metric, scraped or exceptions";
                 return Err(InvalidChart::new("kind", message));
             }
         };
@@ -117,6 +122,7 @@ impl Description {
             Kind::List(list) => list.title(),
             Kind::Metric(metric) => metric.title(),
             Kind::Scraped(scraped) => scraped.title(),
+            Kind::Exceptions(exceptions) => exceptions.title(),
         }
     }
 
@@ -150,6 +156,7 @@ impl Description {
             Kind::Retention(retention) => (Language::Sql, retention.sql()),
             Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
             Kind::Metric(metric) => (Language::Sql, metric.sql()),
+            Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
             Kind::Scraped(scraped) => (Language::Promql, scraped.promql()),
         };
         Statement { language, text }
@@ -167,6 +174,7 @@ impl Description {
             Kind::Retention(_) => return Err(InvalidChart::new("alert", "retention has no single value to compare")),
             Kind::List(list) => (Language::Sql, list.alert_sql()),
             Kind::Metric(metric) => (Language::Sql, metric.alert_sql()),
+            Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
             Kind::Scraped(scraped) => (Language::Promql, scraped.alert_promql(is_zero_a_breach)),
         };
         Ok(Statement { language, text })
@@ -180,7 +188,7 @@ impl Description {
             Kind::Funnel(funnel) => Some(funnel.within),
             Kind::Metric(metric) => metric.every.filter(|_| metric.is_per_interval()),
             Kind::Scraped(scraped) => Some(scraped.increase_seconds),
-            Kind::Retention(_) | Kind::List(_) => None,
+            Kind::Retention(_) | Kind::List(_) | Kind::Exceptions(_) => None,
         };
         seconds.map(|seconds| seconds.max(60))
     }

@@ -1,10 +1,11 @@
 //! A metric that was scraped or sent by remote write. Its counters are running totals, so it becomes PromQL.
-use super::events::single_term;
+use super::events::{WORD, single_term};
 use super::keys::{InvalidChart, Keys};
 use super::metric::By;
 use super::statistic::Statistic;
 use crate::number::span;
 use crate::parameter::Value;
+use crate::statement::{Language, Statement};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
@@ -29,8 +30,29 @@ struct Matcher {
 }
 
 impl Matcher {
-    fn from_filter(filter: &Filter) -> Option<Matcher> {
-        let (column, operator, value) = single_term(filter)?;
+    /// One comparison, or alternatives for one label.
+    fn from_search(search: &str) -> Option<Matcher> {
+        let mut terms = WORD.find_iter(search).map(|word| word.as_str()).filter(|word| *word != "or");
+        let first = Matcher::from_term(terms.next()?)?;
+        terms.try_fold(first, |one, term| {
+            let other = Matcher::from_term(term).filter(|other| other.label == one.label)?;
+            Some(Matcher { operator: "~", value: format!("{}|{}", one.pattern()?, other.pattern()?), ..other })
+        })
+    }
+
+    /// The pattern for the values that it accepts, unless it is negated.
+    fn pattern(&self) -> Option<String> {
+        match self.operator {
+            "=" => Some(format!("^{}$", regex::escape(&self.value))),
+            // A flag must not reach the next alternative.
+            "~" if self.value.contains("(?") => Some(format!("({})", self.value)),
+            "~" => Some(self.value.clone()),
+            _ => None,
+        }
+    }
+
+    fn from_term(term: &str) -> Option<Matcher> {
+        let (column, operator, value) = single_term(term)?;
         let label = match column.as_str() {
             "service" => "job",
             "hostname" => "instance",
@@ -70,7 +92,7 @@ fn split(filter: &Filter) -> Result<(Filter, Vec<Matcher>), InvalidChart> {
             of_names = of_names.and(part);
         } else {
             let message = format!("scraped metrics take conditions such as tags.mode~\"idle|user\", not `{written}`");
-            matchers.push(Matcher::from_filter(&part).ok_or_else(|| InvalidChart::new("find", message))?);
+            matchers.push(Matcher::from_search(&written).ok_or_else(|| InvalidChart::new("find", message))?);
         }
     }
     Ok((of_names, matchers))
@@ -98,6 +120,22 @@ pub fn scraped_names(filter: &Filter, sees_metadata: bool) -> Result<String, Inv
          left join ({declared}) on name = family) where ({})",
         of_names.to_sql()
     ))
+}
+
+/// The query for a series with the `__name__` of each of these metrics that has any matching a search.
+///
+/// # Errors
+/// If the search is invalid, or means nothing for such metrics.
+pub fn scraped_among(names: &[&str], search: &str) -> Result<Statement, InvalidChart> {
+    let (_, matchers) = split(&Keys::new([("find", search)]).filter("find", Table::Metrics)?)?;
+    let names = Vec::from_iter(names.iter().copied().map(regex::escape)).join("|");
+    let text = format!("count by (__name__) ({})", selector("=~", &names, &matchers));
+    Ok(Statement { language: Language::Promql, text })
+}
+
+fn selector(operator: &str, name: &str, matchers: &[Matcher]) -> String {
+    let matchers = String::from_iter(matchers.iter().map(|matcher| format!(", {}", matcher.promql())));
+    format!("{{__name__{operator}{}{matchers}}}", text(name))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,6 +214,8 @@ impl Scraped {
     pub fn unit(&self) -> &'static str {
         match self.name.trim_end_matches("_bucket").rsplit('_').next() {
             _ if self.per.is_some() => "%",
+            // Seconds per second have no unit.
+            _ if self.statistic == Statistic::Rate && self.name.ends_with("_seconds_total") => "",
             _ if self.statistic == Statistic::Rate => "/s",
             _ if self.statistic == Statistic::Count => "",
             Some("seconds") => "s",
@@ -185,8 +225,7 @@ impl Scraped {
     }
 
     fn selector(&self, name: &str) -> String {
-        let matchers = String::from_iter(self.matchers.iter().map(|matcher| format!(", {}", matcher.promql())));
-        format!("{{__name__={}{matchers}}}", text(name))
+        selector("=", name, &self.matchers)
     }
 
     fn across(&self, function: &str, argument: &str) -> String {

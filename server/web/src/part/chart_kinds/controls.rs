@@ -42,6 +42,7 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
             "list" => (controls.list()),
             "metric" => (controls.metric()),
             "scraped" => (controls.scraped()),
+            "exceptions" => { div.line { (controls.input("Service", "service", Takes::Text, "all")) } }
             _ => { (controls.filter()) (controls.grouped(&MEASURES)) }
         }
     } }

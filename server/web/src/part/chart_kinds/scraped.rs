@@ -23,11 +23,10 @@ pub(super) async fn draw(
         Pivot { time: "time", name: Some("series"), values: vec!["value"], bucket_seconds, missing: Missing::Gap };
     let unit = style.or_unit(metric.unit()).unit;
     let mut chart = Chart { caption: metric.title(), unit, ..pivot.chart(&rows, &request.range)? };
+    let is_alone = chart.series.len() == 1;
     for series in &mut chart.series {
-        let own = match &metric.by {
-            Some(by) => promql_label(&series.name, by).unwrap_or_else(|| "(none)".to_owned()),
-            None => metric.title(),
-        };
+        let own = metric.by.as_ref().and_then(|by| promql_label(&series.name, by));
+        let own = own.unwrap_or_else(|| if is_alone { metric.title() } else { "(none)".to_owned() });
         series.name = style.name(&own, |label| promql_label(&series.name, label));
     }
     let all = request.link_with_range("/explore", &[statement.pair()]);

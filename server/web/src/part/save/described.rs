@@ -27,7 +27,10 @@ pub(crate) fn with_its_range(request: &RequestContext, chart: &Description) -> R
 pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
     let path = match (keys.kind(), Source::from_keys(keys)) {
         ("list", _) => "/messages",
-        ("metric" | "scraped", _) => "/series",
+        ("exceptions", _) => "/exceptions",
+        ("metric", _) => "/series",
+        // PromQL knows OTLP's metrics by names that Metrics does not list.
+        ("scraped", _) => return request.link_with_range("/series/chart", &Vec::from_iter(keys.pairs())),
         (_, Ok(Source::Spans)) => "/traces/chart",
         (_, Ok(Source::Counters)) => "/series/chart",
         _ => "/messages/chart",

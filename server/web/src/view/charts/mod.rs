@@ -47,7 +47,8 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
         "retention" => request.begin_at("-14d"),
         _ => {}
     }
-    let mut page = request.page(format!("Chart of {}", source.name()));
+    let subject = if source == Source::Counters { "metrics" } else { source.name() };
+    let mut page = request.page(format!("Chart of {subject}"));
     page.now(html! {
         (tabs(&request, source))
         (block::restricted(&request))

@@ -6,6 +6,7 @@ mod one;
 use super::reports::edit::NEW_ALERT;
 use crate::cell::{ago, time};
 use crate::part::block;
+use crate::part::save::described;
 use crate::part::spark::spark;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -13,8 +14,8 @@ use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use maud::{Markup, html};
-use metlog_model::sql::string;
-use metlog_reports::exceptions::{self, Decision, Exception, MarkError, PAGE, PARAMETER, Status};
+use metlog_reports::chart::Keys;
+use metlog_reports::exceptions::{self, Decision, Exception, MarkError, PAGE, Status};
 use metlog_reports::number::{grouped, span};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::saved::Library;
@@ -112,18 +113,11 @@ async fn show(library: Library, request: RequestContext) -> Page {
 
 /// The form for a new alert, filled in.
 fn alert_link(request: &RequestContext) -> String {
-    let narrowed = request.get("service").map(|name| format!("\nwhere service = {}", string(name))).unwrap_or_default();
-    let sql = format!("select service, exception, status, version, id, occurrences\nfrom :{PARAMETER}{narrowed}");
-    let fields = [
-        ("title", "New exceptions"),
-        ("sql", &sql),
-        ("from", "-12h"),
-        ("to", ""),
-        ("chart.type", "none"),
-        ("alert.threshold", "0"),
-        ("alert.window", "15m"),
-    ];
-    request.link(NEW_ALERT, &fields)
+    let keys = Keys::new([("kind", "exceptions"), ("service", request.get("service").unwrap_or_default())]);
+    let chart = described::fields(&keys, "New exceptions");
+    let settings =
+        [("from", "-12h"), ("to", ""), ("chart.type", "none"), ("alert.threshold", "0"), ("alert.window", "15m")];
+    request.link(NEW_ALERT, &[described::borrowed(&chart).as_slice(), &settings].concat())
 }
 
 /// True if each word of the search is in what the list shows of an exception, in any case; or is not, after a `-`.

@@ -75,9 +75,7 @@ fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
     let mut of_threshold = EXAMPLE.iter().filter(|(name, _)| matches!(*name, "alert.comparison" | "alert.threshold"));
     let is_example = fields.find(form::IS_EXAMPLE).is_some() && of_threshold.all(|(name, it)| fields.get(name) == *it);
     let is_promql = form::language(&fields) == Language::Promql;
-    // The query of a chart is no condition.
-    let is_condition = is_promql && request.get(SUGGEST).is_none();
-    if is_condition && request.path == NEW_ALERT && (is_example || fields.text("alert.threshold").is_none()) {
+    if is_promql && request.path == NEW_ALERT && (is_example || fields.text("alert.threshold").is_none()) {
         fields.set("alert.comparison", form::ANY);
         fields.set("alert.threshold", "");
     }

@@ -1,0 +1,90 @@
+//! Finds which standard metrics a service and its hosts have.
+use super::standards::{STANDARDS, Standard};
+use crate::part::style::promql_label;
+use crate::query::ViewError;
+use crate::view::services::service::{Service, filter};
+use metlog_model::table::Table;
+use metlog_read::filter::term;
+use metlog_reports::chart::{Keys, scraped_among};
+use serde::Deserialize;
+use std::collections::BTreeSet;
+
+/// The labels by which series name their host: an exporter's address, the listener that scrapes it, or OTLP's resource.
+const HOST_LABELS: [&str; 3] = ["instance", "scraped_by", "host_name"];
+/// The most hosts whose charts are shown.
+const HOSTS_MAX: usize = 20;
+/// These keep a host's pattern, and the search for all hosts, within the limits of a filter.
+const HOST_CHARACTERS_MAX: usize = 190;
+const HOST_SEARCH_BYTES_MAX: usize = 3_900;
+
+/// A standard metric that was sent, and the description of its chart.
+pub(super) struct Found {
+    pub(super) standard: &'static Standard,
+    pub(super) keys: Keys,
+}
+
+#[derive(Deserialize)]
+struct Sample {
+    series: String,
+}
+
+pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
+    // OTLP's `job` has the service's namespace before its name.
+    let own = term("service", "~", &format!("(^|/){}$", regex::escape(&service.name).replace('"', "\\x22")));
+    let mut found = among(service, &Vec::from_iter(&STANDARDS), &own, "instance").await?;
+    let of_hosts = Vec::from_iter(STANDARDS.iter().filter(|standard| standard.is_of_host));
+    let has_hosts = |found: &[Found]| found.iter().any(|found| found.standard.is_of_host);
+    let hosts = if has_hosts(&found) { Vec::new() } else { hosts(service).await? };
+    for label in HOST_LABELS {
+        if !hosts.is_empty() && !has_hosts(&found) {
+            found.extend(among(service, &of_hosts, &host_search(label, &hosts), label).await?);
+        }
+    }
+    Ok(found)
+}
+
+/// The search for the series whose label names one of these hosts, or of as many as a search has room for.
+fn host_search(label: &str, hosts: &[String]) -> String {
+    let mut search = String::new();
+    for host in hosts {
+        // A listener's name has `_` in place of the other signs in its host's.
+        let name = host.replace(|c: char| !c.is_ascii_alphanumeric(), "[-._]");
+        let one = term(&format!("tags.{label}"), "~", &format!("^{name}(:[0-9]+)?$"));
+        if search.len() + one.len() <= HOST_SEARCH_BYTES_MAX {
+            search = if search.is_empty() { one } else { format!("{search} or {one}") };
+        }
+    }
+    format!("({search})")
+}
+
+/// The hosts that the service's messages and spans come from.
+async fn hosts(service: &Service) -> Result<Vec<String>, ViewError> {
+    let time = service.request.range.condition("timestamp");
+    let of = |table: Table, host: &str| {
+        let rows = filter(table, &service.rows(""))?.to_sql();
+        Ok::<_, ViewError>(format!("select {host} as host from {} where {time} and ({rows}) group by 1", table.name()))
+    };
+    let sql = format!(
+        "select host from ({} union {}) where length(host) between 1 and {HOST_CHARACTERS_MAX} \
+         order by 1 limit {HOSTS_MAX}",
+        of(Table::Messages, "hostname")?,
+        of(Table::Spans, "resource_attributes['host.name']")?
+    );
+    Ok(service.request.query(&sql).await?.texts())
+}
+
+/// Those of some standards that have series matching a search. The label `by` tells their senders apart.
+async fn among(
+    service: &Service,
+    standards: &[&'static Standard],
+    search: &str,
+    by: &str,
+) -> Result<Vec<Found>, ViewError> {
+    let request = &service.request;
+    let names = Vec::from_iter(standards.iter().flat_map(|standard| standard.metrics()).map(|(name, _)| name));
+    // A service that has stopped has them only earlier in the range.
+    let samples: Vec<Sample> = request.run(&scraped_among(&names, search)?.over(&request.range)).await?.parse()?;
+    let sent = BTreeSet::from_iter(samples.iter().filter_map(|sample| promql_label(&sample.series, "__name__")));
+    let found = |standard: &'static Standard| Some(Found { standard, keys: standard.describe(&sent, search, by)? });
+    Ok(standards.iter().copied().filter_map(found).collect())
+}

@@ -1,0 +1,134 @@
+//! The standard metrics of runtimes and hosts, under the names that OpenTelemetry's and Prometheus's libraries give
+//! them.
+use metlog_reports::chart::Keys;
+use std::collections::BTreeSet;
+
+/// A chart with a line for each instance.
+pub(super) struct Standard {
+    pub(super) title: &'static str,
+    pub(super) unit: &'static str,
+    /// What is computed from an instance's series.
+    statistic: &'static str,
+    /// Its names, the preferred one first. Each may be followed by a space and a search for its series.
+    metrics: &'static [&'static str],
+    /// True if it describes the host rather than the process.
+    pub(super) is_of_host: bool,
+    /// The multiple of its usual value at which an alert is suggested. Below 1, it is low values that are bad.
+    pub(super) trouble: f64,
+}
+
+const SUM: &str = "sum";
+const RATE: &str = "rate";
+const MAX: &str = "max";
+
+const fn standard(
+    title: &'static str,
+    unit: &'static str,
+    statistic: &'static str,
+    metrics: &'static [&str],
+) -> Standard {
+    Standard { title, unit, statistic, metrics, is_of_host: false, trouble: 2.0 }
+}
+
+const fn host_standard(
+    title: &'static str,
+    unit: &'static str,
+    statistic: &'static str,
+    metrics: &'static [&str],
+) -> Standard {
+    Standard { title, unit, statistic, metrics, is_of_host: true, trouble: 2.0 }
+}
+
+pub(super) static STANDARDS: [Standard; 17] = [
+    standard(
+        "CPU, in cores",
+        "",
+        RATE,
+        &[
+            "process_cpu_seconds_total",
+            "process_cpu_time_seconds_total",
+            "jvm_cpu_time_seconds_total",
+            "process_runtime_cpython_cpu_time_seconds_total",
+        ],
+    ),
+    standard(
+        "Resident memory",
+        "bytes",
+        SUM,
+        &[
+            "process_resident_memory_bytes",
+            "process_memory_usage_bytes",
+            "process_runtime_cpython_memory_bytes tags.type=rss",
+        ],
+    ),
+    standard("JVM heap", "bytes", SUM, &["jvm_memory_used_bytes tags.jvm_memory_type!=non_heap tags.area!=nonheap"]),
+    standard(
+        "JVM time in garbage collection",
+        "ratio",
+        RATE,
+        &["jvm_gc_duration_seconds_sum", "jvm_gc_pause_seconds_sum", "jvm_gc_collection_seconds_sum"],
+    ),
+    standard("JVM threads", "", SUM, &["jvm_thread_count", "jvm_threads_live_threads", "jvm_threads_current"]),
+    standard("Node heap", "bytes", SUM, &["v8js_memory_heap_used_bytes", "nodejs_heap_size_used_bytes"]),
+    standard(
+        "Node event loop delay, p99",
+        "s",
+        MAX,
+        &["nodejs_eventloop_delay_p99_seconds", "nodejs_eventloop_lag_p99_seconds"],
+    ),
+    standard("Node event loop utilisation", "ratio", MAX, &["nodejs_eventloop_utilization_ratio"]),
+    standard(
+        "Python garbage collections",
+        "/s",
+        RATE,
+        &["cpython_gc_collections_total", "python_gc_collections_total"],
+    ),
+    standard("Threads", "", SUM, &["process_thread_count", "process_runtime_cpython_thread_count"]),
+    standard("Goroutines", "", SUM, &["go_goroutine_count", "go_goroutines", "process_runtime_go_goroutines"]),
+    standard(
+        "Go memory",
+        "bytes",
+        SUM,
+        &["go_memory_used_bytes", "go_memstats_heap_inuse_bytes", "process_runtime_go_mem_heap_inuse_bytes"],
+    ),
+    standard("Open files", "", SUM, &["process_open_fds", "process_open_file_descriptor_count"]),
+    host_standard(
+        "Host CPU, in cores",
+        "",
+        RATE,
+        &[
+            "system_cpu_time_seconds_total tags.state!=idle tags.system_cpu_state!=idle tags.cpu_mode!=idle",
+            "node_cpu_seconds_total tags.mode!=idle",
+        ],
+    ),
+    // Twice the usual amount may be more than the host has.
+    Standard {
+        trouble: 1.25,
+        ..host_standard(
+            "Host memory in use",
+            "bytes",
+            SUM,
+            &["system_memory_usage_bytes tags.state~^(used)?$ tags.system_memory_state~^(used)?$"],
+        )
+    },
+    Standard {
+        trouble: 0.25,
+        ..host_standard("Host memory available", "bytes", SUM, &["node_memory_MemAvailable_bytes"])
+    },
+    host_standard("Host load", "", MAX, &["system_cpu_load_average_1m", "node_load1"]),
+];
+
+impl Standard {
+    /// Each of its names, and the search for that metric's series.
+    pub(super) fn metrics(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        self.metrics.iter().map(|&metric| metric.split_once(' ').unwrap_or((metric, "")))
+    }
+
+    /// Its chart of the series that match a search, by a label, if one of its names is among those `sent`.
+    pub(super) fn describe(&self, sent: &BTreeSet<String>, search: &str, by: &str) -> Option<Keys> {
+        let (name, more) = self.metrics().find(|(name, _)| sent.contains(*name))?;
+        let kind = if self.statistic == RATE { "counter" } else { "gauge" };
+        let keys = Keys::new([("kind", "scraped"), ("type", kind), ("name", name), ("stat", self.statistic)]);
+        Some(keys.with("find", format!("{search} {more}").trim_end()).with("by", by))
+    }
+}
