@@ -323,6 +323,36 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
     until("they fire", lambda: alerts(metlog) == expected, 120)
 
 
+def test_charts_take_the_variables_of_a_dashboard(start_metlog):
+    metlog = start_metlog()
+    odd = 'a" or ${plan} :to'
+    for count, name in [(1, "free"), (2, "pro"), (4, odd), (8, "$plan")]:
+        send(metlog, [time.time() - 9] * count, fields={"plan": name})
+
+    def report(title, search, more):
+        keys = {"query.kind": "measure", "query.show": "number", "query.filter": search}
+        return save(metlog, NEW, {"title": title} | keys | more)
+
+    def numbers(path, *plans):
+        page = metlog.get(f"{path}?{urllib.parse.urlencode({'plan': plans}, doseq=True)}").decode()
+        return [int(number) for number in re.findall(r'<strong title="(\d+)"', page)]
+
+    several = {"type": "text", "multiple": "true", "choices": f"free\npro\n{odd}"}
+    chosen = report("Chosen", "plan:$plan", {f"parameters.plan.{key}": value for key, value in several.items()})
+    others = report("Others", "type=log and plan!=${plan}", {})
+    undeclared = report("Undeclared", "plan:$plan", {})
+    assert [numbers(others), numbers(others, odd)] == [[15], [11]]
+    assert controls(metlog.get(f"{others}/edit").decode())["filter"] == "type=log and fields.plan!=${plan}"
+
+    layout = [{"report": path.rpartition("/")[2]} for path in [chosen, others, undeclared]]
+    dashboard = save(metlog, "/dashboards/-/new", {"title": "Plans", "layout": json.dumps(layout)})
+    assert numbers(dashboard) == [7, 8, 8]
+    assert numbers(dashboard, "pro", odd) == [6, 9, 8]
+
+    report("Default", "plan:${plan}", {"parameters.plan.default": "pro", "alert.threshold": 0})
+    until("the alert has the default", lambda: alerts(metlog) == {"Default": [({}, 2)]}, 120)
+
+
 def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     port = free_port()
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
@@ -359,6 +389,7 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
         ({"name": "wait_seconds_bucket", "stat": "mean"}, [0.5]),
         ({"name": "queue", "stat": "sum"}, [10]),
         ({"name": "queue", "by": "host"}, [8, 2]),
+        ({"name": "queue", "stat": "sum", "find": "hostname=. or hostname~^b"}, [8]),
     ]:
         assert [values[-1] for values in chart(part("chart", query))["values"]] == pytest.approx(expected), query
 

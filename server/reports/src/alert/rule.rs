@@ -2,7 +2,7 @@
 use super::defaults::{self, length};
 use super::details::Details;
 use super::instances::label_name;
-use crate::chart::Description;
+use crate::chart::Template;
 use crate::number::rounded;
 use crate::parameter::{INTERVAL, RATE_INTERVAL, Value as Literal, bucket_seconds};
 use crate::range::{Micros, Range, moment};
@@ -160,9 +160,10 @@ impl Rule {
         let filled = |language, text| crate::lists::fill(&Statement { language, text }, &lists).text;
         let promql = promql.map(|promql| format!("{PROMQL_MARK}{}", filled(Language::Promql, promql)));
         let sql = sql.map(|sql| filled(Language::Sql, sql)).or(promql);
-        let chart = Description::from_report(&report).map_err(|error| wrong(error.to_string()))?;
+        let parameters = defaults::values(&report);
+        let chart = Template::from_report(&report).map_err(|error| wrong(error.to_string()))?;
         let is_zero_a_breach = comparison != Comparison::Any && comparison.holds(0.0, threshold);
-        let sql = match chart.map(|chart| chart.alert_statement(is_zero_a_breach)) {
+        let sql = match chart.map(|chart| chart.fill(&parameters, &lists)?.alert_statement(is_zero_a_breach)) {
             Some(Ok(Statement { language: Language::Sql, text })) => Some(text),
             Some(Ok(Statement { language: Language::Promql, text })) => Some(format!("{PROMQL_MARK}{text}")),
             Some(Err(error)) => return Err(wrong(error.to_string())),
@@ -184,7 +185,7 @@ impl Rule {
             name: name.to_owned(),
             title: text_of(&report, "", "title").map_err(invalid)?.unwrap_or_else(|| name.to_owned()),
             sql: sql.ok_or_else(|| wrong("sql: is required".to_owned()))?,
-            parameters: defaults::values(&report),
+            parameters,
             comparison,
             threshold,
             column: text_of(alert, "alert.", "column").map_err(invalid)?,

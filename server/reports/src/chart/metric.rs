@@ -29,12 +29,12 @@ pub(super) enum By {
 }
 
 impl By {
-    pub(super) fn from_keys(keys: &Keys) -> By {
-        match keys.get("by") {
+    pub(super) fn from_keys(keys: &Keys) -> Result<By, InvalidChart> {
+        Ok(match keys.at_most("by", 1)?.first().map(String::as_str) {
             None => By::Nothing,
             Some("host") => By::Host,
             Some(tag) => By::Tag(tag.strip_prefix("tag:").unwrap_or(tag).to_owned()),
-        }
+        })
     }
 }
 
@@ -66,7 +66,7 @@ impl Metric {
             names: keys.all("name").to_vec(),
             statistics: if chosen.is_empty() { Statistic::usual(kind) } else { chosen },
             filter: keys.filter("find", Table::Metrics)?,
-            by: By::from_keys(keys),
+            by: By::from_keys(keys)?,
             every: keys.seconds("every")?,
             is_filled: keys.one_of("gaps", &[("gap", false), ("zero", true)])?,
             is_in_ms: keys.is_set("milliseconds")?,

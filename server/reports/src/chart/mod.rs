@@ -16,6 +16,7 @@ mod metric;
 mod retention;
 mod scraped;
 mod statistic;
+mod template;
 
 pub use events::{Events, Source, all_of};
 pub use exceptions::Exceptions;
@@ -29,6 +30,7 @@ pub use metric::{EVERY_MIN, Metric, ROWS_MAX};
 pub use retention::Retention;
 pub use scraped::{Scraped, scraped_among, scraped_names};
 pub use statistic::Statistic;
+pub use template::{Template, write_out};
 
 use crate::calendar::{Calendar, DAY_SECONDS};
 use crate::number::iso;
@@ -57,6 +59,20 @@ pub enum Kind {
     Exceptions(Exceptions),
 }
 
+impl Kind {
+    fn keys(&self) -> &'static [&'static str] {
+        match self {
+            Kind::Grouped(_) => grouped::KEYS,
+            Kind::Funnel(_) => funnel::KEYS,
+            Kind::Retention(_) => retention::KEYS,
+            Kind::List(_) => list::KEYS,
+            Kind::Metric(_) => metric::KEYS,
+            Kind::Scraped(_) => scraped::KEYS,
+            Kind::Exceptions(_) => exceptions::KEYS,
+        }
+    }
+}
+
 /// A valid description.
 #[derive(Debug, Clone)]
 pub struct Description {
@@ -66,51 +82,26 @@ pub struct Description {
     pub kind: Kind,
 }
 
-impl PartialEq for Description {
-    fn eq(&self, other: &Description) -> bool {
-        self.keys == other.keys
-    }
-}
-
 impl Description {
     /// Reads the keys of its kind, and ignores the others, since an address has more.
     ///
     /// # Errors
     /// The first key that is wrong or missing.
     pub fn from_keys(keys: &Keys) -> Result<Description, InvalidChart> {
-        let (kind, known) = match keys.kind() {
-            "measure" | "ratio" => (Kind::Grouped(Grouped::from_keys(keys)?.into()), grouped::KEYS),
-            "funnel" => (Kind::Funnel(Funnel::from_keys(keys)?.into()), funnel::KEYS),
-            "retention" => (Kind::Retention(Retention::from_keys(keys)?.into()), retention::KEYS),
-            "list" => (Kind::List(List::from_keys(keys)?.into()), list::KEYS),
-            "metric" => (Kind::Metric(Metric::from_keys(keys)?.into()), metric::KEYS),
-            "scraped" => (Kind::Scraped(Scraped::from_keys(keys)?.into()), scraped::KEYS),
-            "exceptions" => (Kind::Exceptions(Exceptions::from_keys(keys)), exceptions::KEYS),
+        let kind = match keys.kind() {
+            "measure" | "ratio" => Kind::Grouped(Grouped::from_keys(keys)?.into()),
+            "funnel" => Kind::Funnel(Funnel::from_keys(keys)?.into()),
+            "retention" => Kind::Retention(Retention::from_keys(keys)?.into()),
+            "list" => Kind::List(List::from_keys(keys)?.into()),
+            "metric" => Kind::Metric(Metric::from_keys(keys)?.into()),
+            "scraped" => Kind::Scraped(Scraped::from_keys(keys)?.into()),
+            "exceptions" => Kind::Exceptions(Exceptions::from_keys(keys)),
             _ => {
                 let message = "must be measure, ratio, funnel, retention, list, metric, scraped or exceptions";
                 return Err(InvalidChart::new("kind", message));
             }
         };
-        Ok(Description { keys: keys.only(known).with("kind", keys.kind()), kind })
-    }
-
-    /// The description in a report's file, if it has one.
-    ///
-    /// # Errors
-    /// The first key that is wrong, missing or unknown.
-    pub fn from_report(report: &toml::Table) -> Result<Option<Description>, InvalidChart> {
-        let Some(table) = report.get(TABLE) else { return Ok(None) };
-        if let Some(key) = ["sql", "promql"].into_iter().find(|key| report.contains_key(*key)) {
-            return Err(InvalidChart::new(key, "a report has either this or `[query]`"));
-        }
-        let table = table.as_table().ok_or_else(|| InvalidChart::new(TABLE, "must be a table: `[query]`"))?;
-        let in_table = |error: InvalidChart| InvalidChart { key: format!("{TABLE}.{}", error.key), ..error };
-        let keys = Keys::from_table(table);
-        let description = Description::from_keys(&keys).map_err(in_table)?;
-        match table.keys().find(|key| keys.get(key).is_some() && description.keys.get(key).is_none()) {
-            Some(key) => Err(in_table(InvalidChart::new(key, format!("is no key of the kind `{}`", keys.kind())))),
-            None => Ok(Some(description)),
-        }
+        Ok(Description { keys: keys.only(kind.keys()).with("kind", keys.kind()), kind })
     }
 
     /// What it shows, in words.

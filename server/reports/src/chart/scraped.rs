@@ -85,7 +85,7 @@ fn label(name: &str) -> String {
 fn split(filter: &Filter) -> Result<(Filter, Vec<Matcher>), InvalidChart> {
     let mut of_names = Filter::all(Table::Metrics);
     let mut matchers = Vec::new();
-    for part in filter.parts() {
+    for part in filter.parts().iter().flat_map(Filter::parts) {
         let written = part.to_string();
         let mut columns = COLUMN.captures_iter(&written).filter_map(|found| found.get(1));
         if columns.all(|column| ["name", "text", "kind"].contains(&column.as_str())) {
@@ -174,7 +174,7 @@ impl Scraped {
             (None, Type::Counter) => Statistic::Rate,
             (None, Type::Histogram) => Statistic::Percentile("95".to_owned()),
         };
-        let by = match By::from_keys(keys) {
+        let by = match By::from_keys(keys)? {
             By::Nothing => None,
             By::Host => Some("instance".to_owned()),
             By::Tag(label) => Some(label),

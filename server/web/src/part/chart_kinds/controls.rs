@@ -4,7 +4,6 @@ use crate::part::search::typed;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
 use maud::{Markup, html};
-use metlog_model::table::Table;
 use metlog_reports::chart::{Keys, MEASURES, STEPS_MAX, Source, Statistic};
 
 type Choices<'c> = [(&'c str, &'c str)];
@@ -34,7 +33,7 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
         input type="hidden" name={ (prefix) "kind" } value=(keys.kind());
         // On a chart's own page, the path says this.
         @if !prefix.is_empty() { input type="hidden" name={ (prefix) "of" } value=(controls.source.name()); }
-        (typed::marker(table(keys)))
+        (typed::marker(keys.table()))
         @match keys.kind() {
             "ratio" => (controls.ratio()),
             "funnel" => (controls.funnel()),
@@ -46,14 +45,6 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
             _ => { (controls.filter()) (controls.grouped(&MEASURES)) }
         }
     } }
-}
-
-/// The table that a chart's searches are of.
-pub(crate) fn table(keys: &Keys) -> Table {
-    match keys.kind() {
-        "metric" | "scraped" => Table::Metrics,
-        _ => Source::from_keys(keys).map_or(Table::Messages, Source::table),
-    }
 }
 
 struct Controls<'c> {

@@ -31,6 +31,7 @@ pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &Rep
     let settings = format!("{}/edit", request.path);
     let variables = Vec::from_iter(dashboard.parameters(catalog).iter().flat_map(fields_of_parameter));
     let variables = Vec::from_iter(variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let chart = request.link_with_range(NEW_REPORT, &[variables.as_slice(), &[("query.kind", "measure")]].concat());
     html! {
         form.card.arrange method="post" action=(request.link(&settings, &[])) data-unsaved[request.get(LAYOUT).is_some()] data-panels-max=(PANELS_MAX) {
             input type="hidden" name="version" value=[request.get(VERSION)];
@@ -39,7 +40,6 @@ pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &Rep
             div.actions {
                 button.primary type="submit" name="action" value="save" { "Save" }
                 a.button.cancel href=(request.here_with(&[(VERSION, ""), (LAYOUT, "")])) { "Cancel" }
-                @let chart = request.link_with_range(NEW_REPORT, &[("query.kind", "measure")]);
                 a.button.adds data-edit href=(chart) { "New chart of logs" }
                 a.button.adds data-edit href=(request.link_with_range(NEW_REPORT, &variables)) { "New panel" }
                 select.adds aria-label="A report to add" {

@@ -1,7 +1,7 @@
 //! The cards of a dashboard's panels.
 use super::arrange;
 use super::variables::Variables;
-use crate::part::save::described::borrowed;
+use crate::part::save::described::{self, borrowed};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
@@ -48,7 +48,10 @@ impl Panels<'_> {
         let own_path = path(Kind::Report, &report.name);
         let link = match &filled {
             // The report's own page would take only one value.
-            Ok(filled) if filled.has_adopted_list => request.link_with_range("/explore", &[filled.query.pair()]),
+            Ok(filled) if filled.has_adopted_list => match &filled.query.chart {
+                Some(chart) => described::address(&request, &chart.keys),
+                None => request.link_with_range("/explore", &[filled.query.statement.pair()]),
+            },
             Ok(filled) => request.link_with_range(&own_path, &borrowed(&filled.input)),
             Err(_) => request.link_with_range(&own_path, &[]),
         };

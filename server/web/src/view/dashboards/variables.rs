@@ -56,7 +56,7 @@ impl Variable {
 
 /// A report's query with the variables filled in.
 pub(super) struct Filled {
-    pub(super) query: Statement,
+    pub(super) query: fields::ReportQuery,
     /// The text for each parameter, by name.
     pub(super) input: Vec<(String, String)>,
     /// True if a parameter took several values, although the report declares it with one.
@@ -100,7 +100,7 @@ impl Variables {
             }
             input.extend(variable.input_for(own)?.map(|text| (own.name.clone(), text)));
         }
-        Ok(Filled { query: fields::read(&parameters, &input).fill(&report.query)?, input, has_adopted_list })
+        Ok(Filled { query: fields::read(&parameters, &input).fill(report)?, input, has_adopted_list })
     }
 }
 

@@ -4,7 +4,6 @@ use super::draft::{self, Draft, Fields, not_found, refusal};
 use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, pasted};
 use crate::part::block;
-use crate::part::chart_kinds::controls;
 use crate::part::save::FOR_DASHBOARD;
 pub(in crate::view) use crate::part::save::NEW_ALERT;
 use crate::part::save::described::PREFIX;
@@ -14,9 +13,8 @@ use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_read::filter::typed::write_out;
 use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, receivers_of};
-use metlog_reports::chart::is_search;
+use metlog_reports::chart::{is_search, write_out};
 use metlog_reports::number::{counted, span};
 use metlog_reports::range::{Range, moment};
 use metlog_reports::saved::{Error, Kind, Library};
@@ -158,7 +156,7 @@ pub(in crate::view) async fn submit(
 
 /// Makes filters of what was typed into a chart's search boxes, as its own page does.
 fn write_out_searches(fields: &mut Fields) {
-    let Some(table) = form::keys(fields).map(|keys| controls::table(&keys)) else { return };
+    let Some(table) = form::keys(fields).map(|keys| keys.table()) else { return };
     for (_, text) in fields.0.iter_mut().filter(|(name, _)| name.strip_prefix(PREFIX).is_some_and(is_search)) {
         *text = write_out(table, text);
     }
@@ -269,7 +267,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
             if let Some(rule) = rule {
                 page.later("Alert preview", alert_preview(as_rule(&request, &library, &draft).await, rule));
             }
-            match fields::read(&report.parameters, &[]).fill(&report.query) {
+            match fields::read(&report.parameters, &[]).fill(&report) {
                 Ok(query) => super::add_result(&mut page, "Preview", &report, &request, query),
                 Err(error) => page.now(block::error(&error)),
             }

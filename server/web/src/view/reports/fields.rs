@@ -1,9 +1,10 @@
 //! Renders a report's parameters as form fields, and parses the input into values.
-use super::file::{Parameter, ParameterType};
+use super::file::{Parameter, ParameterType, Report};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
+use metlog_reports::chart::Description;
 use metlog_reports::parameter::Value;
 use metlog_reports::statement::Statement;
 
@@ -21,14 +22,26 @@ struct Values {
     lists: Vec<(String, Vec<Value>)>,
 }
 
+/// A report's query for some values of its parameters.
+pub(in crate::view) struct ReportQuery {
+    pub(in crate::view) statement: Statement,
+    /// What that is made from, unless the report has its text.
+    pub(in crate::view) chart: Option<Description>,
+}
+
 impl Typed {
-    /// The query with these values filled in.
+    /// A report's query with these values filled in.
     ///
     /// # Errors
     /// The first invalid input.
-    pub(in crate::view) fn fill(&self, query: &Statement) -> Result<Statement, ViewError> {
+    pub(in crate::view) fn fill(&self, report: &Report) -> Result<ReportQuery, ViewError> {
         let Values { single, lists } = self.values.as_ref().map_err(ViewError::clone)?;
-        Ok(metlog_reports::lists::fill(&query.with(single), lists))
+        let chart = report.description.as_ref().map(|template| template.fill(single, lists)).transpose()?;
+        let statement = match &chart {
+            Some(chart) => chart.statement(),
+            None => metlog_reports::lists::fill(&report.query.with(single), lists),
+        };
+        Ok(ReportQuery { statement, chart })
     }
 }
 

@@ -2,7 +2,7 @@
 pub(super) use super::reader::Problem;
 use super::reader::{Reader, line_of};
 use crate::part::style::Style;
-use metlog_reports::chart::{self, Description};
+use metlog_reports::chart::{self, Template};
 use metlog_reports::parameter::{OF_GRAFANA, TIME_ZONE};
 use metlog_reports::saved::Item;
 use metlog_reports::statement::{Language, Statement};
@@ -29,7 +29,7 @@ pub(in crate::view) struct Report {
     pub(in crate::view) from: Option<String>,
     pub(in crate::view) query: Statement,
     /// What the query is made from, unless the file has its text.
-    pub(super) description: Option<Description>,
+    pub(super) description: Option<Template>,
     pub(in crate::view) parameters: Vec<Parameter>,
     /// `None` if the chart should be inferred.
     pub(super) chart: Option<Chart>,
@@ -146,13 +146,13 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
         table.problem("promql", "a report has either `sql` or `promql`".to_owned());
     }
     let is_described = table.take(chart::TABLE).is_some();
-    let described = is_described.then(|| Description::from_report(&text.parse().unwrap_or_default()));
+    let described = is_described.then(|| Template::from_report(&text.parse().unwrap_or_default()));
     let description = described.unwrap_or(Ok(None)).map_err(|error| {
         let at = table.take(chart::TABLE).map_or(0, |value| value.span().start);
         vec![Problem::in_line(line_of(text, at), error.to_string())]
     })?;
     let query = match &description {
-        Some(description) => description.statement(),
+        Some(description) => description.outline.clone(),
         None => Statement { language, text: table.text(language.key(), true).unwrap_or_default().trim().to_owned() },
     };
     let report = Report {
@@ -183,7 +183,7 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
     let parameters = parameters.into_iter().map(|(at, value)| reader.parameter(at, value)).collect::<Vec<_>>();
     let parameters: Vec<Parameter> = parameters.into_iter().flatten().collect();
     let chart = chart.and_then(|value| reader.chart(value));
-    reader.unused(&report.query, &parameters, root.get_ref());
+    reader.unused(&report, &parameters, root.get_ref());
     if reader.problems.is_empty() { Ok(Report { parameters, chart, ..report }) } else { Err(reader.problems) }
 }
 
@@ -268,13 +268,16 @@ impl Reader<'_> {
     }
 
     /// Reports parameters that the query uses without declaring, or that are declared but unused.
-    fn unused(&mut self, query: &Statement, parameters: &[Parameter], root: &DeTable<'_>) {
+    fn unused(&mut self, report: &Report, parameters: &[Parameter], root: &DeTable<'_>) {
         let at =
             |key: &str| root.iter().find(|(name, _)| name.get_ref() == key).map_or(0, |(name, _)| name.span().start);
-        let language = query.language;
+        let language = report.query.language;
         let of_query = at(language.key());
         let of_parameters = at("parameters");
-        let used = language.names(&query.text);
+        let (used, place): (Vec<&str>, &str) = match &report.description {
+            Some(template) => (template.variables.iter().map(String::as_str).collect(), "chart"),
+            None => (language.names(&report.query.text), language.title()),
+        };
         for name in &used {
             if !is_built_in(name) && parameters.iter().all(|parameter| parameter.name != *name) {
                 let message = format!("`{}{name}` is not declared in [[parameters]]", language.sigil());
@@ -286,7 +289,7 @@ impl Reader<'_> {
                 self.problem(
                     of_parameters,
                     "parameters".to_owned(),
-                    format!("`{}` is not used in the {}", parameter.name, language.title()),
+                    format!("`{}` is not used in the {place}", parameter.name),
                 );
             }
         }

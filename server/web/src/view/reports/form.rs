@@ -6,7 +6,7 @@ use crate::part::chart_kinds::controls;
 use crate::part::save::described::PREFIX;
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule, receivers_of};
-use metlog_reports::chart::{Description, Keys};
+use metlog_reports::chart::{Keys, Template};
 use metlog_reports::statement::Language;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -59,16 +59,22 @@ pub(super) fn keys(fields: &Fields) -> Option<Keys> {
     Some(Keys::from_fields(&fields.0, PREFIX)).filter(|keys| keys.get("kind").is_some())
 }
 
+fn is_declared(fields: &Fields, parameter: &str) -> bool {
+    fields.find(&format!("parameters.{parameter}.type")).is_some()
+}
+
 /// The parameters that the query needs declared: in the order of their fields, and new ones last.
-fn parameter_names(fields: &Fields) -> impl Iterator<Item = &str> {
-    let mut names = language(fields).names(fields.get("sql"));
+fn parameter_names(fields: &Fields) -> Vec<String> {
+    let mut names = match keys(fields) {
+        Some(keys) => keys.variables(|name| is_declared(fields, name)),
+        None => language(fields).names(fields.get("sql")).into_iter().map(str::to_owned).collect(),
+    };
     names.sort_by_cached_key(|name| {
         let field = format!("parameters.{name}.type");
         fields.0.iter().position(|(key, _)| *key == field).unwrap_or(usize::MAX)
     });
+    names.retain(|name| !file::is_built_in(name) || is_declared(fields, name));
     names
-        .into_iter()
-        .filter(|name| !file::is_built_in(name) || fields.find(&format!("parameters.{name}.type")).is_some())
 }
 
 /// The non-blank lines of a field, as a list.
@@ -88,7 +94,7 @@ fn table<'k>(entries: impl IntoIterator<Item = (&'k str, Option<Value>)>) -> Tab
 pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String>> {
     super::pasted::adopt(fields).map_err(|error| vec![error.to_string()])?;
     let labels = labels(fields)?;
-    let description = keys(fields).map(|keys| Description::from_keys(&keys)).transpose();
+    let description = keys(fields).map(|keys| Template::from_keys(&keys, |name| is_declared(fields, name))).transpose();
     let description = description.map_err(|error| vec![error.to_string()])?;
     let text = |name: &str| fields.text(name).map(Value::from);
     let parameter = |name: &str| {
@@ -129,7 +135,7 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         sql: query(Language::Sql),
         promql: query(Language::Promql),
         query: description.as_ref().map(|description| description.keys.to_table()),
-        parameters: parameter_names(fields).map(parameter).collect(),
+        parameters: parameter_names(fields).iter().map(String::as_str).map(parameter).collect(),
         chart: Some(chart).filter(|chart| !chart.is_empty()),
         alert: threshold.map(alert),
     };
@@ -287,7 +293,29 @@ fn query(fields: &Fields) -> Markup {
             code { (sigil) "name" } " is a parameter that readers fill in; Preview shows its settings. "
             "In PromQL, " code { "$__rate_interval" } " is a window that fits the step. You can also paste a Prometheus rule in YAML."
         }
-        @for name in parameter_names(fields) {
+        (parameters(fields, Some(language)))
+    }
+}
+
+/// The controls of a described chart, and the fields of its variables.
+fn chart(fields: &Fields, keys: &Keys) -> Markup {
+    html! {
+        fieldset { legend { "Chart" }
+            (controls::show(keys, PREFIX))
+            @if keys.kind() != "exceptions" { p.note {
+                "A search such as " code { "service:${service}" } " has a variable, which readers fill in and a "
+                "dashboard's panels share. Preview shows its settings."
+            } }
+        }
+        (parameters(fields, None))
+    }
+}
+
+/// The fields that declare each parameter. A described chart has no language.
+fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
+    let sigil = language.map_or('$', Language::sigil);
+    html! {
+        @for name in &parameter_names(fields) {
             @let field = |key: &str| format!("parameters.{name}.{key}");
             fieldset { legend { "Parameter " code { (sigil) (name) } } div.row {
                 (fields.input("Label", &field("title"), name))
@@ -299,7 +327,9 @@ fn query(fields: &Fields) -> Markup {
                 div.grow { (fields.area("Or choices from SQL, or label_values(metric, label)", &field("query"), 2)) }
                 label.check {
                     input type="checkbox" name=(field("multiple")) value="true" checked[fields.get(&field("multiple")) == "true"];
-                    "Several values, for " code { @if language == Language::Sql { "in (:" (name) ")" } @else { "=~\"$" (name) "\"" } }
+                    "Several values"
+                    @if language == Some(Language::Sql) { ", for " code { "in (:" (name) ")" } }
+                    @if language == Some(Language::Promql) { ", for " code { "=~\"$" (name) "\"" } }
                 }
             } }
         }
@@ -319,7 +349,7 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
     let keys = keys(&fields);
     html! {
         @match &keys {
-            Some(keys) => { fieldset { legend { "Chart" } (controls::show(keys, PREFIX)) } }
+            Some(keys) => (chart(&fields, keys)),
             None => (query(&fields)),
         }
         fieldset { legend { "Alert" }

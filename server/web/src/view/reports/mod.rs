@@ -34,6 +34,7 @@ use crate::view::route::Route;
 use axum::extract::Path;
 use catalog::{Broken, ReportCatalog};
 use dashboard::{ADD_WITH, Panel};
+use fields::ReportQuery;
 use file::{ChartKind, Report};
 use maud::{Markup, html};
 use metlog_reports::alert::Details;
@@ -129,13 +130,17 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         page.when_ready(alert::status(request.clone(), report.name.clone(), report.answers.clone()));
     }
     page.now(fields::form(&parameters, &request, &typed));
-    match typed.fill(&report.query) {
+    match typed.fill(report) {
         Ok(query) => {
             let chosen = parameters.iter().zip(&typed.texts).filter(|(it, text)| it.default.trim() != text.trim());
             let own = chosen.map(|(parameter, text)| (parameter.name.clone(), text.clone())).collect();
             let panel = Panel { parameters: own, ..Panel::default() };
-            page.now(actions(&request, report, &panel, &alert::with_its_buckets(report, &query, &request.range)));
-            let shown = html! { section.card { details.sql { summary { (query.language.title()) } pre { (visible_lines(&query.text)) } } } };
+            page.now(actions(&request, report, &panel, &query));
+            let Statement { language, text } = &query.statement;
+            let shown = html! { section.card { details.sql {
+                summary { (language.title()) }
+                pre { (visible_lines(text)) }
+            } } };
             add_result(&mut page, "Result", report, &request, query);
             if report.description.is_none() {
                 page.now(shown);
@@ -156,8 +161,10 @@ fn origin(request: &RequestContext, report: &Report) -> Markup {
 }
 
 /// Actions on the report and its result. The time range carries over to Explore as a range.
-fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Statement) -> Markup {
-    let read = report.description.as_ref().map(|chart| described::with_its_range(request, chart));
+fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &ReportQuery) -> Markup {
+    let chart = query.chart.as_ref();
+    let query = alert::with_its_buckets(report, &query.statement, &request.range);
+    let read = chart.map(|chart| described::with_its_range(request, chart));
     let read = read.as_ref().unwrap_or(request);
     let file = |format: &str| read.link_with_range("/explore/export", &[("format", format), query.pair()]);
     let copy = RequestContext { path: format!("{}/copy", request.path), ..request.clone() }.here_with(&[]);
@@ -169,7 +176,7 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Sta
                 a.button href=(request.link("/dashboards", &[("add", &report.name), (ADD_WITH, &panel.parameters_json())])) { "Add to dashboard" }
             }
             @let in_editor = read.link_with_range("/explore", &[query.pair()]);
-            @if let Some(chart) = &report.description {
+            @if let Some(chart) = chart {
                 a.button href=(described::address(request, &chart.keys)) { "Open the chart" }
                 a.button href=(in_editor) { "Show " (query.language.title()) }
             } @else { a.button href=(in_editor) { "Open in Explore" } }
@@ -181,7 +188,7 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Sta
 }
 
 /// Adds the card with a report's chart and table. Unless that shows what its alert compares, a chart of that follows.
-fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestContext, query: Statement) {
+fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestContext, query: ReportQuery) {
     let (unmarked, is_unmarked) = tokio::sync::oneshot::channel();
     let shown = report.clone();
     let asking = request.clone();
@@ -206,7 +213,7 @@ fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestCo
 }
 
 /// A report on a dashboard: its chart, and as much of its table as that leaves out.
-pub(super) async fn panel(report: &Report, request: &RequestContext, query: &Statement) -> Result<Markup, ViewError> {
+pub(super) async fn panel(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<Markup, ViewError> {
     let ResultParts { notes, chart, table, left_out, is_marked } = run(report, request, query).await?;
     Ok(html! {
         (notes)
@@ -233,12 +240,13 @@ struct ResultParts {
 }
 
 /// Runs a report's query, whose own parameters are filled in, with the reader's permissions.
-async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Result<ResultParts, ViewError> {
+async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<ResultParts, ViewError> {
     let settings = report.chart.clone().unwrap_or_default();
-    if let Some(chart) = report.description.as_ref().filter(|_| settings.kind == ChartKind::Auto) {
+    if let Some(chart) = query.chart.as_ref().filter(|_| settings.kind == ChartKind::Auto) {
         let chart = Some(chart_kinds::draw(request, chart, &settings.style).await?);
         return Ok(ResultParts { notes: html! {}, chart, table: html! {}, left_out: None, is_marked: false });
     }
+    let query = &query.statement;
     let is_over_time = !matches!(settings.kind, ChartKind::None | ChartKind::Bars | ChartKind::Heat);
     let charted = alert::charted(report, query, &request.range).filter(|_| is_over_time);
     let query =

@@ -1,0 +1,198 @@
+//! A report's description, in which variables may stand for values: `service=${name}` in a search, or all of `by` or
+//! `every`. Without braces, only a declared name is a variable, because tokens such as `$pageview` are common.
+use super::events::{Source, WORD, all_of};
+use super::keys::{InvalidChart, Keys, is_search};
+use super::{Description, TABLE};
+use crate::parameter::Value;
+use crate::statement::Statement;
+use metlog_model::table::Table;
+use metlog_read::filter::{Filter, TERMS_MAX, quoted, typed};
+use regex::{Captures, Regex};
+use std::sync::LazyLock;
+
+/// The keys whose whole value can be a variable.
+const WHOLE_KEYS: [&str; 2] = ["by", "every"];
+/// A word that holds the place of a variable while a search is parsed.
+const STAND_IN: &str = "metlog_variable";
+
+static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^(.+[=~<>:])?\$(?:\{([A-Za-z]\w*)\}|([A-Za-z]\w*))$").expect("a constant pattern is valid")
+});
+
+/// A word that ends with what may be a variable.
+struct Reference<'r> {
+    /// The column and the operator; empty if the variable is all.
+    comparison: &'r str,
+    name: &'r str,
+    has_braces: bool,
+}
+
+impl<'r> Reference<'r> {
+    fn from_word(word: &'r str) -> Option<Reference<'r>> {
+        let found = REFERENCE.captures(word)?;
+        let [comparison, braced, bare] = [1, 2, 3].map(|group| found.get(group).map(|it| it.as_str()));
+        Some(Reference { comparison: comparison.unwrap_or(""), name: braced.or(bare)?, has_braces: braced.is_some() })
+    }
+
+    fn from_term(term: &'r str) -> Option<Reference<'r>> {
+        Reference::from_word(term).filter(|it| !it.comparison.is_empty())
+    }
+
+    fn from_whole_value(key: &str, value: &'r str) -> Option<Reference<'r>> {
+        Reference::from_word(value.trim()).filter(|it| it.comparison.is_empty() && WHOLE_KEYS.contains(&key))
+    }
+
+    /// Its comparison with any of some values, or if that is negated, with none of them.
+    fn search(&self, values: &[String]) -> String {
+        let is_negated = self.comparison.ends_with("!=") || self.comparison.ends_with("!~");
+        let terms = Vec::from_iter(values.iter().map(|value| format!("{}{}", self.comparison, quoted(value))));
+        format!("({})", terms.join(if is_negated { " and " } else { " or " }))
+    }
+}
+
+impl Keys {
+    /// The table that its searches are of.
+    pub fn table(&self) -> Table {
+        match self.kind() {
+            "metric" | "scraped" => Table::Metrics,
+            _ => Source::from_keys(self).map_or(Table::Messages, Source::table),
+        }
+    }
+
+    /// The names of its variables, each once.
+    pub fn variables(&self, is_declared: impl Fn(&str) -> bool) -> Vec<String> {
+        let mut names = Vec::new();
+        for (key, value) in self.pairs() {
+            let words = WORD.find_iter(value).filter(|_| is_search(key));
+            let found = words.filter_map(|word| Reference::from_term(word.as_str()));
+            let found = found.chain(Reference::from_whole_value(key, value));
+            names.extend(found.filter(|it| it.has_braces || is_declared(it.name)).map(|it| it.name.to_owned()));
+        }
+        names.sort();
+        names.dedup();
+        names
+    }
+}
+
+/// The filter for what was typed into a search box, with its variables kept out of quotes.
+pub fn write_out(table: Table, text: &str) -> String {
+    let mut hidden = Vec::new();
+    let masked = WORD.replace_all(text, |word: &Captures<'_>| {
+        let Some(reference) = Reference::from_term(&word[0]) else { return word[0].to_owned() };
+        let stand_in = format!("{STAND_IN}{}_", hidden.len());
+        hidden.push((stand_in.clone(), word[0][reference.comparison.len()..].to_owned()));
+        format!("{}{stand_in}", reference.comparison)
+    });
+    let written = typed::write_out(table, &masked);
+    hidden.iter().fold(written, |written, (stand_in, variable)| written.replace(stand_in, variable))
+}
+
+/// A description that is valid apart from the values of its variables.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Template {
+    /// As it is saved.
+    pub keys: Keys,
+    /// The names of its variables.
+    pub variables: Vec<String>,
+    /// Its query with stand-ins for those.
+    pub outline: Statement,
+}
+
+impl Template {
+    /// Reads the keys of its kind, and ignores the others.
+    ///
+    /// # Errors
+    /// The first key that is wrong or missing.
+    pub fn from_keys(keys: &Keys, is_declared: impl Fn(&str) -> bool) -> Result<Template, InvalidChart> {
+        let unknown = Vec::from_iter(keys.variables(&is_declared).into_iter().map(|name| (name, Vec::new())));
+        let example = Description::from_keys(&Keys::from_fields(&substitute(keys, &unknown), ""))?;
+        let keys = keys.only(example.kind.keys()).with("kind", keys.kind());
+        Ok(Template { variables: keys.variables(is_declared), keys, outline: example.statement() })
+    }
+
+    /// The one in a report's file, if it has one.
+    ///
+    /// # Errors
+    /// The first key that is wrong, missing or unknown.
+    pub fn from_report(report: &toml::Table) -> Result<Option<Template>, InvalidChart> {
+        let Some(table) = report.get(TABLE) else { return Ok(None) };
+        if let Some(key) = ["sql", "promql"].into_iter().find(|key| report.contains_key(*key)) {
+            return Err(InvalidChart::new(key, "a report has either this or `[query]`"));
+        }
+        let table = table.as_table().ok_or_else(|| InvalidChart::new(TABLE, "must be a table: `[query]`"))?;
+        let parameters = report.get("parameters").and_then(toml::Value::as_array).into_iter().flatten();
+        let declared = Vec::from_iter(parameters.filter_map(|parameter| parameter.get("name")?.as_str()));
+        let in_table = |error: InvalidChart| InvalidChart { key: format!("{TABLE}.{}", error.key), ..error };
+        let keys = Keys::from_table(table);
+        let template = Template::from_keys(&keys, |name| declared.contains(&name)).map_err(in_table)?;
+        if let Some(name) = template.variables.iter().find(|name| !declared.contains(&name.as_str())) {
+            return Err(InvalidChart::new(TABLE, format!("`${{{name}}}` is not declared in [[parameters]]")));
+        }
+        match table.keys().find(|key| keys.get(key).is_some() && template.keys.get(key).is_none()) {
+            Some(key) => Err(in_table(InvalidChart::new(key, format!("is no key of the kind `{}`", keys.kind())))),
+            None => Ok(Some(template)),
+        }
+    }
+
+    /// The description for these values. A search loses its conditions on a variable that is empty.
+    ///
+    /// # Errors
+    /// The first key that the values do not suit.
+    pub fn fill(
+        &self,
+        single: &[(String, Value)],
+        lists: &[(String, Vec<Value>)],
+    ) -> Result<Description, InvalidChart> {
+        let mut values = Vec::new();
+        for name in &self.variables {
+            let texts: Vec<String> = match lists.iter().find(|(known, _)| known == name) {
+                Some((_, list)) if (1..TERMS_MAX).contains(&list.len()) => list.iter().map(text).collect(),
+                Some(_) => return Err(InvalidChart::new(name, format!("choose 1 to {} values", TERMS_MAX - 1))),
+                None => {
+                    let own = single.iter().filter(|(known, _)| known == name);
+                    own.map(|(_, value)| text(value)).filter(|text| !text.is_empty()).collect()
+                }
+            };
+            values.push((name.clone(), texts));
+        }
+        let mut fields = substitute(&self.keys, &values);
+        for (key, search) in fields.iter_mut().filter(|(key, _)| is_search(key) && !values.is_empty()) {
+            let filter = Filter::parse(self.keys.table(), search).map_err(|error| InvalidChart::new(key, error))?;
+            let is_complete = |part: &String| WORD.find_iter(part).all(|word| word.as_str() != STAND_IN);
+            *search = all_of(filter.parts().iter().map(Filter::to_string).filter(is_complete));
+            if search.is_empty() && key == "step" {
+                return Err(InvalidChart::missing(key, "a value for its variable"));
+            }
+        }
+        Description::from_keys(&Keys::from_fields(&fields, ""))
+    }
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::Text(text) => text.clone(),
+        other => other.promql(true),
+    }
+}
+
+/// The keys and their values, with those of variables filled in. A term becomes [`STAND_IN`] if its variable has none.
+fn substitute(keys: &Keys, values: &[(String, Vec<String>)]) -> Vec<(String, String)> {
+    let look_up = |wanted: &str| values.iter().find(|(name, _)| name == wanted).map(|(_, texts)| texts.as_slice());
+    let fill_term = |word: &Captures<'_>| {
+        let filled = Reference::from_term(&word[0]).and_then(|reference| match look_up(reference.name)? {
+            [] => Some(STAND_IN.to_owned()),
+            texts => Some(reference.search(texts)),
+        });
+        filled.unwrap_or_else(|| word[0].to_owned())
+    };
+    let mut fields = Vec::new();
+    for (key, value) in keys.pairs() {
+        let filled = match Reference::from_whole_value(key, value).and_then(|reference| look_up(reference.name)) {
+            Some(texts) => texts.to_vec(),
+            None if is_search(key) => vec![WORD.replace_all(value, fill_term).into_owned()],
+            None => vec![value.to_owned()],
+        };
+        fields.extend(filled.into_iter().map(|value| (key.to_owned(), value)));
+    }
+    fields
+}
