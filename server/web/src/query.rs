@@ -1,4 +1,5 @@
 //! The web UI's own queries: SQL in, columns out, or an error that is shown in place of the rows.
+pub(crate) mod periods;
 mod typed;
 
 use crate::cell::Cell;

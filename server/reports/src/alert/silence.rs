@@ -59,7 +59,7 @@ pub struct SavedSilence {
 }
 
 impl SavedSilence {
-    fn of(item: Item) -> Option<SavedSilence> {
+    fn from_item(item: Item) -> Option<SavedSilence> {
         let Record { silence, copy } = toml::from_str(item.text.as_ref().ok()?).ok()?;
         Some(SavedSilence { silence, item, copy })
     }
@@ -135,7 +135,7 @@ impl Alerts {
                 known.listed = Some((started, changes));
                 known.error = listed.as_ref().err().map(ToString::to_string);
                 if let Ok(items) = listed {
-                    known.all = items.into_iter().filter_map(SavedSilence::of).collect();
+                    known.all = items.into_iter().filter_map(SavedSilence::from_item).collect();
                 }
             }
         }
@@ -190,7 +190,7 @@ impl Alerts {
         }
         check(&silence, now)?;
         let library = self.saved_rules.library();
-        let all = library.list(Kind::Silence).await?.into_iter().filter_map(SavedSilence::of);
+        let all = library.list(Kind::Silence).await?.into_iter().filter_map(SavedSilence::from_item);
         let expired: Vec<Item> = all.filter(|it| it.silence.until <= now).take(DELETES_MAX).map(|it| it.item).collect();
         for item in expired {
             library.change(Kind::Silence, &item.name, item.version, None, &Permissions::everything()).await?;

@@ -1,4 +1,6 @@
 //! The most frequent patterns among some messages, each with its count, trend, and first and last time.
+mod read;
+
 use super::measure::{self, Measure, Unit};
 use super::spark::spark;
 use crate::cell::time;
@@ -9,20 +11,9 @@ use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::number::{grouped, span};
-use std::collections::BTreeMap;
 
 /// Points in a trend.
 const BUCKETS: i64 = 30;
-
-#[derive(Default)]
-struct Pattern {
-    /// Messages in the range, and in the period before.
-    counts: [f64; 2],
-    first: i64,
-    last: i64,
-    /// Messages by the start of their bucket.
-    trend: BTreeMap<i64, f64>,
-}
 
 /// A table of up to `limit` patterns; `None` if no message matches.
 pub(crate) async fn table(
@@ -32,39 +23,7 @@ pub(crate) async fn table(
 ) -> Result<Option<Markup>, ViewError> {
     let periods = measure::periods(&request.range);
     let bucket = request.range.bucket_seconds(BUCKETS);
-    let start = request.calendar().bucket_sql(bucket, "timestamp");
-    // Only as a column of a subquery is the pattern taken from the search index.
-    let buckets = measure::over(&periods, |time| {
-        format!(
-            "select pattern, {start} as at, count(*) as n, \
-               min(timestamp) as earliest, max(timestamp) as latest \
-             from (select log_pattern(payload) as pattern, timestamp from messages where {time} and ({})) group by 1, 2",
-            filter.to_sql()
-        )
-    });
-    let sql = format!(
-        "select pattern, n, before, earliest, latest, patterns, unnest(ats) as at, unnest(ns) as in_bucket from ( \
-           select *, count(*) over () as patterns from ( \
-             select pattern, sum(n) filter (where period = 0) as n, sum(n) filter (where period = 1) as before, \
-               min(earliest) filter (where period = 0) as earliest, max(latest) as latest, \
-               array_agg(at) filter (where period = 0) as ats, array_agg(n) filter (where period = 0) as ns \
-             from ({buckets}) group by pattern) \
-           where n > 0 order by n desc, pattern limit {limit})"
-    );
-    let mut patterns = BTreeMap::<String, Pattern>::new();
-    let mut total = 0;
-    for row in request.query(&sql).await?.rows() {
-        let number = |name: &str| row[name].number().unwrap_or_default();
-        let micros = |name: &str| row[name].time().unwrap_or_default();
-        let pattern = patterns.entry(row["pattern"].text()).or_default();
-        pattern.counts = [number("n"), number("before")];
-        pattern.first = micros("earliest");
-        pattern.last = micros("latest");
-        pattern.trend.insert(micros("at"), number("in_bucket"));
-        total = row["patterns"].count();
-    }
-    let mut patterns = Vec::from_iter(patterns);
-    patterns.sort_by(|(_, one), (_, two)| two.counts[0].total_cmp(&one.counts[0]));
+    let (patterns, total) = read::most_frequent(request, filter, bucket, limit).await?;
     let starts = request.bucket_starts(bucket);
     let trend_title = format!("Messages per {}", span(bucket as f64));
     Ok((!patterns.is_empty()).then(|| html! {

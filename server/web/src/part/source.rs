@@ -58,7 +58,7 @@ pub(crate) struct Origin<'o> {
 
 impl<'o> Origin<'o> {
     pub(crate) fn new(request: &'o RequestContext, statement: &'o Statement) -> Origin<'o> {
-        let source = (statement.language == Language::Sql).then(|| Source::of(&statement.text)).flatten();
+        let source = (statement.language == Language::Sql).then(|| Source::from_sql(&statement.text)).flatten();
         Origin { request, statement, source, spans_range: true, rule: None, style: Style::default() }
     }
 
@@ -148,7 +148,7 @@ struct Source {
 
 impl Source {
     /// `None` for a query that reads several tables or none, or gives its table another name.
-    fn of(sql: &str) -> Option<Source> {
+    fn from_sql(sql: &str) -> Option<Source> {
         // Strings keep their escapes, so that tokens are written as they were read.
         let tokens = Tokenizer::new(&GenericDialect {}, sql).with_unescape(false).tokenize().ok()?;
         let words: Vec<usize> = (0..tokens.len()).filter(|at| !is_space(&tokens[*at])).collect();
@@ -290,7 +290,7 @@ mod tests {
             ("select distinct pid from messages", "pid", "", "(true) and coalesce(cast(pid as varchar), '') = ''"),
             ("select upper(a) as b from (select name as a from spans where c)", "b", "V", "(c)"),
         ] {
-            assert_eq!(Source::of(sql).unwrap().narrowed(&[(column, value)]), expected);
+            assert_eq!(Source::from_sql(sql).unwrap().narrowed(&[(column, value)]), expected);
         }
     }
 
@@ -305,7 +305,7 @@ mod tests {
             "select * from messages where pid in (select 1 from spans)",
             "select 'open",
         ] {
-            assert!(Source::of(sql).is_none(), "{sql}");
+            assert!(Source::from_sql(sql).is_none(), "{sql}");
         }
     }
 }

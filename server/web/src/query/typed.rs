@@ -16,6 +16,12 @@ impl ResultSet {
         rows.map_err(|error| ViewError::new(format!("A query's result is not as expected: {error}")))
     }
 
+    /// The numbers that each row has in some columns, for those whose names a user has chosen.
+    pub(crate) fn numbers(&self, names: &[String]) -> Vec<Vec<Option<f64>>> {
+        let columns = Vec::from_iter(names.iter().map(|name| self.column(name)));
+        self.iter().map(|row| columns.iter().map(|&at| row[at?].number()).collect()).collect()
+    }
+
     /// The values of its first column.
     pub(crate) fn texts(&self) -> Vec<String> {
         self.iter().filter_map(|row| row.first().map(Cell::text)).collect()

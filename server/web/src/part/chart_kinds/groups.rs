@@ -4,6 +4,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_reports::chart::{Group, Grouped};
 use metlog_reports::range::{Micros, Range};
+use serde::Deserialize;
 use std::collections::HashMap;
 
 /// Values by a group's rank, and by the start of their bucket if they have one. The other rows rank last.
@@ -23,6 +24,13 @@ impl Values {
     pub(super) fn has(&self, rank: usize) -> bool {
         self.found.iter().any(|((at, _), values)| *at == rank && values.iter().any(|it| *it != self.otherwise))
     }
+}
+
+/// What a row of [`Grouped::folded_sql`] has besides its values.
+#[derive(Deserialize)]
+struct Position {
+    place: usize,
+    time: Option<Micros>,
 }
 
 /// The groups that are shown by name. A chart without fields has none, so all its rows are the others.
@@ -88,12 +96,9 @@ impl Leading {
         sorted.sort();
         let rank_of = |place: usize| self.groups.iter().position(|group| Some(group) == sorted.get(place));
         let rows = request.query_over(chart.folded_sql(&sorted, bucket), range).await?;
-        let names = chart.names();
-        let found = rows.rows().map(|row| {
-            let rank = rank_of(row["place"].count() as usize).unwrap_or(sorted.len());
-            let values = Vec::from_iter(names.iter().map(|name| row[name.as_str()].number()));
-            ((rank, bucket.and_then(|_| row["time"].time())), values)
-        });
+        let positions = rows.parse::<Position>()?.into_iter();
+        let keys = positions.map(|Position { place, time }| (rank_of(place).unwrap_or(sorted.len()), time));
+        let found = keys.zip(rows.numbers(&chart.names()));
         Ok(Values { found: found.collect(), otherwise: chart.is_total().then_some(0.0) })
     }
 }

@@ -5,7 +5,7 @@ use crate::part::pivot::{Missing, POINTS_MAX, Pivot};
 use crate::part::source::in_explore;
 use crate::part::style::Style;
 use crate::part::window::{overlapping, seconds_covered};
-use crate::query::{ResultSet, Row, ViewError};
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
@@ -14,10 +14,19 @@ use metlog_model::time::SECOND;
 use metlog_reports::chart::{EVERY_MIN, Metric, ROWS_MAX, Statistic};
 use metlog_reports::number::{span, with_unit};
 use metlog_reports::range::Range;
+use serde::Deserialize;
 use std::collections::BTreeMap;
 
 /// Buckets per chart.
 const BUCKETS: i64 = 120;
+
+/// What a row of [`Metric::page_sql`] has besides its values.
+#[derive(Deserialize)]
+struct Point {
+    series: String,
+    time: Option<i64>,
+    window_seconds: Option<f64>,
+}
 
 /// The chosen length of a bucket, unless that makes too many.
 pub(crate) fn bucket_seconds(range: &Range, chosen: Option<i64>) -> i64 {
@@ -35,7 +44,7 @@ pub(super) async fn draw(request: &RequestContext, metric: &Metric, style: &Styl
     let (mut chart, links) = chart(request, metric, every, &rows)?;
     chart.unit = style.or_unit(if let [unit] = units.as_slice() { unit } else { "" }).unit;
     chart.caption = format!("{}, per {}", metric.title(), span(every as f64));
-    let ends = ends(&chart, &links, &of_whole_range(request, &metric.statistics, &whole));
+    let ends = ends(&chart, &links, &whole_range(request, metric, &whole)?);
     chart.series.iter_mut().for_each(|series| series.name = style.name(&series.name, |_| None));
     Ok(html! {
         @if units.len() > 1 { p.banner.warn {
@@ -71,7 +80,7 @@ async fn units(request: &RequestContext, metric: &Metric, within: &str) -> Resul
     if metric.is_in_ms {
         return Ok(vec!["ms".to_owned()]);
     }
-    Ok(request.query(&metric.units_sql(within)).await?.rows().map(|row| visible_plain(&row["unit"].text())).collect())
+    Ok(request.query(&metric.units_sql(within)).await?.texts().iter().map(|unit| visible_plain(unit)).collect())
 }
 
 fn chart(request: &RequestContext, metric: &Metric, every: i64, rows: &ResultSet) -> Result<(Chart, Links), ViewError> {
@@ -94,8 +103,8 @@ fn chart(request: &RequestContext, metric: &Metric, every: i64, rows: &ResultSet
     let links = Links::by_name(&chart, every, |series| {
         in_explore(request, Table::Metrics, &metric.condition(series.map(|series| pivot.name_of(series))))
     });
-    let window = |row: Row| Some(((row["series"].text(), row["time"].time()?), row["window_seconds"].number()?));
-    let windows: BTreeMap<(String, i64), f64> = rows.rows().filter_map(window).collect();
+    let window = |point: Point| Some(((point.series, point.time?), point.window_seconds?));
+    let windows: BTreeMap<(String, i64), f64> = rows.parse::<Point>()?.into_iter().filter_map(window).collect();
     // The last bucket is still open, so its count is incomplete.
     let open = chart.times.partition_point(|at| end_of(*at) <= request.now);
     for series in &mut chart.series {
@@ -118,20 +127,24 @@ fn chart(request: &RequestContext, metric: &Metric, every: i64, rows: &ResultSet
 }
 
 /// The value of each of the chart's series over the whole time range, by its name in the chart.
-fn of_whole_range(request: &RequestContext, statistics: &[Statistic], rows: &ResultSet) -> BTreeMap<String, f64> {
+fn whole_range(
+    request: &RequestContext,
+    metric: &Metric,
+    rows: &ResultSet,
+) -> Result<BTreeMap<String, f64>, ViewError> {
+    let statistics = &metric.statistics;
     let mut values = BTreeMap::new();
-    for row in rows.rows() {
-        let line = row["series"].text();
-        let window = row["window_seconds"].number().unwrap_or_default();
-        let seconds = seconds_covered(&request.range, i64::MIN..request.now, window);
-        for statistic in statistics {
+    for (point, numbers) in rows.parse::<Point>()?.into_iter().zip(rows.numbers(&metric.columns())) {
+        let line = point.series;
+        let seconds = seconds_covered(&request.range, i64::MIN..request.now, point.window_seconds.unwrap_or_default());
+        for (statistic, value) in statistics.iter().zip(numbers) {
             let column = statistic.name();
-            let Some(value) = row[column.as_str()].number() else { continue };
+            let Some(value) = value else { continue };
             let name = if statistics.len() == 1 { line.clone() } else { format!("{line} {column}") };
             values.insert(name, if *statistic == Statistic::Rate { value / seconds } else { value });
         }
     }
-    values
+    Ok(values)
 }
 
 /// Each series' value over the whole range, and its last, lowest and highest point.

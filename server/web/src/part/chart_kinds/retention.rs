@@ -10,10 +10,19 @@ use metlog_model::time::SECOND;
 use metlog_reports::chart::{Retention, Source};
 use metlog_reports::number::grouped;
 use metlog_reports::range::Micros;
+use serde::Deserialize;
 use std::collections::HashMap;
 
 /// The table grows with the square of this.
 const PERIODS_MAX: i64 = 100;
+
+/// The users of a cohort who came back in a period.
+#[derive(Deserialize)]
+struct Returned {
+    cohort: Micros,
+    period: Micros,
+    users: u64,
+}
 
 pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Result<Markup, ViewError> {
     let range = &request.range;
@@ -22,11 +31,8 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
     if (end - range.start) / SECOND / retention.every > PERIODS_MAX {
         return Err(ViewError::new(format!("The time range has more than {PERIODS_MAX} {period}s.")));
     }
-    let rows = request.query_over(retention.sql(), range).await?;
-    let users: HashMap<[Micros; 2], u64> = rows
-        .rows()
-        .filter_map(|row| Some(([row["cohort"].time()?, row["period"].time()?], row["users"].count())))
-        .collect();
+    let rows: Vec<Returned> = request.query_over(retention.sql(), range).await?.parse()?;
+    let users: HashMap<[Micros; 2], u64> = rows.iter().map(|row| ([row.cohort, row.period], row.users)).collect();
     let Some(first) = users.keys().map(|[cohort, _]| *cohort).min() else {
         return Ok(block::empty("No users in this time range.", "Check the user field, or choose a longer range."));
     };

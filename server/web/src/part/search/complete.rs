@@ -45,7 +45,7 @@ pub(super) async fn fields(
     });
     let all = each.collect::<Vec<_>>().join(" union all ");
     let rows = request.query(&format!("select field from ({all}) order by n desc, field limit {FIELDS_MAX}")).await?;
-    Ok(rows.rows().map(|row| row["field"].text()).collect())
+    Ok(rows.texts())
 }
 
 /// `GET …?table=messages&prefix=ser` lists names, and with `field=service` its values, as a filter has them.
@@ -125,5 +125,5 @@ async fn values(request: &RequestContext, table: Table, field: &str, prefix: &st
         request.range.condition(time),
         string(prefix)
     );
-    Ok(request.query(&sql).await?.rows().map(|row| quoted(&row["v"].text())).collect())
+    Ok(request.query(&sql).await?.texts().iter().map(|value| quoted(value)).collect())
 }

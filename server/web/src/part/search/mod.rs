@@ -34,7 +34,7 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    pub(crate) fn of(request: &RequestContext, path: &'static str) -> Search {
+    pub(crate) fn new(request: &RequestContext, path: &'static str) -> Search {
         let text = request.get("filter").unwrap_or_default().to_owned();
         match Filter::parse(Table::Messages, &text) {
             Ok(filter) => Search { path, text, filter, error: None },

@@ -4,6 +4,7 @@ use crate::request::RequestContext;
 use metlog_read::filter::Filter;
 use metlog_read::service::OF_MESSAGE;
 use metlog_reports::chart::Source;
+use serde::Deserialize;
 
 /// Rows of each side that are looked at, about: of more, a random sample.
 const SAMPLE: f64 = 20_000.0;
@@ -11,7 +12,7 @@ const SAMPLE: f64 = 20_000.0;
 const LISTED_MAX: usize = 60;
 
 /// A count among the selected rows, and among the rest.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
 pub(super) struct Sides {
     pub(super) selected: u64,
     pub(super) rest: u64,
@@ -32,6 +33,17 @@ pub(super) struct Differences {
     pub(super) is_sample: bool,
     /// The largest first.
     pub(super) listed: Vec<Difference>,
+}
+
+/// How many rows of each side have a value, and how many were looked at.
+#[derive(Deserialize)]
+struct Counted {
+    key: String,
+    value: String,
+    selected: u64,
+    rest: u64,
+    all_selected: u64,
+    all_rest: u64,
 }
 
 /// The SQL for the lists of a row's keys and of their values, which are read side by side. A column's key begins with
@@ -63,11 +75,9 @@ pub(super) async fn read(
     let selected = selected.to_sql();
     let within = request.range.condition("timestamp");
     let from = format!("{} where {within} and ({})", source.table().name(), among.to_sql());
-    let totals =
-        request.query(&format!("select count(*) filter (where {selected}) as a, count(*) as n from {from}")).await?;
-    let all =
-        totals.rows().next().map(|row| Sides { selected: row["a"].count(), rest: row["n"].count() - row["a"].count() });
-    let all = all.unwrap_or_default();
+    let matching = format!("count(*) filter (where {selected})");
+    let totals = format!("select {matching} as selected, count(*) - {matching} as rest from {from}");
+    let all = request.query(&totals).await?.parse::<Sides>()?.pop().unwrap_or_default();
     // Not the first rows: objects are sorted, so those would all be alike.
     let [of_selected, of_rest] = [all.selected, all.rest].map(|rows| SAMPLE / rows.max(1) as f64);
     let [keys, values] = lists(source);
@@ -79,20 +89,18 @@ pub(super) async fn read(
            sum(1 - is_selected) as b from pairs where value is not null group by 1, 2), \
          sized as (select *, max(case when key = '{COLUMN}' then a end) over () as all_a, \
            max(case when key = '{COLUMN}' then b end) over () as all_b from counts) \
-         select * from sized where key != '{COLUMN}' \
+         select key, value, a as selected, b as rest, all_a as all_selected, all_b as all_rest \
+         from sized where key != '{COLUMN}' \
          order by round(abs(1.0 * a / greatest(all_a, 1) - 1.0 * b / greatest(all_b, 1)), 9) desc, a desc, key, value \
          limit {LISTED_MAX}"
     );
-    let rows = request.query(&sql).await?;
-    let seen = rows.rows().next().map(|row| Sides { selected: row["all_a"].count(), rest: row["all_b"].count() });
-    let listed = rows.rows().map(|row| {
-        let key = row["key"].text();
-        Difference {
-            is_column: key.starts_with(COLUMN),
-            key: key.trim_start_matches(COLUMN).to_owned(),
-            value: row["value"].text(),
-            rows: Sides { selected: row["a"].count(), rest: row["b"].count() },
-        }
+    let rows: Vec<Counted> = request.query(&sql).await?.parse()?;
+    let seen = rows.first().map(|row| Sides { selected: row.all_selected, rest: row.all_rest });
+    let listed = rows.into_iter().map(|Counted { key, value, selected, rest, .. }| Difference {
+        is_column: key.starts_with(COLUMN),
+        key: key.trim_start_matches(COLUMN).to_owned(),
+        value,
+        rows: Sides { selected, rest },
     });
     let is_sample = of_selected.min(of_rest) < 1.0;
     Ok(Differences { all, seen: seen.unwrap_or_default(), is_sample, listed: listed.collect() })

@@ -28,7 +28,7 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
             Draft::new(Kind::Dashboard, None, Fields(vec![("from".to_owned(), first_range(&request, &catalog))]))
         }
         (None, Some(original)) => match library.get(Kind::Dashboard, original).await {
-            Ok(item) => match item.and_then(|item| Dashboard::of(&item).ok()) {
+            Ok(item) => match item.and_then(|item| Dashboard::from_item(&item).ok()) {
                 Some(it) => Draft::new(
                     Kind::Dashboard,
                     None,

@@ -18,7 +18,7 @@ pub(super) async fn show(library: Library, request: RequestContext) -> Page {
     let mut valid = Vec::new();
     let mut faults = Vec::new();
     for item in &items {
-        match Dashboard::of(item) {
+        match Dashboard::from_item(item) {
             Ok(dashboard) => valid.push((item, dashboard)),
             Err(problems) => faults.push(broken(&request, item, &problems)),
         }

@@ -20,7 +20,7 @@ const INTERVALS: [&str; 6] = ["off", "5s", "30s", "1m", "5m", "15m"];
 
 pub(super) async fn show(Path(name): Path<String>, library: Library, request: RequestContext) -> Page {
     match library.get(Kind::Dashboard, &name).await {
-        Ok(Some(item)) => match Dashboard::of(&item) {
+        Ok(Some(item)) => match Dashboard::from_item(&item) {
             Ok(dashboard) => page(request, &library, &item, dashboard).await,
             Err(problems) => not_found(&request, Kind::Dashboard, list::broken(&request, &item, &problems)),
         },

@@ -1,4 +1,6 @@
 //! The page of one exception: what it says, its stack trace and causes, its trend, and where it occurs.
+mod read;
+
 use super::{Inbox, PATH, badge, decided, decisions, to_the_second};
 use crate::cell::ago;
 use crate::part::bars::{Bar, bars};
@@ -10,11 +12,9 @@ use crate::text::{self, visible, visible_plain};
 use crate::view::page::Page;
 use arrow::array::{ArrayRef, AsArray};
 use maud::{Markup, html};
-use metlog_engine::trace::TraceId;
-use metlog_model::sql::string;
 use metlog_read::exception::{self, Frame, Raised, Thrown};
-use metlog_read::service::{OF_MESSAGE, entries};
-use metlog_reports::exceptions::{self, Exception, Source, Status};
+use metlog_read::service::entries;
+use metlog_reports::exceptions::{self, Exception, Status};
 use metlog_reports::number::{grouped, iso, span};
 use metlog_reports::range::Range;
 use metlog_reports::saved::Library;
@@ -77,9 +77,7 @@ async fn look_up(request: &RequestContext, library: &Library) -> Result<Inbox, V
 }
 
 fn summary(request: &RequestContext, exception: &Exception, status: Status, back: Markup) -> Markup {
-    let service = &exception.service;
-    let condition =
-        format!("{OF_MESSAGE} = {} and severity <= 4 and {}", string(service), exceptions::has_id(&exception.id));
+    let condition = read::logs_condition(exception);
     html! { section.card.exception #summary {
         @if !exception.text.is_empty() { p.said { (visible(&exception.text)) } }
         dl {
@@ -106,15 +104,9 @@ fn summary(request: &RequestContext, exception: &Exception, status: Status, back
     } }
 }
 
-fn occurrences(request: &RequestContext, exception: &Exception, source: Source) -> String {
-    exceptions::occurrences(source, &exception.service, &exception.id, &(request.range.start..request.range.end))
-}
-
 /// The stack trace of the last occurrence.
 async fn latest(request: RequestContext, exception: Exception) -> Result<Markup, ViewError> {
-    let last = exception.last..exception.last + 1;
-    let rows = exceptions::occurrences(exception.source(), &exception.service, &exception.id, &last);
-    let found = request.query(&format!("select payload, fields from ({rows}) limit 1")).await?;
+    let found = read::last(&request, &exception).await?;
     let batch = found.batches.iter().find(|batch| batch.num_rows() > 0);
     let shown = batch.and_then(|batch| first_stack_trace(batch.column(0), batch.column(1)));
     shown.ok_or_else(|| ViewError::new("Its last occurrence can no longer be read."))
@@ -190,17 +182,14 @@ fn trend(request: &RequestContext, exception: &Exception) -> Markup {
 
 /// The occurrences by `version` or by `host`.
 async fn shares(request: RequestContext, exception: Exception, column: &'static str) -> Result<Markup, ViewError> {
-    let rows = occurrences(&request, &exception, exception.source());
-    let sql = format!("select {column} as name, count(*) as n from ({rows}) group by 1 order by 2 desc, 1");
-    let found = request.query(&format!("{sql} limit {}", LISTED_MAX + 1)).await?;
-    let listed = found.rows().take(LISTED_MAX).map(|row| {
-        let name = row["name"].text();
+    let found = read::shares(&request, &exception, column, LISTED_MAX + 1).await?;
+    let listed = found.iter().take(LISTED_MAX).map(|read::Share { name, n }| {
         let label = if name.is_empty() {
             html! { span.null { "not given" } }
         } else {
-            visible(&name)
+            visible(name)
         };
-        Bar { label, value: row["n"].count() as f64, shown: grouped(row["n"].count()) }
+        Bar { label, value: *n as f64, shown: grouped(*n) }
     });
     Ok(html! {
         (bars([column, "count"], &listed.collect::<Vec<_>>()))
@@ -210,22 +199,13 @@ async fn shares(request: RequestContext, exception: Exception, column: &'static 
 
 /// The latest traces that its messages name, or in which a span has it.
 async fn traces(request: RequestContext, exception: Exception) -> Result<Markup, ViewError> {
-    let each = [Source::Messages, Source::Spans].map(|source| {
-        format!("select timestamp, trace from ({}) where trace != ''", occurrences(&request, &exception, source))
-    });
-    // A trace has it in a message and in several spans, but seldom in more than ten.
-    let sql = format!("select * from ({}) order by timestamp desc limit {}", each.join(" union all "), 10 * LISTED_MAX);
-    let mut listed: Vec<(TraceId, i64)> = Vec::new();
-    for row in request.query(&sql).await?.rows() {
-        let id = TraceId::parse(&row["trace"].text()).filter(|id| listed.iter().all(|(other, _)| other != id));
-        listed.extend(id.zip(row["timestamp"].time()));
-    }
+    let listed = read::traces(&request, &exception, LISTED_MAX).await?;
     if listed.is_empty() {
         return Ok(block::empty("No traces.", "Its messages name none, and no span has it."));
     }
     Ok(html! { table.data aria-label=(format!("Traces with {}", visible_plain(&exception.name))) {
         thead { tr { th scope="col" { "trace" } th scope="col" { "time" } } }
-        tbody { @for (id, at) in listed.iter().take(LISTED_MAX) { tr {
+        tbody { @for (id, at) in &listed { tr {
             td.mono { a href=(request.link(&format!("/traces/{}", id.short()), &[])) { (id.short()) } }
             td.t { (ago(*at)) }
         } } }

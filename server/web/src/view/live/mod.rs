@@ -28,7 +28,7 @@ async fn show(request: RequestContext) -> Page {
         ));
         return page;
     }
-    let search = Search::of(&request, PATH);
+    let search = Search::new(&request, PATH);
     page.now(search.form(&request));
     if search.error.is_none() {
         page.script("live.js");

@@ -28,7 +28,7 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
 
 /// The chart of all messages, for another view.
 pub(in crate::view) async fn by_severity(request: RequestContext) -> Result<Markup, ViewError> {
-    over_time(&request, &Search::of(&request, super::PATH), "severity").await
+    over_time(&request, &Search::new(&request, super::PATH), "severity").await
 }
 
 async fn over_time(request: &RequestContext, search: &Search, by: &'static str) -> Result<Markup, ViewError> {

@@ -56,7 +56,7 @@ async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Logs");
     page.script("messages.js");
     let is_grouped = request.path == PATTERNS;
-    let search = Search::of(&request, if is_grouped { PATTERNS } else { PATH });
+    let search = Search::new(&request, if is_grouped { PATTERNS } else { PATH });
     page.now(html! { (tabs(&request)) (search.form(&request)) });
     if search.error.is_some() {
         return page;

@@ -18,7 +18,7 @@ const SAME_TIME_MAX: usize = 1_000;
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Message");
     page.script("messages.js");
-    let search = Search::of(&request, PATH);
+    let search = Search::new(&request, PATH);
     page.now(html! { p { a href=(rows::back(&request, &search)) { "← All logs" } } });
     let asking = request.clone();
     let searching = search.clone();
@@ -32,7 +32,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
 
 /// The message without the page frame, for expanding in the list.
 pub(super) async fn alone(request: RequestContext) -> Response {
-    let search = Search::of(&request, PATH);
+    let search = Search::new(&request, PATH);
     let shown = async {
         match find(&request).await {
             Ok(message) => fields(&request, &search, &message),

@@ -1,4 +1,6 @@
 //! Incoming data by table, type and logger.
+mod read;
+
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
@@ -8,7 +10,6 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
-use metlog_model::table::Table;
 use metlog_read::filter::term;
 use metlog_reports::number::{grouped, short};
 use std::collections::BTreeMap;
@@ -38,16 +39,10 @@ pub(super) fn tables(page: &mut Page, request: &RequestContext) {
 /// Counts of one column's values, each with its trend.
 async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(SPARK_BUCKETS);
-    let start = request.calendar().bucket_sql(bucket, "timestamp");
-    let sql = format!(
-        "select {column} as what, {start} as at, count(*) as messages from messages where {} group by 1, 2",
-        request.range.condition("timestamp")
-    );
-    let rows = request.query(&sql).await?;
+    let rows = read::by_column(request, column, bucket).await?;
     let mut found: BTreeMap<String, (f64, BTreeMap<i64, f64>)> = BTreeMap::new();
-    for row in rows.rows() {
-        let (Some(at), Some(count)) = (row["at"].time(), row["messages"].number()) else { continue };
-        let (sum, course) = found.entry(row["what"].text()).or_default();
+    for read::Bucket { what, at, messages: count } in rows {
+        let (sum, course) = found.entry(what).or_default();
         *sum += count;
         course.insert(at, count);
     }
@@ -78,34 +73,18 @@ fn every_bucket(course: &BTreeMap<i64, f64>, request: &RequestContext, bucket_se
 }
 
 async fn by_table(request: &RequestContext) -> Result<Markup, ViewError> {
-    let counted = |table: &Table| {
-        let definition = table.definition();
-        format!(
-            "select '{name}' as what, count(*) as n, max({time}) as newest from {name} where {range}",
-            name = table.name(),
-            time = definition.time,
-            range = request.range.condition(definition.time)
-        )
-    };
-    let tables = Table::ALL.into_iter().filter(|table| request.rights.sees_table(*table));
-    let sql = tables.map(|table| counted(&table)).collect::<Vec<_>>().join(" union all ");
-    let rows = request.query(&format!("select * from ({sql}) order by n desc")).await?;
+    let rows = read::by_table(request).await?;
     let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     Ok(html! {
         div.scroll tabindex="0" role="region" aria-label="Rows by table" { table.bars {
             thead { tr { th scope="col" { "table" } th.n scope="col" { "rows" } th.n scope="col" { "avg/s" } th scope="col" { "newest" } } }
-            tbody { @for row in rows.rows() { tr {
-                @let name = row["what"].text();
-                th scope="row" { a href=(request.link("/explore", &[("sql", &format!("select * from {name} order by {} desc limit 100", time_of(&name)))])) { (name) } }
-                td.n { (grouped(row["n"].count())) }
-                td.n { (short(row["n"].count() as f64 / seconds)) }
+            tbody { @for row in &rows { tr {
+                th scope="row" { a href=(request.link("/explore", &[("sql", &row.newest_sql())])) { (row.what) } }
+                td.n { (grouped(row.n)) }
+                td.n { (short(row.n as f64 / seconds)) }
                 // Whole seconds suffice to show whether anything is arriving.
-                td.t { @match row["newest"].time() { Some(at) => { (time(at - at.rem_euclid(1_000_000))) } None => { span.null { "none" } } } }
+                td.t { @match row.newest { Some(at) => { (time(at - at.rem_euclid(1_000_000))) } None => { span.null { "none" } } } }
             } } }
         } }
     })
-}
-
-fn time_of(table: &str) -> &'static str {
-    Table::from_name(table).map_or("timestamp", |table| table.definition().time)
 }

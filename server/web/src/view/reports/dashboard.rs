@@ -84,7 +84,7 @@ impl Dashboard {
 
     /// # Errors
     /// Same as [`Dashboard::read`].
-    pub(in crate::view) fn of(item: &Item) -> Result<Dashboard, Vec<String>> {
+    pub(in crate::view) fn from_item(item: &Item) -> Result<Dashboard, Vec<String>> {
         Dashboard::read(item.text.as_ref().map_err(|damage| vec![damage.to_string()])?)
     }
 
@@ -137,7 +137,7 @@ pub(super) async fn showing(request: &RequestContext, library: &Library, report:
     let Ok(items) = library.list(Kind::Dashboard).await else {
         return html! { p.banner.warn { "The dashboards cannot be read, so some may still show this report." } };
     };
-    let mut all: Vec<_> = items.iter().filter_map(|item| Some((item, Dashboard::of(item).ok()?))).collect();
+    let mut all: Vec<_> = items.iter().filter_map(|item| Some((item, Dashboard::from_item(item).ok()?))).collect();
     all.retain(|(_, dashboard)| dashboard.panels.iter().any(|panel| panel.report == report));
     html! { @if !all.is_empty() { div.banner.warn.used {
         "These dashboards show this report, and would lose it:"
@@ -151,8 +151,9 @@ pub(super) async fn showing(request: &RequestContext, library: &Library, report:
 pub(super) async fn choice(request: &RequestContext, library: &Library, fields: &Fields) -> Markup {
     let items = library.list(Kind::Dashboard).await.unwrap_or_default();
     let own = items.iter().filter(|item| item.can_be_changed_by(&request.rights));
-    let own =
-        Vec::from_iter(own.filter_map(|item| Some((&item.name, visible_plain(&Dashboard::of(item).ok()?.title)))));
+    let own = Vec::from_iter(
+        own.filter_map(|item| Some((&item.name, visible_plain(&Dashboard::from_item(item).ok()?.title)))),
+    );
     let mut options = vec![("", "a new one, or choose later")];
     options.extend(own.iter().map(|(name, title)| (name.as_str(), title.as_str())));
     html! { @if !own.is_empty() { (fields.select("Dashboard", CHOSEN, &options)) } }
@@ -168,7 +169,7 @@ pub(super) async fn add_to_chosen(
     let Some(name) = fields.text(CHOSEN) else { return Redirect::to(&request.link("/dashboards", &[("add", report)])) };
     let page = path(Kind::Dashboard, &name);
     if let Ok(Some(item)) = library.get(Kind::Dashboard, &name).await
-        && let Ok(mut dashboard) = Dashboard::of(&item)
+        && let Ok(mut dashboard) = Dashboard::from_item(&item)
     {
         dashboard.panels.push(Panel { report: report.to_owned(), ..Panel::default() });
         if let Ok(text) = dashboard.text()

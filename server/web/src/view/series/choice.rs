@@ -37,7 +37,7 @@ pub(super) struct Choice {
 }
 
 impl Choice {
-    pub(super) fn of(request: &RequestContext) -> Choice {
+    pub(super) fn from_request(request: &RequestContext) -> Choice {
         let text = request.get("find").unwrap_or_default().to_owned();
         let (filter, error) = match Filter::parse(Table::Metrics, &text) {
             Ok(filter) => (filter, None),

@@ -26,7 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
 
 async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Metrics");
-    let choice = Choice::of(&request);
+    let choice = Choice::from_request(&request);
     page.now(html! {
         (choice.search(&request))
         p.files {

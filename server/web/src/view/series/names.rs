@@ -1,12 +1,13 @@
 //! Reads which metrics there are, whether sent or scraped, and which tags they have.
 use super::choice::Choice;
 use crate::part::window::overlapping;
-use crate::query::{ResultSet, ViewError};
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::scraped_names;
+use serde::Deserialize;
 use std::collections::BTreeSet;
 
 /// Maximum names read of each table.
@@ -17,16 +18,12 @@ const FIRST_NAMES: usize = 3;
 const TAGS_MAX: usize = 50;
 
 /// A metric.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub(super) struct Name {
     pub(super) name: String,
     pub(super) kind: String,
     /// True if it is in the table `samples`.
     pub(super) is_scraped: bool,
-}
-
-fn names_in(rows: &ResultSet, is_scraped: bool) -> Vec<Name> {
-    rows.rows().map(|row| Name { name: row["name"].text(), kind: row["kind"].text(), is_scraped }).collect()
 }
 
 fn is_among<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
@@ -36,11 +33,11 @@ fn is_among<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
 /// The most active first.
 async fn sent(request: &RequestContext, condition: &str, limit: usize) -> Result<Vec<Name>, ViewError> {
     let sql = format!(
-        "select name, kind from metrics where {} and ({condition}) \
+        "select name, kind, false as is_scraped from metrics where {} and ({condition}) \
          group by name, kind order by count(*) desc, name limit {limit}",
         overlapping(&request.range, request.now)
     );
-    Ok(names_in(&request.query(&sql).await?, false))
+    request.query(&sql).await?.parse()
 }
 
 /// None match a search that means nothing for them, such as one for a column of `metrics`.
@@ -49,8 +46,8 @@ async fn scraped(request: &RequestContext, filter: &Filter, condition: &str) -> 
     else {
         return Ok(Vec::new());
     };
-    let sql = format!("{all} and {condition} order by name limit {READ_MAX}");
-    Ok(names_in(&request.query_over(sql, &request.range).await?, true))
+    let sql = format!("select *, true as is_scraped from ({all} and {condition}) order by name limit {READ_MAX}");
+    request.query_over(sql, &request.range).await?.parse()
 }
 
 /// Those that match the search, by name.
@@ -89,7 +86,7 @@ pub(super) async fn tags(request: &RequestContext, names: &[Name]) -> Result<BTr
         if names.iter().any(|it| it.is_scraped == is_scraped) {
             let all = format!("select distinct unnest({keys}) as tag from {table} where {within} and {named}");
             let rows = request.query(&format!("{all} order by tag limit {TAGS_MAX}")).await?;
-            tags.extend(rows.rows().map(|row| row["tag"].text()));
+            tags.extend(rows.texts());
         }
     }
     Ok(tags)

@@ -1,7 +1,8 @@
 //! What each version of each service sent in the time range and the period before. It takes one pass over each table,
 //! which the lists of services, deploys and versions all share.
 use super::service::{ERRORS, filter};
-use crate::part::measure::{over, periods};
+use crate::part::measure::periods;
+use crate::query::periods::over;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use futures::future::{BoxFuture, FutureExt, Shared};
@@ -11,9 +12,24 @@ use metlog_read::filter::term;
 use metlog_read::service::OF_MESSAGE;
 use metlog_reports::range::Micros;
 use metlog_reports::version;
+use serde::Deserialize;
 
 /// Rows are also counted by this many buckets of a period, to tell steady senders from those that send in bursts.
 const BUCKETS: i64 = 60;
+
+/// What a version sent in a period.
+#[derive(Deserialize)]
+struct Sent {
+    period: usize,
+    owner: String,
+    environment: String,
+    version: String,
+    n: f64,
+    errors: f64,
+    buckets: i64,
+    earliest: Micros,
+    latest: Micros,
+}
 
 /// A query that runs once, when a card first needs it.
 #[derive(Clone)]
@@ -34,18 +50,10 @@ impl Senders {
         let rows = self.rows.clone().await?;
         // The query itself tells only the card that happened to run it.
         crate::partial::note(rows.partial.as_deref());
-        let senders = rows.rows().filter_map(|row| {
-            let buckets = row["buckets"].count() as i64;
-            let seen = Seen {
-                count: row["n"].number()?,
-                errors: row["errors"].number()?,
-                buckets,
-                busy: buckets * self.bucket,
-                first: row["earliest"].time()?,
-                last: row["latest"].time()?,
-            };
-            let [service, environment, version] = ["owner", "environment", "version"].map(|name| row[name].text());
-            Some(Sender { service, environment, version, period: row["period"].count() as usize, seen })
+        let senders = rows.parse::<Sent>()?.into_iter().map(|sent| {
+            let Sent { period, owner, environment, version, n, errors, buckets, earliest, latest } = sent;
+            let seen = Seen { count: n, errors, buckets, busy: buckets * self.bucket, first: earliest, last: latest };
+            Sender { service: owner, environment, version, period, seen }
         });
         Ok(senders.collect())
     }

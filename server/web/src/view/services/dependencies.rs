@@ -1,4 +1,6 @@
 //! The services, databases, queues and hosts that a service calls, and the services that call it.
+mod sql;
+
 use super::one::Data;
 use super::service::Service;
 use super::totals::Totals;
@@ -12,7 +14,6 @@ use futures::try_join;
 use maud::{Markup, html};
 use metlog_incidents::Peer;
 use metlog_incidents::figures::Figures;
-use metlog_model::sql::string;
 use std::collections::BTreeMap;
 
 const CALLS: &str = "calls";
@@ -42,11 +43,11 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     let outside = outside(service).await?;
     let rows = html! { @for ((direction, peer), totals) in &peers { tr {
         @let (caller, callee) = if *direction == CALLS { (&service.name, peer) } else { (peer, &service.name) };
-        @let links = |more: &str| service.links("/explore", &[("sql", &calls_sql(caller, callee, more))]);
+        @let links = |are_failed| service.links("/explore", &[("sql", &sql::calls(caller, callee, are_failed))]);
         td.t { (direction) }
         th scope="row" { (Service::new(request, peer).link()) }
-        (Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links: links("") }.cell())
-        (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links(" and callee.status = 'error'") }.cell())
+        (Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links: links(false) }.cell())
+        (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links(true) }.cell())
     } } (outside) };
     if rows.0.is_empty() {
         return Ok(rows);
@@ -70,32 +71,12 @@ async fn outside(service: &Service) -> Result<Markup, ViewError> {
     Ok(html! { @for peer in &now { @if let Some(own) = totals(peer) { tr {
         @let earlier = before.iter().find(|other| other.name == peer.name).and_then(totals);
         @let totals = [own, earlier.unwrap_or_default()];
-        @let of_service = format!("and service = {}", string(&service.name));
+        @let of_service = sql::from_service(&service.name, false);
         @let links = |more: &str| service.periods.each_ref().map(|range| peers::link(peer, request, range, more));
-        @let failed = links(&format!("{of_service} and status = 'error'"));
+        @let failed = links(&sql::from_service(&service.name, true));
         td.t { (CALLS) }
         th scope="row" { (visible(&peer.name)) " " span.note { (peer.kind) } }
         (Measure { unit: Unit::Count, values: totals.map(|of| Some(of.count)), links: links(&of_service) }.cell())
         (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: failed }.cell())
     } } } })
-}
-
-/// The spans that count as calls from one service to another, and meet the condition `more`.
-fn calls_sql(caller: &str, callee: &str, more: &str) -> String {
-    format!(
-        "with in_range as (select * from spans where timestamp >= :from and timestamp < :to),\n\
-         callee as (select * from in_range where service = {}),\n\
-         -- A client and its server may share a span ID.\n\
-         owners as (\n  \
-           select trace_id, span_id, min(service) filter (where kind = 'client') as client, min(service) filter (where kind != 'client') as other\n  \
-           from in_range where trace_id in (select trace_id from callee) group by 1, 2)\n\
-         select callee.timestamp, callee.trace_id, callee.name, callee.status, callee.duration_nanos / 1e6 as duration_ms\n\
-         from callee\n\
-         left join owners own on own.trace_id = callee.trace_id and own.span_id = callee.span_id\n\
-         left join owners parent on parent.trace_id = callee.trace_id and parent.span_id = callee.parent_span_id\n\
-         where coalesce(case when callee.kind = 'server' then own.client end, parent.other, parent.client) = {}{more}\n\
-         order by 1 desc",
-        string(callee),
-        string(caller)
-    )
 }

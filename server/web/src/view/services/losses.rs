@@ -1,11 +1,12 @@
 //! What a service's clients lost before the listener received it.
+mod read;
+
 use super::one::Data;
 use super::service::Service;
 use crate::part::measure::{Measure, Unit};
 use crate::query::ViewError;
 use futures::try_join;
 use maud::{Markup, html};
-use metlog_model::sql::string;
 use metlog_model::window::LOSS_COUNTERS;
 use metlog_reports::number::{grouped, rounded};
 
@@ -33,19 +34,10 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
 /// The share that was lost by the service's senders, if a running listener knows any.
 async fn known_senders(service: &Service) -> Result<Option<Markup>, ViewError> {
     let request = &service.request;
-    let sql = format!(
-        "select count(*) as senders, sum(datagrams) as received, sum(lost) as lost from senders where logger = {}",
-        string(&service.name)
-    );
-    let rows = match request.query(&sql).await {
-        Err(error) if request.site.live.is_none() && !error.is_temporary => return Ok(None),
-        rows => rows?,
-    };
-    let Some(row) = rows.rows().next() else { return Ok(None) };
-    let [senders, received, lost] = ["senders", "received", "lost"].map(|name| row[name].count() as f64);
+    let read::Datagrams { senders, received, lost } = read::datagrams(service).await?;
     let sent = received + lost;
     let report = request.link("/reports/loss-by-sender", &[("service", &service.name)]);
-    let share = format!("{} % of {}", rounded(100.0 * lost / sent.max(1.0)), grouped(sent as u64));
+    let share = format!("{} % of {}", rounded(100.0 * lost as f64 / sent.max(1) as f64), grouped(sent));
     let note = html! { p.note { "Datagrams lost since each sender started: " a href=(report) { (share) } "." } };
-    Ok((senders > 0.0).then_some(note))
+    Ok((senders > 0).then_some(note))
 }

@@ -31,5 +31,5 @@ pub(super) async fn request_time(service: &Service, source: &Source) -> Result<O
             format!("select sum(total * unit) / nullif(sum(samples), 0) as ms from ({parts}) where unit is not null")
         }
     };
-    Ok(service.request.query(&sql).await?.rows().next().and_then(|row| row["ms"].number()))
+    Ok(service.request.query(&sql).await?.number())
 }

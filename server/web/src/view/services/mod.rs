@@ -27,6 +27,7 @@ mod versions;
 pub(super) use health::Health;
 
 use crate::request::RequestContext;
+use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use maud::{Markup, html};
@@ -79,5 +80,15 @@ fn table(caption: &str, first: &[&str], numbers: &[&str], last: &[&str], rows: M
             } }
             tbody { (rows) }
         } }
+    }
+}
+
+impl Service {
+    /// Its name, as a link to its page.
+    fn link(&self) -> Markup {
+        match self.name.as_str() {
+            "" => html! { span.null { "(no name)" } },
+            name => html! { a href=(self.request.link(PATH, &[("service", name)])) { (visible(name)) } },
+        }
     }
 }

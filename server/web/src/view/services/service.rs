@@ -3,8 +3,6 @@ use crate::part::measure::{self, Periods};
 use crate::part::window;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::text::visible;
-use maud::{Markup, html};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, term};
@@ -34,14 +32,6 @@ pub(super) struct Service {
 impl Service {
     pub(super) fn new(request: &RequestContext, name: &str) -> Service {
         Service { request: request.clone(), name: name.to_owned(), periods: measure::periods(&request.range) }
-    }
-
-    /// Its name, as a link to its page.
-    pub(super) fn link(&self) -> Markup {
-        match self.name.as_str() {
-            "" => html! { span.null { "(no name)" } },
-            name => html! { a href=(self.request.link(super::PATH, &[("service", name)])) { (visible(name)) } },
-        }
     }
 
     /// The filter for its rows, of any table, that match `more`.

@@ -2,8 +2,9 @@
 use super::access_log;
 use super::service::{ERRORS, filter};
 use crate::part::durations::{self, PERCENTILES};
-use crate::part::measure::{Periods, over};
+use crate::part::measure::Periods;
 use crate::part::window;
+use crate::query::periods::over;
 use crate::query::{ResultSet, Row, ViewError};
 use crate::request::RequestContext;
 use metlog_incidents::figures::percent_of;

@@ -1,13 +1,13 @@
 //! A service's unique users on each of the reader's days, as the report of that name counts them.
-use super::service::{Service, filter};
+mod read;
+
+use super::service::Service;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
 use crate::part::measure::{Measure, Unit, link, pinned};
 use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_model::sql::string;
-use metlog_model::table::Table;
 use metlog_model::time::DAY;
 use metlog_read::filter::term;
 use metlog_reports::calendar::DAY_SECONDS;
@@ -17,10 +17,6 @@ use std::collections::BTreeMap;
 const DAYS_MIN: i64 = 7;
 /// Days shown, however long it is.
 const DAYS_MAX: i64 = 400;
-/// Fields that identify a user, the likeliest first.
-const FIELDS: [&str; 8] = ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
-/// How many of the newest messages are searched for one of them.
-const SAMPLE: usize = 1_000;
 /// If the days are likely to have more messages, users are counted only on request, so that the page stays quick.
 const UNASKED_MESSAGES_MAX: f64 = 1e6;
 
@@ -37,14 +33,11 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, View
     let end = request.range.end.min(request.now);
     let last_week = shifted(midnight(end - 1), 1 - DAYS_MIN);
     let days = pinned(midnight(request.range.start.max(end - DAYS_MAX * DAY)).min(last_week), end);
-    let own = filter(Table::Messages, &service.rows(""))?.to_sql();
-    let messages = format!("messages where {} and {own}", days.condition("timestamp"));
     let field = match request.get("user") {
         Some(field) => field,
-        None if is_asked_for => find_field(&service, &messages).await?.unwrap_or(FIELDS[0]),
+        None if is_asked_for => read::user_field(&service, &days).await?.unwrap_or(read::FIELDS[0]),
         None => {
-            let shown = format!("messages where {} and {own}", request.range.condition("timestamp"));
-            let Some(field) = find_field(&service, &shown).await? else { return Ok(html! {}) };
+            let Some(field) = read::user_field(&service, &request.range).await? else { return Ok(html! {}) };
             let expected = in_range * (end - days.start) as f64 / (end - request.range.start).max(1) as f64;
             if expected > UNASKED_MESSAGES_MAX {
                 return Ok(html! { p.note { "Counting reads at least a week of messages." } (form(&service, field)) });
@@ -52,17 +45,8 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, View
             field
         }
     };
-    let sql = format!(
-        "select day, count(id) as users, sum(n) as messages from (select {} as day, \
-           fields[{}] as id, count(*) as n from {messages} group by 1, 2) where id is not null group by 1",
-        calendar.bucket_sql(DAY_SECONDS, "timestamp"),
-        string(field)
-    );
-    let rows = request.query(&sql).await?;
-    let counts: BTreeMap<i64, [f64; 2]> = rows
-        .rows()
-        .filter_map(|row| Some((row["day"].time()?, ["users", "messages"].map(|name| row[name].count() as f64))))
-        .collect();
+    let found = read::by_day(&service, &days, field).await?;
+    let counts = BTreeMap::from_iter(found.into_iter().map(|it| (it.day, [it.users, it.messages])));
     let Some(first) = counts.keys().next().copied() else {
         let advice = "Users are counted by a field of the messages. Name yours below.";
         return Ok(html! { (block::empty("No messages with a user ID.", advice)) (form(&service, field)) });
@@ -97,15 +81,6 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, View
             }
         }
     })
-}
-
-/// The first of [`FIELDS`] in the newest messages. Looking up all of them in every message would take several times as long.
-async fn find_field(service: &Service, messages: &str) -> Result<Option<&'static str>, ViewError> {
-    let sql = format!(
-        "select distinct unnest(map_keys(fields)) as name from (select fields from {messages} order by timestamp desc limit {SAMPLE})"
-    );
-    let keys: Vec<String> = service.request.query(&sql).await?.rows().map(|row| row["name"].text()).collect();
-    Ok(FIELDS.into_iter().find(|field| keys.iter().any(|key| key == field)))
 }
 
 fn form(service: &Service, field: &str) -> Markup {

@@ -1,8 +1,10 @@
 //! Rate, errors and durations: one row per service, or per operation of a service, and their trends.
+mod read;
+
 use super::{colour, format, tabs};
+use crate::part::block;
 use crate::part::chart::Links;
 use crate::part::pivot::{Missing, Pivot};
-use crate::part::{block, durations};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -10,15 +12,10 @@ use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_read::filter::term;
 use metlog_reports::number::{grouped, short};
+use read::{Totals, is_scaled};
 
 /// Points per chart.
 const BUCKETS: i64 = 60;
-
-/// Maximum rows listed.
-const ROWS_MAX: usize = 300;
-
-/// The span kinds that count as served, unless the URL selects all.
-const SERVED: &str = "kind in ('server', 'consumer')";
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let service = request.get("service").map(str::to_owned);
@@ -28,11 +25,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     let asking = request.clone();
     page.later(if service.is_some() { "Operations" } else { "Services" }, async move { table(&asking).await });
     page.begin("grid three");
-    for (title, value, unit) in [
-        ("Rate", ":calls", "/s"),
-        ("Error rate", "100.0 * :errors / :calls", "%"),
-        ("95th percentile duration", "p95", "ms"),
-    ] {
+    for (title, value, unit) in read::TRENDS {
         let asking = request.clone();
         page.later(title, async move { course(&asking, title, value, unit).await });
     }
@@ -40,35 +33,10 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-fn is_scaled(request: &RequestContext) -> bool {
-    request.get("scaled") == Some("on")
-}
-
-/// The SQL for the calls and the errors in a row of [`durations::of_spans`].
-fn counts(request: &RequestContext) -> [&'static str; 2] {
-    if is_scaled(request) { ["n", "coalesce(errors, 0.0)"] } else { ["stored", "stored_errors"] }
-}
-
-fn condition(request: &RequestContext) -> String {
-    let mut conditions = vec![request.range.condition("timestamp")];
-    if request.get("kinds") != Some("all") {
-        conditions.push(SERVED.to_owned());
-    }
-    if let Some(service) = request.get("service") {
-        conditions.push(format!("service = {}", metlog_model::sql::string(service)));
-    }
-    conditions.join(" and ")
-}
-
 async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
     let column = if request.get("service").is_some() { "name" } else { "service" };
-    let [calls, errors] = counts(request);
-    let totals = durations::of_spans(&[(column, "what")], &condition(request));
-    let sql = format!(
-        "select what, round({calls}) as calls, round({errors}) as errors, p50, p95, p99, sampled, stored \
-         from ({totals}) order by calls desc limit {ROWS_MAX}"
-    );
-    let rows = request.query(&sql).await?;
+    let rows = read::totals(request, column).await?;
+    let totals: Vec<Totals> = rows.parse()?;
     let is_all = request.get("kinds") == Some("all");
     let switch = html! {
         p.note {
@@ -88,10 +56,7 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
         (switch)
         div.scroll tabindex="0" role="region" aria-label="Rate, errors, durations" { table.data {
             thead { tr { th scope="col" { (if column == "name" { "operation" } else { "service" }) } th.n scope="col" { "spans" } th.n scope="col" { "/s" } th.n scope="col" { "error rate" } th.n scope="col" { "p50" } th.n scope="col" { "p95" } th.n scope="col" { "p99" } th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" } th scope="col" {} } }
-            tbody { @for row in rows.rows() {
-                @let name = row["what"].text();
-                @let calls = row["calls"].count();
-                @let errors = row["errors"].count();
+            tbody { @for Totals { what: name, calls, errors, p50, p95, p99, sampled, stored } in totals {
                 tr {
                     th scope="row" {
                         @if column == "service" { a href=(request.link("/traces/services", &[("service", &name)])) { span class={ "service " (colour(&name)) } { (visible(&name)) } } }
@@ -100,11 +65,11 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
                     td.n { (grouped(calls)) }
                     td.n { (short(calls as f64 / seconds)) }
                     td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
-                    @for (percentile, _) in durations::PERCENTILES { td.n { @match row[percentile].number() {
+                    @for percentile in [p50, p95, p99] { td.n { @match percentile {
                         Some(ms) => { (format::nanos((ms * 1e6).round() as u64)) }
                         None => { span.null { "–" } }
                     } } }
-                    td.n { (format::percent(row["sampled"].count(), row["stored"].count())) }
+                    td.n { (format::percent(sampled, stored)) }
                     td { a href=(traces_of(request, column, &name)) { "traces" } }
                 }
             } }
@@ -123,15 +88,7 @@ fn traces_of(request: &RequestContext, column: &str, name: &str) -> String {
 async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
     let column = if request.get("service").is_some() { "name" } else { "service" };
-    let [calls, errors] = counts(request);
-    let value = value.replace(":calls", calls).replace(":errors", errors);
-    let condition = condition(request);
-    let busiest = format!("select {column} from spans where {condition} group by 1 order by count(*) desc limit 8");
-    let at = request.calendar().bucket_sql(bucket, "timestamp");
-    let totals =
-        durations::of_spans(&[(&at, "at"), (column, "what")], &format!("{condition} and {column} in ({busiest})"));
-    let sql = format!("select at, what, {value} as value from ({totals})");
-    let rows = request.query(&sql).await?;
+    let rows = read::trend(request, column, value, bucket).await?;
     let missing = if unit == "/s" { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing };
     let mut chart = pivot.chart_for(&rows, request)?;

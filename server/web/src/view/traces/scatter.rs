@@ -21,7 +21,7 @@ pub(super) struct Dot {
 }
 
 /// The plot; empty for fewer than two dots.
-pub(super) fn of(request: &RequestContext, dots: Vec<Dot>) -> Markup {
+pub(super) fn show(request: &RequestContext, dots: Vec<Dot>) -> Markup {
     if dots.len() < 2 {
         return html! {};
     }

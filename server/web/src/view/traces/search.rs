@@ -190,7 +190,7 @@ async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
     };
     Ok(html! {
         (block::partial(partial.as_deref()))
-        (scatter::of(request, found.iter().map(|trace| scatter::Dot {
+        (scatter::show(request, found.iter().map(|trace| scatter::Dot {
             at: trace.start,
             nanos: trace.duration(),
             is_error: trace.errors > 0,
@@ -268,7 +268,7 @@ async fn of_spans(request: &RequestContext) -> Result<Markup, ViewError> {
     };
     Ok(html! {
         (block::partial(found.partial.as_deref()))
-        (scatter::of(request, spans.iter().map(|span| scatter::Dot {
+        (scatter::show(request, spans.iter().map(|span| scatter::Dot {
             at: span.start,
             nanos: span.duration(),
             is_error: span.status == Status::Error,

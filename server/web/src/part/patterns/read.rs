@@ -1,0 +1,73 @@
+//! Counts the patterns of some messages.
+use crate::part::measure::periods;
+use crate::query::ViewError;
+use crate::query::periods::over;
+use crate::request::RequestContext;
+use metlog_read::filter::Filter;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+#[derive(Default)]
+pub(super) struct Pattern {
+    /// Messages in the range, and in the period before.
+    pub(super) counts: [f64; 2],
+    pub(super) first: i64,
+    pub(super) last: i64,
+    /// Messages by the start of their bucket.
+    pub(super) trend: BTreeMap<i64, f64>,
+}
+
+/// A bucket of one pattern, with the pattern's totals and the number of all patterns.
+#[derive(Deserialize)]
+struct Bucket {
+    pattern: String,
+    n: u64,
+    before: u64,
+    earliest: i64,
+    latest: i64,
+    patterns: u64,
+    at: i64,
+    in_bucket: f64,
+}
+
+/// Up to `limit` patterns with their texts, and the number of all. `bucket` is the seconds of a trend's.
+pub(super) async fn most_frequent(
+    request: &RequestContext,
+    filter: &Filter,
+    bucket: i64,
+    limit: usize,
+) -> Result<(Vec<(String, Pattern)>, u64), ViewError> {
+    let start = request.calendar().bucket_sql(bucket, "timestamp");
+    // Only as a column of a subquery is the pattern taken from the search index.
+    let buckets = over(&periods(&request.range), |time| {
+        format!(
+            "select pattern, {start} as at, count(*) as n, \
+               min(timestamp) as earliest, max(timestamp) as latest \
+             from (select log_pattern(payload) as pattern, timestamp from messages \
+               where {time} and ({})) group by 1, 2",
+            filter.to_sql()
+        )
+    });
+    let sql = format!(
+        "select pattern, n, before, earliest, latest, patterns, unnest(ats) as at, unnest(ns) as in_bucket from ( \
+           select *, count(*) over () as patterns from ( \
+             select pattern, sum(n) filter (where period = 0) as n, sum(n) filter (where period = 1) as before, \
+               min(earliest) filter (where period = 0) as earliest, max(latest) as latest, \
+               array_agg(at) filter (where period = 0) as ats, array_agg(n) filter (where period = 0) as ns \
+             from ({buckets}) group by pattern) \
+           where n > 0 order by n desc, pattern limit {limit})"
+    );
+    let mut patterns = BTreeMap::<String, Pattern>::new();
+    let mut total = 0;
+    for row in request.query(&sql).await?.parse::<Bucket>()? {
+        let pattern = patterns.entry(row.pattern).or_default();
+        pattern.counts = [row.n as f64, row.before as f64];
+        pattern.first = row.earliest;
+        pattern.last = row.latest;
+        pattern.trend.insert(row.at, row.in_bucket);
+        total = row.patterns;
+    }
+    let mut patterns = Vec::from_iter(patterns);
+    patterns.sort_by(|(_, one), (_, two)| two.counts[0].total_cmp(&one.counts[0]));
+    Ok((patterns, total))
+}

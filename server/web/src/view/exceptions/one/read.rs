@@ -1,0 +1,70 @@
+//! Reads the occurrences of one exception.
+use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
+use metlog_engine::trace::TraceId;
+use metlog_model::sql::string;
+use metlog_read::service::OF_MESSAGE;
+use metlog_reports::exceptions::{self, Exception, Source};
+use serde::Deserialize;
+
+/// A version or a host, and its occurrences.
+#[derive(Deserialize)]
+pub(super) struct Share {
+    pub(super) name: String,
+    pub(super) n: u64,
+}
+
+#[derive(Deserialize)]
+struct Traced {
+    timestamp: i64,
+    trace: String,
+}
+
+fn occurrences(request: &RequestContext, exception: &Exception, source: Source) -> String {
+    exceptions::occurrences(source, &exception.service, &exception.id, &(request.range.start..request.range.end))
+}
+
+/// The condition for its messages.
+pub(super) fn logs_condition(exception: &Exception) -> String {
+    let service = string(&exception.service);
+    format!("{OF_MESSAGE} = {service} and severity <= 4 and {}", exceptions::has_id(&exception.id))
+}
+
+/// The payload and the fields of its last occurrence.
+pub(super) async fn last(request: &RequestContext, exception: &Exception) -> Result<ResultSet, ViewError> {
+    let last = exception.last..exception.last + 1;
+    let rows = exceptions::occurrences(exception.source(), &exception.service, &exception.id, &last);
+    request.query(&format!("select payload, fields from ({rows}) limit 1")).await
+}
+
+/// The most frequent values of `version` or `host`.
+pub(super) async fn shares(
+    request: &RequestContext,
+    exception: &Exception,
+    column: &str,
+    limit: usize,
+) -> Result<Vec<Share>, ViewError> {
+    let rows = occurrences(request, exception, exception.source());
+    let sql = format!("select {column} as name, count(*) as n from ({rows}) group by 1 order by 2 desc, 1");
+    request.query(&format!("{sql} limit {limit}")).await?.parse()
+}
+
+/// The latest traces that have it, and when.
+pub(super) async fn traces(
+    request: &RequestContext,
+    exception: &Exception,
+    limit: usize,
+) -> Result<Vec<(TraceId, i64)>, ViewError> {
+    let each = [Source::Messages, Source::Spans].map(|source| {
+        format!("select timestamp, trace from ({}) where trace != ''", occurrences(request, exception, source))
+    });
+    // A trace has it in a message and in several spans, but seldom in more than ten.
+    let sql = format!("select * from ({}) order by timestamp desc limit {}", each.join(" union all "), 10 * limit);
+    let mut listed: Vec<(TraceId, i64)> = Vec::new();
+    for row in request.query(&sql).await?.parse::<Traced>()? {
+        let id = TraceId::parse(&row.trace).filter(|id| listed.iter().all(|(other, _)| other != id));
+        listed.extend(id.map(|id| (id, row.timestamp)));
+    }
+    listed.truncate(limit);
+    Ok(listed)
+}

@@ -1,0 +1,54 @@
+//! Counts the rows of the time range.
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use metlog_model::table::Table;
+use serde::Deserialize;
+
+/// The messages of a bucket that have one value.
+#[derive(Deserialize)]
+pub(super) struct Bucket {
+    pub(super) what: String,
+    pub(super) at: i64,
+    pub(super) messages: f64,
+}
+
+/// The rows of a table.
+#[derive(Deserialize)]
+pub(super) struct Total {
+    pub(super) what: String,
+    pub(super) n: u64,
+    pub(super) newest: Option<i64>,
+}
+
+impl Total {
+    /// The query for the table's newest rows.
+    pub(super) fn newest_sql(&self) -> String {
+        let time = Table::from_name(&self.what).map_or("timestamp", |table| table.definition().time);
+        format!("select * from {} order by {time} desc limit 100", self.what)
+    }
+}
+
+pub(super) async fn by_column(request: &RequestContext, column: &str, bucket: i64) -> Result<Vec<Bucket>, ViewError> {
+    let start = request.calendar().bucket_sql(bucket, "timestamp");
+    let sql = format!(
+        "select {column} as what, {start} as at, count(*) as messages from messages where {} group by 1, 2",
+        request.range.condition("timestamp")
+    );
+    request.query(&sql).await?.parse()
+}
+
+/// The largest first.
+pub(super) async fn by_table(request: &RequestContext) -> Result<Vec<Total>, ViewError> {
+    let counted = |table: &Table| {
+        let definition = table.definition();
+        format!(
+            "select '{name}' as what, count(*) as n, max({time}) as newest from {name} where {range}",
+            name = table.name(),
+            time = definition.time,
+            range = request.range.condition(definition.time)
+        )
+    };
+    let tables = Table::ALL.into_iter().filter(|table| request.rights.sees_table(*table));
+    let sql = tables.map(|table| counted(&table)).collect::<Vec<_>>().join(" union all ");
+    request.query(&format!("select * from ({sql}) order by n desc")).await?.parse()
+}

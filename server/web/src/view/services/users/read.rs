@@ -1,0 +1,48 @@
+//! Counts a service's users, and finds the field that names them.
+use crate::query::ViewError;
+use crate::view::services::service::{Service, filter};
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_reports::calendar::DAY_SECONDS;
+use metlog_reports::range::{Micros, Range};
+use serde::Deserialize;
+
+/// Fields that identify a user, the likeliest first.
+pub(super) const FIELDS: [&str; 8] =
+    ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
+/// How many of the newest messages are searched for one of them.
+const SAMPLE: usize = 1_000;
+
+/// The users of a day, and their messages.
+#[derive(Deserialize)]
+pub(super) struct Day {
+    pub(super) day: Micros,
+    pub(super) users: f64,
+    pub(super) messages: f64,
+}
+
+/// The table and its `where`.
+fn messages(service: &Service, range: &Range) -> Result<String, ViewError> {
+    let own = filter(Table::Messages, &service.rows(""))?.to_sql();
+    Ok(format!("messages where {} and {own}", range.condition("timestamp")))
+}
+
+pub(super) async fn by_day(service: &Service, range: &Range, field: &str) -> Result<Vec<Day>, ViewError> {
+    let messages = messages(service, range)?;
+    let sql = format!(
+        "select day, count(id) as users, sum(n) as messages from (select {} as day, \
+           fields[{}] as id, count(*) as n from {messages} group by 1, 2) where id is not null group by 1",
+        service.request.calendar().bucket_sql(DAY_SECONDS, "timestamp"),
+        string(field)
+    );
+    service.request.query(&sql).await?.parse()
+}
+
+/// The first of [`FIELDS`] in the newest messages. Looking up all of them in every message would take several times as
+/// long.
+pub(super) async fn user_field(service: &Service, range: &Range) -> Result<Option<&'static str>, ViewError> {
+    let newest = format!("select fields from {} order by timestamp desc limit {SAMPLE}", messages(service, range)?);
+    let sql = format!("select distinct unnest(map_keys(fields)) as name from ({newest})");
+    let keys = service.request.query(&sql).await?.texts();
+    Ok(FIELDS.into_iter().find(|field| keys.iter().any(|key| key == field)))
+}

@@ -1,0 +1,81 @@
+//! Reads the rate, errors and durations of the spans that the URL selects.
+use crate::part::durations;
+use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
+use serde::Deserialize;
+
+/// Maximum rows listed.
+const ROWS_MAX: usize = 300;
+
+/// The span kinds that count as served, unless the URL selects all.
+const SERVED: &str = "kind in ('server', 'consumer')";
+
+/// The title, value and unit of each [`trend`].
+pub(super) const TRENDS: [(&str, &str, &str); 3] = [
+    ("Rate", ":calls", "/s"),
+    ("Error rate", "100.0 * :errors / :calls", "%"),
+    ("95th percentile duration", "p95", "ms"),
+];
+
+/// A row of [`totals`]. Durations are in ms.
+#[derive(Deserialize)]
+pub(super) struct Totals {
+    pub(super) what: String,
+    pub(super) calls: u64,
+    pub(super) errors: u64,
+    pub(super) p50: Option<f64>,
+    pub(super) p95: Option<f64>,
+    pub(super) p99: Option<f64>,
+    /// The stored spans that report their sampling probability.
+    pub(super) sampled: u64,
+    pub(super) stored: u64,
+}
+
+pub(super) fn is_scaled(request: &RequestContext) -> bool {
+    request.get("scaled") == Some("on")
+}
+
+/// The SQL for the calls and the errors in a row of [`durations::of_spans`].
+fn counts(request: &RequestContext) -> [&'static str; 2] {
+    if is_scaled(request) { ["n", "coalesce(errors, 0.0)"] } else { ["stored", "stored_errors"] }
+}
+
+fn condition(request: &RequestContext) -> String {
+    let mut conditions = vec![request.range.condition("timestamp")];
+    if request.get("kinds") != Some("all") {
+        conditions.push(SERVED.to_owned());
+    }
+    if let Some(service) = request.get("service") {
+        conditions.push(format!("service = {}", metlog_model::sql::string(service)));
+    }
+    conditions.join(" and ")
+}
+
+/// By the values of a column, the busiest first.
+pub(super) async fn totals(request: &RequestContext, column: &str) -> Result<ResultSet, ViewError> {
+    let [calls, errors] = counts(request);
+    let totals = durations::of_spans(&[(column, "what")], &condition(request));
+    let sql = format!(
+        "select what, round({calls}) as calls, round({errors}) as errors, p50, p95, p99, sampled, stored \
+         from ({totals}) order by calls desc limit {ROWS_MAX}"
+    );
+    request.query(&sql).await
+}
+
+/// A `value` for each bucket, `at`, and each of a column's busiest values, `what`.
+pub(super) async fn trend(
+    request: &RequestContext,
+    column: &str,
+    value: &str,
+    bucket: i64,
+) -> Result<ResultSet, ViewError> {
+    let [calls, errors] = counts(request);
+    let value = value.replace(":calls", calls).replace(":errors", errors);
+    let condition = condition(request);
+    let busiest = format!("select {column} from spans where {condition} group by 1 order by count(*) desc limit 8");
+    let at = request.calendar().bucket_sql(bucket, "timestamp");
+    let totals =
+        durations::of_spans(&[(&at, "at"), (column, "what")], &format!("{condition} and {column} in ({busiest})"));
+    let sql = format!("select at, what, {value} as value from ({totals})");
+    request.query(&sql).await
+}
