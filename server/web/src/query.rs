@@ -1,4 +1,5 @@
 //! The web UI's own queries: SQL in, columns out, or an error that is shown in place of the rows.
+pub(crate) mod examples;
 pub(crate) mod periods;
 mod typed;
 
@@ -95,7 +96,7 @@ impl ResultSet {
     }
 }
 
-/// A row of a result: `row["logger"].text()`.
+/// A row of a result whose columns vary. [`ResultSet::parse`] reads those that are known.
 #[derive(Debug, Clone)]
 pub(crate) struct Row<'r> {
     result: &'r ResultSet,

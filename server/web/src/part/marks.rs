@@ -42,7 +42,7 @@ impl Marks {
     }
 
     /// The marks for a chart of these columns, whose points are `bucket` apart; `None` if the rule compares others.
-    pub(crate) fn of_rows(
+    pub(crate) fn from_rows(
         rule: &Rule,
         rows: &ResultSet,
         (time, values): (&str, &[&str]),
@@ -135,7 +135,8 @@ mod tests {
         let values: ArrayRef = Arc::new(Float64Array::from(vec![1.0; 3]));
         let batch = RecordBatch::try_from_iter([("time", times), ("value", values)]).unwrap();
         let rows = ResultSet { schema: batch.schema(), batches: vec![batch], partial: None };
-        let marks = Marks::of_rows(&rule, &rows, ("time", &["value"]), 60 * MINUTE, &pinned(0, 600 * MINUTE)).unwrap();
+        let marks =
+            Marks::from_rows(&rule, &rows, ("time", &["value"]), 60 * MINUTE, &pinned(0, 600 * MINUTE)).unwrap();
         assert_eq!(marks.firing, [[130 * MINUTE, 181 * MINUTE]]);
         let note = marks.note().into_string();
         assert!(note.contains("between the points") && note.contains("missing rows never fire"), "{note}");

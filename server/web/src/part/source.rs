@@ -1,4 +1,8 @@
 //! The rows behind the result of a query that a user wrote: the table that it reads, under its condition.
+mod sql;
+
+pub(crate) use sql::in_explore;
+
 use super::block;
 use super::chart::{Chart, Links, SERIES_MAX, Shape};
 use super::colour::severity_label;
@@ -10,33 +14,13 @@ use crate::query::ResultSet;
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_engine::Measure;
-use metlog_model::sql::string;
-use metlog_model::table::Table;
 use metlog_reports::alert::Rule;
 use metlog_reports::bucket;
 use metlog_reports::parameter::{bucket_seconds, fill, names, of_range};
 use metlog_reports::statement::{Language, Statement};
 use regex::Regex;
-use sqlparser::dialect::GenericDialect;
-use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::{Token, Tokenizer};
+use sql::Source;
 use std::sync::LazyLock;
-
-/// Rows that a link to Explore lists.
-const ROWS_MAX: usize = 1_000;
-
-/// The keywords that can follow a condition.
-const ENDS: [Keyword; 9] = [
-    Keyword::GROUP,
-    Keyword::HAVING,
-    Keyword::WINDOW,
-    Keyword::QUALIFY,
-    Keyword::ORDER,
-    Keyword::LIMIT,
-    Keyword::UNION,
-    Keyword::EXCEPT,
-    Keyword::INTERSECT,
-];
 
 /// SQL that reads from the start of the bucket in which the range begins.
 static FROM_WHOLE_BUCKET: LazyLock<Regex> = LazyLock::new(|| {
@@ -103,7 +87,7 @@ impl<'o> Origin<'o> {
         let range = &self.request.range;
         let declared = self.declared(&chart.times);
         let bucket = declared.unwrap_or_else(|| bucket::length("", &chart.times));
-        let marks = self.rule.and_then(|rule| Marks::of_rows(rule, rows, (pivot.time, &pivot.values), bucket, range));
+        let marks = self.rule.and_then(|rule| Marks::from_rows(rule, rows, (pivot.time, &pivot.values), bucket, range));
         // A threshold is for each series, not for their sum.
         if marks.is_some() && chart.series.len() > 1 {
             chart.shape = Shape::Line;
@@ -134,178 +118,4 @@ impl<'o> Origin<'o> {
 /// True if a column is known to be a count or a sum, so that its series add up and no row means 0.
 pub(crate) fn adds_up(rows: &ResultSet, column: &str) -> bool {
     rows.schema.field_with_name(column).is_ok_and(|column| Measure::of(column).adds_up)
-}
-
-/// The one place where a query reads a table.
-#[derive(Debug)]
-struct Source {
-    table: Table,
-    /// What follows `where`; `:from` and `:to` are still parameters.
-    condition: String,
-    /// The items of the select list.
-    selected: Vec<Vec<Token>>,
-}
-
-impl Source {
-    /// `None` for a query that reads several tables or none, or gives its table another name.
-    fn from_sql(sql: &str) -> Option<Source> {
-        // Strings keep their escapes, so that tokens are written as they were read.
-        let tokens = Tokenizer::new(&GenericDialect {}, sql).with_unescape(false).tokenize().ok()?;
-        let words: Vec<usize> = (0..tokens.len()).filter(|at| !is_space(&tokens[*at])).collect();
-        let mut reads = words.windows(2).enumerate().filter_map(|(nth, pair)| match &tokens[pair[1]] {
-            Token::Word(name) if is_any(&tokens[pair[0]], &[Keyword::FROM, Keyword::JOIN]) => {
-                Some((nth, Table::from_name(&name.value.to_lowercase())?))
-            }
-            _ => None,
-        });
-        let ((from, table), None) = (reads.next()?, reads.next()) else { return None };
-        let after = &tokens[words.get(from + 2).copied().unwrap_or(tokens.len())..];
-        let is_end = |token: &Token| is_any(token, &ENDS) || matches!(token, Token::RParen | Token::SemiColon);
-        let condition = match after.split_first() {
-            Some((first, rest)) if is_any(first, &[Keyword::WHERE]) => written(&rest[..outermost(rest.iter(), is_end)]),
-            Some((first, _)) if !is_end(first) => return None,
-            _ => "true".to_owned(),
-        };
-        let before = &tokens[..words[from]];
-        let length = outermost(before.iter().rev(), |token| is_any(token, &[Keyword::SELECT, Keyword::DISTINCT]));
-        let mut list = &before[before.len() - length..];
-        let mut selected = Vec::new();
-        while !list.is_empty() {
-            let (item, rest) = list.split_at(outermost(list.iter(), |token| *token == Token::Comma));
-            selected.push(item.to_vec());
-            list = rest.get(1..).unwrap_or_default();
-        }
-        Some(Source { table, condition, selected })
-    }
-
-    /// The condition for its rows that have these values in columns of the result. A column that is computed later in
-    /// the query narrows nothing.
-    fn narrowed(&self, values: &[(&str, &str)]) -> String {
-        let equal = |(column, value): &(&str, &str)| {
-            let expression = self.expression(column)?;
-            let literal = string(value);
-            Some(match expression.get(..7).filter(|start| start.eq_ignore_ascii_case("unnest(")) {
-                Some(_) => format!("array_has({}, {literal})", &expression[6..]),
-                None if value.is_empty() => format!("coalesce(cast({expression} as varchar), '') = ''"),
-                None if expression.contains(' ') => format!("({expression}) = {literal}"),
-                None => format!("{expression} = {literal}"),
-            })
-        };
-        let all = std::iter::once(format!("({})", self.condition)).chain(values.iter().filter_map(equal));
-        all.collect::<Vec<_>>().join(" and ")
-    }
-
-    /// What the select list calls `column`.
-    fn expression(&self, column: &str) -> Option<String> {
-        self.selected.iter().find_map(|item| {
-            let mut words = (0..item.len()).rev().filter(|at| !is_space(&item[*at]));
-            let Token::Word(name) = &item[words.next()?] else { return None };
-            let end = match words.next() {
-                Some(at) => is_any(&item[at], &[Keyword::AS]).then_some(at)?,
-                None => item.len(),
-            };
-            name.value.eq_ignore_ascii_case(column).then(|| written(&item[..end]))
-        })
-    }
-
-    /// The URL of the rows that have these values.
-    fn link(&self, request: &RequestContext, values: &[(&str, &str)]) -> String {
-        let condition = self.narrowed(values);
-        if self.table == Table::Messages {
-            request.link_with_range("/messages", &[("where", &condition)])
-        } else {
-            in_explore(request, self.table, &condition)
-        }
-    }
-}
-
-/// The columns to show of tables that are too wide to read whole, and the time range where it is not the usual one.
-const LISTINGS: [(Table, &str, Option<&str>); 2] = [
-    (Table::Spans, "timestamp, service, name, status, duration_nanos / 1e6 as ms, trace_id", None),
-    (
-        Table::Metrics,
-        "timestamp, window_seconds, name, tags, hostname, count, sum, min, max, value",
-        Some("timestamp > :from and timestamp <= :to"),
-    ),
-];
-
-/// The URL of a table's rows in the time range that meet a condition.
-pub(crate) fn in_explore(request: &RequestContext, table: Table, condition: &str) -> String {
-    let time = table.definition().time;
-    let ordinary = format!("{time} >= :from and {time} < :to");
-    let listing = LISTINGS.iter().find(|(listed, ..)| *listed == table);
-    let (columns, range) = listing.map_or(("*", None), |(_, columns, range)| (*columns, *range));
-    let range = range.unwrap_or(&ordinary);
-    let range = if names(condition).contains(&"from") { String::new() } else { format!("{range} and ") };
-    let sql = format!(
-        "select {columns}\nfrom {}\nwhere {range}{condition}\norder by {time} desc\nlimit {ROWS_MAX}",
-        table.name()
-    );
-    request.link_with_range("/explore", &[("sql", &sql)])
-}
-
-fn is_space(token: &Token) -> bool {
-    matches!(token, Token::Whitespace(_))
-}
-
-fn is_any(token: &Token, keywords: &[Keyword]) -> bool {
-    matches!(token, Token::Word(word) if keywords.contains(&word.keyword))
-}
-
-/// The number of tokens before the first wanted one that is outside all brackets, in either direction.
-fn outermost<'t>(tokens: impl Iterator<Item = &'t Token>, is_wanted: impl Fn(&Token) -> bool) -> usize {
-    let mut depth = 0_i32;
-    let is_before = |token: &&Token| {
-        let is_found = depth == 0 && is_wanted(token);
-        depth += i32::from(matches!(token, Token::LParen | Token::LBracket));
-        depth -= i32::from(matches!(token, Token::RParen | Token::RBracket));
-        !is_found
-    };
-    tokens.take_while(is_before).count()
-}
-
-/// Tokens on one line, without comments.
-fn written(tokens: &[Token]) -> String {
-    let runs = tokens.split(is_space).filter(|run| !run.is_empty());
-    runs.map(|run| run.iter().map(ToString::to_string).collect::<String>()).collect::<Vec<_>>().join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn finds_the_condition_and_what_a_column_was_computed_from() {
-        for (sql, column, value, expected) in [
-            ("select type, count(*) from messages group by 1", "type", "it's", "(true) and type = 'it''s'"),
-            (
-                "select * from (select coalesce(fields['a'], ',') as \"k\", count(*) filter (where x) as n FROM Messages\n\
-                 where timestamp >= :from -- why\n and (payload = 'a''''b ) group  by \\' or pid in (1, 2))) order by 1",
-                "k",
-                "v",
-                "(timestamp >= :from and (payload = 'a''''b ) group  by \\' or pid in (1, 2))) \
-                 and (coalesce(fields['a'], ',')) = 'v'",
-            ),
-            ("select unnest(tokens) as t from messages where a;", "t", "v", "(a) and array_has((tokens), 'v')"),
-            ("select distinct pid from messages", "pid", "", "(true) and coalesce(cast(pid as varchar), '') = ''"),
-            ("select upper(a) as b from (select name as a from spans where c)", "b", "V", "(c)"),
-        ] {
-            assert_eq!(Source::from_sql(sql).unwrap().narrowed(&[(column, value)]), expected);
-        }
-    }
-
-    #[test]
-    fn a_query_without_one_plain_table_has_no_source() {
-        for sql in [
-            "select 1",
-            "select 'from messages'",
-            "select * from messages m where m.pid = 1",
-            "select * from messages, spans",
-            "select * from messages join spans on true",
-            "select * from messages where pid in (select 1 from spans)",
-            "select 'open",
-        ] {
-            assert!(Source::from_sql(sql).is_none(), "{sql}");
-        }
-    }
 }

@@ -5,6 +5,7 @@ pub(crate) mod typed;
 
 use crate::part::colour::severity_label;
 use crate::part::save::{self, described};
+use crate::query::examples;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_lines, visible_plain};
 use maud::{Markup, html};
@@ -142,8 +143,7 @@ impl Search {
             let others = parts.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, part)| part.clone());
             others.reduce(Filter::and).map(|filter| filter.to_string()).unwrap_or_default()
         };
-        let sql =
-            format!("select *\nfrom messages\nwhere {}\norder by timestamp desc\nlimit 100", self.condition(request));
+        let sql = examples::newest_messages(&self.condition(request));
         html! {
             @for (at, part) in parts.iter().enumerate() {
                 @let text = chip_text(part);

@@ -7,6 +7,7 @@ mod export;
 mod result;
 mod schema;
 
+use crate::query::examples;
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
@@ -14,12 +15,6 @@ use maud::{Markup, html};
 use metlog_reports::statement::{Language, Statement};
 
 /// The default query if the URL has none.
-const EXAMPLE: &str = "select calendar_bucket(:bucket, timestamp, :time_zone) as time, type, count(*) as messages
-from messages
-where timestamp >= :from and timestamp < :to
-group by 1, 2
-order by 1";
-
 const PROMQL_EXAMPLE: &str = "count by (job) (up)";
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -71,7 +66,7 @@ async fn show(request: RequestContext) -> Page {
 
 fn editor(request: &RequestContext, Statement { language, text }: &Statement) -> Markup {
     let (example, hint) = match language {
-        Language::Sql => (EXAMPLE, ":from, :to and :bucket are the time range above."),
+        Language::Sql => (examples::CHART, ":from, :to and :bucket are the time range above."),
         Language::Promql => {
             (PROMQL_EXAMPLE, "It is evaluated across the time range above. Ctrl+Space lists metrics and labels.")
         }

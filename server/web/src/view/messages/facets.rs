@@ -5,6 +5,7 @@ use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use futures::future::try_join_all;
 use metlog_read::service::OF_MESSAGE;
+use serde::Deserialize;
 use std::collections::HashMap;
 
 /// Maximum values listed per column.
@@ -29,19 +30,36 @@ pub(super) struct Facet {
     pub(super) is_cut: bool,
 }
 
+/// The messages that a row counts.
+#[derive(Deserialize)]
+struct Count {
+    n: u64,
+}
+
+/// A value `v` of the field `k` and its messages, with the totals of that field.
+#[derive(Deserialize)]
+struct FieldValue {
+    k: String,
+    v: String,
+    n: u64,
+    different: u64,
+    total: u64,
+    all_fields: u64,
+}
+
 impl Facet {
     /// Adds up the column `n` for each value of a column.
-    fn from_rows(rows: &ResultSet, column: &str) -> Facet {
+    fn from_rows(rows: &ResultSet, column: &str) -> Result<Facet, ViewError> {
         let mut sums: HashMap<String, u64> = HashMap::new();
-        for row in rows.rows() {
-            *sums.entry(row[column].text()).or_default() += row["n"].count();
+        for (row, Count { n }) in rows.rows().zip(rows.parse::<Count>()?) {
+            *sums.entry(row[column].text()).or_default() += n;
         }
         let distinct = sums.len() as u64;
         let total = sums.values().sum();
         let mut values: Vec<_> = sums.into_iter().collect();
         values.sort_by(|(one, n), (two, m)| m.cmp(n).then_with(|| one.cmp(two)));
         values.truncate(VALUES_MAX);
-        Facet { column: column.to_owned(), values, distinct, total, is_cut: rows.len() == GROUPS_MAX }
+        Ok(Facet { column: column.to_owned(), values, distinct, total, is_cut: rows.len() == GROUPS_MAX })
     }
 }
 
@@ -50,7 +68,7 @@ async fn count(request: &RequestContext, column: &str, value: &str, from: &str) 
     let sql = format!(
         "select {value} as {column}, count(*) as n from {from} group by 1 order by n desc, 1 limit {GROUPS_MAX}"
     );
-    Ok(Facet::from_rows(&request.query(&sql).await?, column))
+    Facet::from_rows(&request.query(&sql).await?, column)
 }
 
 /// Apart from the columns, which can be counted without reading any fields.
@@ -65,7 +83,7 @@ pub(super) async fn columns(request: &RequestContext, condition: &str) -> Result
     let rows =
         request.query(&format!("select {list}, count(*) as n from {from} group by {list} limit {GROUPS_MAX}")).await?;
     if rows.len() < GROUPS_MAX {
-        return Ok(COLUMNS.map(|column| Facet::from_rows(&rows, column)).into());
+        return COLUMNS.iter().map(|column| Facet::from_rows(&rows, column)).collect();
     }
     let each = COLUMNS.map(|column| count(request, column, column, &from));
     try_join_all(each).await
@@ -91,14 +109,27 @@ pub(super) async fn fields(
          where place <= {VALUES_MAX} order by total desc, k, place limit {}",
         limit * VALUES_MAX
     );
-    let result = request.query(&sql).await?;
-    let rows = Vec::from_iter(result.rows());
-    let facets = rows.chunk_by(|one, two| one["k"] == two["k"]).take(limit).map(|rows| Facet {
-        column: format!("fields.{}", rows[0]["k"].text()),
-        values: rows.iter().map(|row| (row["v"].text(), row["n"].count())).collect(),
-        distinct: rows[0]["different"].count(),
-        total: rows[0]["total"].count(),
+    let rows: Vec<FieldValue> = request.query(&sql).await?.parse()?;
+    let facets = rows.chunk_by(|one, two| one.k == two.k).take(limit).map(|rows| Facet {
+        column: format!("fields.{}", rows[0].k),
+        values: rows.iter().map(|row| (row.v.clone(), row.n)).collect(),
+        distinct: rows[0].different,
+        total: rows[0].total,
         is_cut: false,
     });
-    Ok((facets.collect(), rows.first().map_or(0, |row| row["all_fields"].count())))
+    Ok((facets.collect(), rows.first().map_or(0, |row| row.all_fields)))
+}
+
+/// The messages `n` for each bucket, `at`, and each value of a column; and the number of all.
+pub(super) async fn over_time(
+    request: &RequestContext,
+    condition: &str,
+    column: &str,
+    bucket_seconds: i64,
+) -> Result<(ResultSet, u64), ViewError> {
+    let at = request.calendar().bucket_sql(bucket_seconds, "timestamp");
+    let sql = format!("select {at} as at, {column}, count(*) as n from messages where {condition} group by 1, 2");
+    let rows = request.query(&sql).await?;
+    let total = rows.parse::<Count>()?.iter().map(|count| count.n).sum();
+    Ok((rows, total))
 }

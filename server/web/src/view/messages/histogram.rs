@@ -1,4 +1,5 @@
 //! Message counts over time, by type or severity. Dragging selects a range.
+use super::facets;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
 use crate::part::colour::severity_label;
@@ -33,19 +34,12 @@ pub(in crate::view) async fn by_severity(request: RequestContext) -> Result<Mark
 
 async fn over_time(request: &RequestContext, search: &Search, by: &'static str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
-    let condition = search.condition(request);
-    let at = request.calendar().bucket_sql(bucket, "timestamp");
-    let sql = format!(
-        "select {at} as at, {by}, count(*) as messages from messages \
-         where {condition} group by 1, 2"
-    );
-    let rows = request.query(&sql).await?;
-    let total: f64 = rows.rows().filter_map(|row| row["messages"].number()).sum();
+    let (rows, total) = facets::over_time(request, &search.condition(request), by, bucket).await?;
     let (chart, links) = chart(request, search, &rows, bucket, by)?;
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
-        @if total > 0.0 {
-            p.note { strong { (counted(total as u64, "message")) } ", in buckets of " (metlog_reports::number::span(bucket as f64)) ". Click a bar, or drag to zoom." }
+        @if total > 0 {
+            p.note { strong { (counted(total, "message")) } ", in buckets of " (metlog_reports::number::span(bucket as f64)) ". Click a bar, or drag to zoom." }
         }
         (chart.show_linked(&links))
         (block::incomplete(request, request.range.start, &chart.times, bucket))
@@ -59,8 +53,7 @@ fn chart(
     bucket: i64,
     by: &'static str,
 ) -> Result<(Chart, Links), ViewError> {
-    let pivot =
-        Pivot { time: "at", name: Some(by), values: vec!["messages"], bucket_seconds: bucket, missing: Missing::Zero };
+    let pivot = Pivot { time: "at", name: Some(by), values: vec!["n"], bucket_seconds: bucket, missing: Missing::Zero };
     let mut chart = pivot.chart_for(rows, request)?;
     if by == "severity" {
         // Most severe first.

@@ -7,7 +7,7 @@ use crate::part::block;
 use crate::part::save::FOR_DASHBOARD;
 pub(in crate::view) use crate::part::save::NEW_ALERT;
 use crate::part::save::described::PREFIX;
-use crate::query::ViewError;
+use crate::query::{ViewError, examples};
 use crate::request::RequestContext;
 use crate::text::visible;
 use axum::extract::Path;
@@ -27,16 +27,8 @@ pub(in crate::view) const WITHOUT_ALERT: &str = "without-alert";
 const EVALUATION_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// What a new alert starts from.
-const EXAMPLE: [(&str, &str); 4] = [
-    (
-        "sql",
-        "select service_of(logger, fields['service.name']) as service, count(*) as errors\nfrom messages\n\
-         where timestamp >= :from and timestamp < :to and severity <= 3\ngroup by 1",
-    ),
-    ("alert.comparison", ">"),
-    ("alert.threshold", "10"),
-    ("alert.window", form::WINDOW),
-];
+const EXAMPLE: [(&str, &str); 4] =
+    [("sql", examples::ALERT), ("alert.comparison", ">"), ("alert.threshold", "10"), ("alert.window", form::WINDOW)];
 
 /// The form for a new alert: an example, unless the URL has the fields.
 pub(in crate::view) async fn new_alert(library: Library, mut request: RequestContext) -> Response {

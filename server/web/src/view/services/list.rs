@@ -3,6 +3,7 @@ mod read;
 
 use super::service::Service;
 use super::summary::{Summary, TITLES};
+use super::totals::Totals;
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::view::page::Page;

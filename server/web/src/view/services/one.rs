@@ -31,7 +31,7 @@ impl SharedQuery {
     pub(super) async fn get(&self) -> Result<Groups, ViewError> {
         let groups = self.0.clone().await?;
         // The query itself tells only the card that happened to run it.
-        crate::partial::note(groups.0.partial.as_deref());
+        crate::partial::note(groups.partial.as_deref());
         Ok(groups)
     }
 }
@@ -60,12 +60,12 @@ impl Data {
         if self.has_spans().await?
             && let Some((_, totals)) = self.request_spans.get().await?.by_name().pop_first()
         {
-            return Ok(Some(Requests::of_spans(totals)));
+            return Ok(Some(Requests::from_spans(totals)));
         }
         if let Some((_, totals)) = self.access_log.get().await?.by_name().pop_first() {
             return Ok(Some(Requests { source: Source::AccessLog, totals }));
         }
-        Ok(Requests::of_timers(&self.metrics("timer").await?))
+        Ok(Requests::from_timers(&self.metrics("timer").await?))
     }
 
     pub(super) async fn metrics(&self, kind: &str) -> Result<ByName, ViewError> {

@@ -32,12 +32,12 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub(super) fn of_spans(totals: Periods<Totals>) -> Requests {
+    pub(super) fn from_spans(totals: Periods<Totals>) -> Requests {
         Requests { source: Source::Spans, totals }
     }
 
     /// The timer that most likely measures requests: the busiest of those named so, or else of all.
-    pub(super) fn of_timers(timers: &BTreeMap<String, Periods<Totals>>) -> Option<Requests> {
+    pub(super) fn from_timers(timers: &BTreeMap<String, Periods<Totals>>) -> Option<Requests> {
         let rank = |(name, totals): &(&String, &Periods<Totals>)| {
             let name = name.to_ascii_lowercase();
             let [is_of_calls, is_named_so] = TIMER_NAMES.each_ref().map(|names| names.is_match(&name));

@@ -25,7 +25,7 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
         return Ok(html! {});
     }
     let routes = Rows::Routes(service.rows(REQUESTS)).totals(&service.request, &service.periods, "name").await?;
-    let routes = routes.by(|row| Some((row["subject"].text(), row["route"].text())));
+    let routes = routes.by(|row| Some((row.name(), row.route.clone())));
     let has_routes = routes.keys().any(|(_, route)| !route.is_empty());
     let row = |(name, route): &(String, String), totals| {
         let (operator, value) = if route.is_empty() { ("!~", ".") } else { ("=", route.as_str()) };
@@ -36,7 +36,7 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
                 (visible(name)) @if !name.contains(route.as_str()) { " " (visible(route)) }
                 @if has_routes && route.is_empty() { span.note { " no route" } }
             }
-            @for measure in Requests::of_spans(totals).measures(service, &narrowed).iter().flatten() { (measure.cell()) }
+            @for measure in Requests::from_spans(totals).measures(service, &narrowed).iter().flatten() { (measure.cell()) }
         }
     };
     Ok(table(routes, "route", &REQUEST_TITLES, &[], |of| Some(of.count), NAMES_MAX, row).unwrap_or_default())

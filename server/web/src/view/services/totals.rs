@@ -4,13 +4,14 @@ use super::service::{ERRORS, filter};
 use crate::part::durations::{self, PERCENTILES};
 use crate::part::measure::Periods;
 use crate::part::window;
+use crate::query::ViewError;
 use crate::query::periods::over;
-use crate::query::{ResultSet, Row, ViewError};
 use crate::request::RequestContext;
 use metlog_incidents::figures::percent_of;
 use metlog_model::table::Table;
 use metlog_reports::calendar::Calendar;
 use metlog_reports::range::Range;
+use serde::Deserialize;
 use std::collections::BTreeMap;
 
 /// More buckets than a chart has.
@@ -43,13 +44,6 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    /// A row's period and totals.
-    pub(super) fn read(row: &Row<'_>) -> (usize, Totals) {
-        let [period, count, errors, stored] =
-            ["period", "n", "errors", "stored"].map(|name| row[name].number().unwrap_or_default());
-        (period as usize, Totals { count, errors, stored, durations: PERCENTILES.map(|(name, _)| row[name].number()) })
-    }
-
     pub(super) fn p95(self) -> Option<f64> {
         let [_, p95, _] = self.durations;
         p95
@@ -119,39 +113,84 @@ impl Rows {
                 )
             }
         };
-        request.query(&sql).await.map(Groups)
+        let result = request.query(&sql).await?;
+        Ok(Groups { rows: result.parse()?, partial: result.partial })
     }
 }
 
 pub(super) type ByName = BTreeMap<String, Periods<Totals>>;
 
+/// What rows are grouped by.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(untagged)]
+enum Subject {
+    Time(i64),
+    Name(String),
+}
+
+/// A row of a query for totals. [`Rows`] says which have a route, a kind and seconds.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Group {
+    pub(super) period: usize,
+    subject: Option<Subject>,
+    pub(super) route: String,
+    kind: String,
+    seconds: Option<f64>,
+    n: Option<f64>,
+    errors: Option<f64>,
+    stored: Option<f64>,
+    p50: Option<f64>,
+    p95: Option<f64>,
+    p99: Option<f64>,
+}
+
+impl Group {
+    pub(super) fn name(&self) -> String {
+        if let Some(Subject::Name(name)) = &self.subject { name.clone() } else { String::new() }
+    }
+
+    fn time(&self) -> Option<i64> {
+        if let Some(Subject::Time(at)) = self.subject { Some(at) } else { None }
+    }
+
+    pub(super) fn totals(&self) -> Totals {
+        let [count, errors, stored] = [self.n, self.errors, self.stored].map(Option::unwrap_or_default);
+        Totals { count, errors, stored, durations: [self.p50, self.p95, self.p99] }
+    }
+}
+
 /// The result of [`Rows::totals`].
 #[derive(Debug, Clone)]
-pub(super) struct Groups(pub(super) ResultSet);
+pub(super) struct Groups {
+    rows: Vec<Group>,
+    /// Why they are partial, if they are.
+    pub(super) partial: Option<String>,
+}
 
 impl Groups {
     pub(super) fn by_name(&self) -> ByName {
-        self.by(|row| Some(row["subject"].text()))
+        self.by(|row| Some(row.name()))
     }
 
     /// The metrics of one kind.
     pub(super) fn of_kind(&self, kind: &str) -> ByName {
-        self.by(|row| (row["kind"].text() == kind).then(|| row["subject"].text()))
+        self.by(|row| (row.kind == kind).then(|| row.name()))
     }
 
     pub(super) fn by_time(&self) -> BTreeMap<i64, Periods<Totals>> {
-        self.by(|row| row["subject"].time())
+        self.by(Group::time)
     }
 
     /// Metrics by buckets of this length. A longer window is spread over the buckets up to its end.
     pub(super) fn by_window(&self, calendar: Calendar, bucket_seconds: i64) -> BTreeMap<i64, Periods<Totals>> {
         let mut groups: BTreeMap<i64, Periods<Totals>> = BTreeMap::new();
-        for row in self.0.rows() {
-            let (period, totals) = Totals::read(&row);
-            let end = row["subject"].time().unwrap_or_default();
-            let buckets = (row["seconds"].number().unwrap_or_default() / bucket_seconds as f64).round().max(1.0);
+        for row in &self.rows {
+            let totals = row.totals();
+            let end = row.time().unwrap_or_default();
+            let buckets = (row.seconds.unwrap_or_default() / bucket_seconds as f64).round().max(1.0);
             for back in 0..(buckets as i64).min(SPREAD_MAX) {
-                let slot = &mut groups.entry(calendar.shifted(bucket_seconds, end, -back)).or_default()[period];
+                let slot = &mut groups.entry(calendar.shifted(bucket_seconds, end, -back)).or_default()[row.period];
                 let count = slot.count + totals.count / buckets;
                 // A bucket's own percentiles take precedence.
                 *slot = Totals { count, ..if back == 0 || slot.count == 0.0 { totals } else { *slot } };
@@ -161,12 +200,11 @@ impl Groups {
     }
 
     /// The rows that have a key.
-    pub(super) fn by<K: Ord>(&self, key: impl Fn(&Row<'_>) -> Option<K>) -> BTreeMap<K, Periods<Totals>> {
+    pub(super) fn by<K: Ord>(&self, key: impl Fn(&Group) -> Option<K>) -> BTreeMap<K, Periods<Totals>> {
         let mut groups: BTreeMap<K, Periods<Totals>> = BTreeMap::new();
-        for row in self.0.rows() {
-            if let Some(key) = key(&row) {
-                let (period, totals) = Totals::read(&row);
-                groups.entry(key).or_default()[period] = totals;
+        for row in &self.rows {
+            if let Some(key) = key(row) {
+                groups.entry(key).or_default()[row.period] = row.totals();
             }
         }
         groups

@@ -6,7 +6,7 @@ use crate::request::RequestContext;
 use crate::view::services::activity::Activity;
 use crate::view::services::service::{REQUESTS, Source};
 use crate::view::services::summary::{Requests, Summary};
-use crate::view::services::totals::{ByName, Rows, Totals, of_sketches};
+use crate::view::services::totals::{ByName, Group, Rows, of_sketches};
 use futures::try_join;
 use metlog_incidents::activity::Sender;
 use metlog_model::window::LOSS_COUNTERS;
@@ -53,7 +53,7 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<Strin
         totals.errors += seen.errors;
     }
     for (name, totals) in spans {
-        services.entry(name).or_default().requests = Some(Requests::of_spans(totals));
+        services.entry(name).or_default().requests = Some(Requests::from_spans(totals));
     }
     if services.values().any(|summary| summary.requests.is_none() && summary.messages.is_some()) {
         for (name, totals) in Rows::AccessLog(String::new()).totals(request, &periods, OF_MESSAGE).await?.by_name() {
@@ -86,8 +86,7 @@ fn series_sql(periods: &[Range]) -> String {
 
 /// Adds the services that only series name, and a timer to each service without request spans.
 fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> Result<(), ViewError> {
-    let totals = series.rows().map(|row| Totals::read(&row));
-    let mut rows = Vec::from_iter(series.parse::<Owned>()?.into_iter().zip(totals));
+    let mut rows = Vec::from_iter(series.parse::<Owned>()?.into_iter().zip(series.parse::<Group>()?));
     // The listener writes these, not a service.
     rows.retain(|(Owned { name, owner, .. }, _)| !LOSS_COUNTERS.contains(&name.as_str()) && !owner.is_empty());
     for (Owned { name, owner, is_tagged, .. }, _) in &rows {
@@ -108,11 +107,11 @@ fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> R
         .extend(firsts.into_iter().map(|first| (first.to_owned(), Summary { is_prefix: true, ..Summary::default() })));
 
     let mut timers: BTreeMap<&str, ByName> = BTreeMap::new();
-    for (Owned { name, owner, .. }, (period, totals)) in rows.iter().filter(|(owned, _)| owned.kind == "timer") {
-        timers.entry(owner).or_default().entry(name.clone()).or_default()[*period] = *totals;
+    for (Owned { name, owner, .. }, group) in rows.iter().filter(|(owned, _)| owned.kind == "timer") {
+        timers.entry(owner).or_default().entry(name.clone()).or_default()[group.period] = group.totals();
     }
     for (name, summary) in services.iter_mut().filter(|(_, summary)| summary.requests.is_none()) {
-        summary.requests = timers.get(name.as_str()).and_then(Requests::of_timers);
+        summary.requests = timers.get(name.as_str()).and_then(Requests::from_timers);
     }
     Ok(())
 }
