@@ -157,6 +157,10 @@ impl MergedId {
         MergedId(segment)
     }
 
+    pub(crate) fn segment(self) -> u64 {
+        self.0
+    }
+
     /// The only manifest version that may introduce it.
     pub fn version(self) -> u64 {
         self.0 >> 32
@@ -235,4 +239,33 @@ pub fn parse_manifest_name(name: &str) -> Option<(Day, u64)> {
     let (date, version) = name.strip_suffix(".json")?.split_once('.')?;
     let day = if date == UNPARTITIONED { Day::UNPARTITIONED } else { Day::parse(date)? };
     Some((day, version.parse::<u32>().ok()?.into()))
+}
+
+/// What the file name of a split says. It lies beside its manifest, so that one listing shows both. Another layout of
+/// the file needs another extension.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SplitName {
+    pub(crate) day: Day,
+    /// The version of its manifest.
+    pub version: u64,
+    /// The version of that manifest's file, which damage or a restore changes.
+    pub(crate) stored_as: u32,
+    pub(crate) root_bytes: u64,
+}
+
+impl SplitName {
+    pub(crate) fn key(self, table: Table) -> String {
+        let SplitName { day, version, stored_as, root_bytes } = self;
+        format!("{}/{}.{version:010}.{stored_as:08x}.{root_bytes}.split", manifest_directory(table), day.date())
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<SplitName> {
+        let mut fields = name.strip_suffix(".split")?.splitn(4, '.');
+        Some(SplitName {
+            day: Day::parse(fields.next()?)?,
+            version: fields.next()?.parse().ok()?,
+            stored_as: u32::from_str_radix(fields.next()?, 16).ok()?,
+            root_bytes: fields.next()?.parse().ok()?,
+        })
+    }
 }

@@ -23,14 +23,17 @@ pub mod catalog;
 pub mod error;
 pub mod layout;
 mod loss;
+mod lru;
 mod place;
 pub mod read;
 pub mod rollup;
 pub mod storage;
 
+pub use catalog::{Contents, HourTotals};
 pub use error::{Error, Result};
 pub use layout::{Day, Side};
 pub use loss::{Defect, Loss};
+pub use lru::Lru;
 pub use metlog_search as search;
 pub use place::Place;
 pub use read::{Catalog, DailyPart, FoundObjects, Hot, IndexDemands, Object, Substitute, TableView, substitute_daily};

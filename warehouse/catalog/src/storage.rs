@@ -146,6 +146,14 @@ impl Storage {
         Some(fs::metadata(self.directory.as_ref()?.join(key)).ok()?.len())
     }
 
+    /// The size of an hour's objects together, if the warehouse is a directory that has the hour.
+    pub(crate) fn directory_size(&self, table: Table, hour: Hour) -> Option<u64> {
+        let directory = layout::directory(table.name(), hour);
+        let files = fs::read_dir(self.directory.as_ref()?.join(&directory)).ok()?.flatten();
+        let keys = files.map(|file| format!("{directory}/{}", file.file_name().display()));
+        keys.filter(|key| ObjectPath::parse(key).is_some()).map(|key| self.file_size(&key)).sum()
+    }
+
     /// The space left for a local warehouse.
     pub fn free_bytes(&self) -> Option<u64> {
         let disk = nix::sys::statvfs::statvfs(self.directory.as_deref()?).ok()?;
@@ -174,7 +182,7 @@ impl Storage {
     }
 
     /// A range of an object. One that has gone or changed since it was listed is a conflict.
-    async fn range(&self, meta: &ObjectMeta, range: Range<u64>) -> Result<Bytes> {
+    pub async fn range(&self, meta: &ObjectMeta, range: Range<u64>) -> Result<Bytes> {
         if range.is_empty() {
             return Ok(Bytes::new());
         }

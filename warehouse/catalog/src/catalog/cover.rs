@@ -14,7 +14,10 @@ impl Cover {
     pub fn from_ranges<'l>(ranges: impl IntoIterator<Item = (&'l str, RangeInclusive<u64>)>) -> Cover {
         let mut unsorted = Cover::default();
         for (listener, range) in ranges {
-            unsorted.0.entry(listener.to_owned()).or_default().push(range.into_inner());
+            match unsorted.0.get_mut(listener) {
+                Some(known) => known.push(range.into_inner()),
+                None => drop(unsorted.0.insert(listener.to_owned(), vec![range.into_inner()])),
+            }
         }
         Cover::default().union(&unsorted)
     }

@@ -3,12 +3,17 @@
 //! **Invariant.** A daily object stays in the manifest only while each part has its *mark*. A mark is an empty side
 //! object, so whatever drops or outdates the side objects of a merged object, in any release, does the same to it. The one
 //! exception has the rows of a lost part: it stays, and no query reads it.
-use super::{Manifest, Merged, StoredSide};
+use super::{HourState, Manifest, Merged, State, StoredSide};
 use crate::layout::{Day, MergedId, Side};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
 use std::iter;
+
+/// Reading a larger object takes longer than opening it, so it is not stored twice.
+const PART_BYTES_MAX: u64 = 1 << 20;
+/// An hour with more merged objects is not quiet, and a day of such hours would not fit in memory.
+const HOUR_PARTS_MAX: usize = 64;
 
 /// What the parts of a daily object are: one kind of side object, or with `None` the merged objects themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +62,27 @@ impl StoredDaily {
     /// The mark of a merged object, if it is a part of this daily object, which has this name.
     pub fn mark<'m>(&self, name: &str, merged: &'m Merged) -> Option<&'m StoredSide> {
         merged.sides.get(name).filter(|mark| mark.id == self.id)
+    }
+}
+
+impl Merged {
+    pub(super) fn side_size(&self, side: Side) -> u64 {
+        self.sides.get(side.name()).map_or(0, |stored| stored.size)
+    }
+
+    /// The size of the file that a daily object of this kind would repeat.
+    pub(super) fn part_size(&self, kind: DailyKind) -> u64 {
+        kind.0.map_or(self.size, |side| self.side_size(side))
+    }
+}
+
+impl HourState {
+    /// The merged objects that belong in a daily object of this kind, once the hour needs no more work.
+    pub fn daily_candidates(&self, kind: DailyKind) -> impl Iterator<Item = &Merged> {
+        let is_quiet = self.merged.len() <= HOUR_PARTS_MAX;
+        self.merged.iter().filter(move |merged| {
+            is_quiet && merged.state != State::Replacing && (1..=PART_BYTES_MAX).contains(&merged.part_size(kind))
+        })
     }
 }
 

@@ -1,6 +1,5 @@
 //! What an hour should hold and does not. A manifest keeps this until the objects are back, or their owner gives them up.
 use super::{Cover, Manifest, Merged, StoredSide};
-use crate::layout::Day;
 use crate::loss::{Defect, Loss};
 use crate::storage::Listed;
 use metlog_model::object_path::{ObjectPath, Partition};
@@ -73,11 +72,5 @@ impl Manifest {
 
     pub(super) fn lost(&self) -> impl Iterator<Item = &Merged> {
         self.hours.iter().flat_map(|hour| &hour.losses.merged)
-    }
-
-    /// The keys of the copies that must stay, because they may have the rows of lost objects.
-    pub fn spare_copies(&self, table: Table, day: Day) -> impl Iterator<Item = String> {
-        let of_hour = move |hour| self.hour(hour).losses.merged.iter().map(move |it| it.id.copy_key(table, hour));
-        day.hours().flat_map(of_hour)
     }
 }

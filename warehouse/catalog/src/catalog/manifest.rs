@@ -4,15 +4,15 @@ use super::daily::StoredDaily;
 use super::indexed::IndexedSegments;
 use super::losses::Losses;
 use super::moves::Moves;
-use crate::layout::{self, Day, Kind, MergedId, Side};
-use crate::storage::{Listed, Storage, unquoted};
-use metlog_model::object_path::ObjectPath;
+use crate::layout::{self, Day, MergedId, Side};
+use crate::storage::{Listed, unquoted};
 use metlog_model::table::Table;
 use metlog_model::time::{HOUR, Hour, SECOND};
 use metlog_store::late::LATE_AFTER_MICROS;
 use object_store::ObjectMeta;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 /// The format that this release reads and writes.
 pub(crate) const FORMAT: u32 = 1;
@@ -23,8 +23,6 @@ pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
 pub const TRUST_MICROS: i64 = 24 * HOUR;
 /// A clock may be this many µs ahead of the store's, or of a reader's, before its seals are distrusted.
 pub const CLOCK_LEAD_MICROS: i64 = 2 * 60 * SECOND;
-/// The coarsest resolution of file times.
-const FILE_TIME_MICROS: i64 = 2 * SECOND;
 
 /// One version of the state of one day of a table.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -115,18 +113,9 @@ impl Manifest {
 
     /// Leaves out of `unmerged` what a cover says already.
     pub(super) fn shrink_unmerged(&mut self) {
-        for hour in self.hours.iter_mut() {
-            for merged in &hour.merged {
-                hour.unmerged = hour.unmerged.without(&merged.cover);
-            }
+        for hour in self.hours.iter_mut().filter(|hour| !hour.unmerged.is_empty()) {
+            hour.unmerged = hour.unmerged.without(&hour.covered());
         }
-    }
-
-    /// This manifest without its covers, which are nearly all of its size.
-    pub fn outline(&self) -> Manifest {
-        let mut outline = self.clone();
-        outline.hours.iter_mut().flat_map(|hour| &mut hour.merged).for_each(|merged| merged.cover = Cover::default());
-        outline
     }
 }
 
@@ -176,9 +165,13 @@ pub struct HourState {
     /// The originals that were listed, as far as no cover has them. Earlier releases drop this and the following fields.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unmerged: Cover,
-    /// By key, the listed objects whose footers have been read: replacements, and originals that may never be merged.
+    /// By key, the objects whose footers have been read: replacements, originals that may never be merged, and the
+    /// copies of a busy hour.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checked: BTreeMap<String, Checked>,
+    /// True for a busy hour if `checked` has all that the footers of its objects tell.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_described: bool,
     /// The objects that are missing, damaged or doubled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub losses: Losses,
@@ -206,6 +199,12 @@ pub struct Checked {
     /// True for an original that is searched as fast as a merged object.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_indexed: bool,
+    /// The first and the last time of its rows, in µs. Earlier releases drop this and the following field.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub times: Option<(i64, i64)>,
+    /// Identifies the version that was read.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tag: Option<u32>,
 }
 
 /// An object in the table as it was listed.
@@ -288,24 +287,18 @@ impl HourState {
         self.listed.objects > 0 || !self.losses.is_empty()
     }
 
-    /// True if the hour expects this original, so that its absence would be a loss.
-    pub fn knows(&self, path: &ObjectPath) -> bool {
-        self.unmerged.contains(path)
-            || self.merged.iter().chain(&self.losses.merged).any(|merged| merged.cover.contains(path))
-            || self.losses.missing.contains(path)
-            || self.losses.damaged.contains_key(&path.key())
+    /// The objects whose rows are in a merged object.
+    pub fn covered(&self) -> Cover {
+        Merged::joint_cover(&self.merged)
     }
 
-    /// True if the warehouse is a directory in which this hour may have changed since it was listed.
-    pub fn is_modified(&self, storage: &Storage, table: Table, hour: Hour) -> bool {
-        if storage.directory.is_none() {
-            return false;
-        }
-        let Some(modified_at) = storage.modified_at(table, hour) else { return self.listed.objects > 0 };
-        // A restore, or a clock that was set back, gives a changed directory an old time.
-        modified_at + FILE_TIME_MICROS >= self.listed_at
-            || self.modified_at.is_some_and(|listed| listed != modified_at)
-            || self.checked.iter().any(|(key, checked)| storage.file_size(key) != Some(checked.size))
+    /// The originals that the hour expects, so that their absence would be a loss.
+    pub fn known(&self) -> Cover {
+        let mut known = Merged::joint_cover(self.merged.iter().chain(&self.losses.merged));
+        known.insert_all(&self.unmerged);
+        known.insert_all(&self.losses.missing);
+        known.insert_all(&self.losses.damaged_paths().iter().collect());
+        known
     }
 }
 
@@ -373,6 +366,11 @@ impl StoredSide {
 }
 
 impl Merged {
+    /// The union of the covers of some merged objects.
+    pub fn joint_cover<'m>(all: impl IntoIterator<Item = &'m Merged>) -> Cover {
+        Cover::from_ranges(all.into_iter().flat_map(|merged| merged.cover.ranges()))
+    }
+
     /// The merged objects that it replaces, directly or not.
     pub fn joined(&self) -> impl Iterator<Item = MergedId> {
         self.cover.segments(layout::MERGED).map(MergedId::from_segment)
@@ -393,9 +391,9 @@ impl Merged {
         Side::of(table).filter_map(|side| Some((side, self.sides.get(side.name()).filter(|it| it.size > 0)?)))
     }
 
-    /// Those of its inputs that a listing has.
+    /// Those of its inputs that a listing has. Here and below, that must be of its hour alone, and sorted by path.
     pub fn inputs_in<'l>(&self, listing: &'l [Listed]) -> impl Iterator<Item = &'l Listed> {
-        listing.iter().filter(|object| self.cover.contains(&object.path))
+        self.cover.ranges().flat_map(move |(listener, segments)| segments_in(listing, listener, segments))
     }
 
     /// True if a listing of its hour has all its inputs, unchanged.
@@ -405,8 +403,18 @@ impl Merged {
 
     /// Its own object in the table, if a listing has that.
     pub fn replacement_in<'l>(&self, listing: &'l [Listed]) -> Option<&'l Listed> {
-        listing.iter().find(|object| Kind::from(&object.path) == Kind::Replacement(self.id))
+        segments_in(listing, layout::MERGED, self.id.segment()..=self.id.segment()).first()
     }
+}
+
+/// A listener's objects with these segments. A fleet's hour has thousands of merged objects and tens of thousands of
+/// originals, so its listing cannot be read whole for each.
+fn segments_in<'l>(listing: &'l [Listed], listener: &str, segments: RangeInclusive<u64>) -> &'l [Listed] {
+    debug_assert!(listing.iter().take(8).is_sorted_by_key(|it| (&it.path.listener, it.path.segment)));
+    let first = (listener, *segments.start());
+    let rest = &listing[listing.partition_point(|it| (it.path.listener.as_str(), it.path.segment) < first)..];
+    let found = rest.iter().take_while(|it| it.path.listener == listener && segments.contains(&it.path.segment));
+    &rest[..found.count()]
 }
 
 /// Identifies a set of objects by their paths and sizes.

@@ -1,33 +1,39 @@
 //! The catalog: numbered, immutable manifests for each table and day. The highest number counts.
 //!
 //! A commit creates the next version if it is absent, so of two processes that read the same version only one succeeds.
+mod cache;
+mod contents;
 mod cover;
 mod daily;
 mod indexed;
-mod lookup;
 mod losses;
 mod manifest;
 mod moves;
+mod outline;
 mod shard;
+mod split;
 mod survey;
 mod unpartitioned;
 
 pub use crate::loss::{Defect, Loss};
+pub use cache::{ManifestCache, OpenDay, SharedHour};
+pub use contents::{Contents, HourTotals, time_range};
 pub use cover::{Cover, Fingerprint};
 pub use daily::{DailyKind, StoredDaily};
 pub use indexed::{IndexedSegments, covered_segments};
-pub(crate) use lookup::Lookup;
 pub use losses::Losses;
 pub use manifest::{
     CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, Checked, Expired, HourState, Manifest, Merged, State, StoredSide,
     TRUST_MICROS, fingerprint,
 };
 pub use moves::{Move, Moves};
+pub use outline::{DailyShare, HourOutline, Outline, STAYING_BYTES_MIN};
 pub use shard::{IndexScope, Shard, needs_sharding};
+pub use split::{Detail, is_split_whole, write_split};
 pub use survey::REPLACES_KEY;
 
 use crate::error::{Error, Result};
-use crate::layout::{self, Day};
+use crate::layout::{self, Day, SplitName};
 use crate::storage::Storage;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -35,15 +41,14 @@ use metlog_store::checksum::{Integrity, add_to_json, check_json};
 use metlog_store::late;
 use object_store::ObjectMeta;
 use object_store::path::Path;
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeMap;
 
-/// The cache is emptied when its manifests have this many stored bytes.
-const CACHE_BYTES_MAX: u64 = 32 << 20;
-
-/// The manifests of a table, by day and version.
+/// The manifests of a table, by day and version, and their splits.
 #[derive(Debug, Default)]
-pub struct Versions(BTreeMap<Day, BTreeMap<u64, ObjectMeta>>);
+pub struct Versions {
+    manifests: BTreeMap<Day, BTreeMap<u64, ObjectMeta>>,
+    splits: BTreeMap<Day, Vec<(SplitName, ObjectMeta)>>,
+}
 
 impl Versions {
     /// Lists the manifests of a table.
@@ -51,7 +56,9 @@ impl Versions {
         let mut versions = Versions::default();
         for meta in storage.list(&layout::manifest_directory(table)).await? {
             if let Some((day, version)) = meta.location.filename().and_then(layout::parse_manifest_name) {
-                versions.0.entry(day).or_default().insert(version, meta);
+                versions.manifests.entry(day).or_default().insert(version, meta);
+            } else if let Some(name) = meta.location.filename().and_then(SplitName::parse) {
+                versions.splits.entry(name.day).or_default().push((name, meta));
             }
         }
         Ok(versions)
@@ -59,17 +66,28 @@ impl Versions {
 
     /// The days that have a manifest.
     pub fn days(&self) -> impl Iterator<Item = Day> {
-        self.0.keys().copied().filter(|day| *day != Day::UNPARTITIONED)
+        self.manifests.keys().copied().filter(|day| *day != Day::UNPARTITIONED)
     }
 
     /// A day's versions, oldest first.
     pub fn all(&self, day: Day) -> impl DoubleEndedIterator<Item = (u64, &ObjectMeta)> {
-        self.0.get(&day).into_iter().flatten().map(|(version, meta)| (*version, meta))
+        self.manifests.get(&day).into_iter().flatten().map(|(version, meta)| (*version, meta))
     }
 
     /// The number and the file of a day's highest version.
     pub fn newest(&self, day: Day) -> Option<(u64, &ObjectMeta)> {
         self.all(day).next_back()
+    }
+
+    /// All splits of a day, including those whose manifest is gone or has been overwritten.
+    pub fn splits(&self, day: Day) -> impl Iterator<Item = (SplitName, &ObjectMeta)> {
+        self.splits.get(&day).into_iter().flatten().map(|(name, meta)| (*name, meta))
+    }
+
+    /// The split of a version, as that is stored now.
+    pub fn split(&self, day: Day, version: u64) -> Option<(SplitName, &ObjectMeta)> {
+        let manifest = self.manifests.get(&day)?.get(&version)?;
+        self.splits(day).find(|(name, _)| name.version == version && name.stored_as == StoredSide::version_of(manifest))
     }
 }
 
@@ -99,6 +117,7 @@ pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Resu
     };
     let stored_as = Some(StoredSide::version_of(meta));
     let mut manifest = Manifest { version, stored_as, ..manifest.upgraded() };
+    manifest.hours.iter_mut().for_each(HourState::add_missing_tags);
     if integrity == Integrity::NoChecksum {
         manifest.note_unmarked_expiry();
     }
@@ -164,42 +183,4 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
     let (_, stored) = versions.newest(day).filter(|(newest, _)| *newest == manifest.version).ok_or(Error::Conflict)?;
     manifest.stored_as = Some(StoredSide::version_of(stored));
     Ok(versions)
-}
-
-/// Parsed manifests.
-#[derive(Debug, Default)]
-pub struct ManifestCache(Mutex<CachedManifests>);
-
-#[derive(Debug, Default)]
-struct CachedManifests {
-    by_path: HashMap<Path, CachedManifest>,
-    /// The stored size of all that was added since the cache was last emptied.
-    bytes: u64,
-}
-
-#[derive(Debug)]
-struct CachedManifest {
-    meta: ObjectMeta,
-    manifest: Arc<Manifest>,
-}
-
-impl ManifestCache {
-    /// The manifest that a listing names, which is read only if the cache lacks it.
-    pub async fn load(&self, storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Result<Arc<Manifest>> {
-        let Some((_, meta)) = listed else { return Ok(Arc::default()) };
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // A catalog that was deleted and rebuilt uses the same names again.
-        if let Some(cached) = lock().by_path.get(&meta.location).filter(|cached| cached.meta == *meta) {
-            return Ok(Arc::clone(&cached.manifest));
-        }
-        let manifest = Arc::new(load(storage, listed).await?);
-        let mut cache = lock();
-        if cache.bytes + meta.size > CACHE_BYTES_MAX {
-            *cache = CachedManifests::default();
-        }
-        cache.bytes += meta.size;
-        let cached = CachedManifest { meta: meta.clone(), manifest: Arc::clone(&manifest) };
-        cache.by_path.insert(meta.location.clone(), cached);
-        Ok(manifest)
-    }
 }

@@ -5,7 +5,7 @@
 //!
 //! **Invariant.** An object leaves the manifest only if another holds its rows, or its hour has expired. Any other that
 //! is not listed is a loss.
-use super::{Cover, HourState, Lookup, Losses, Merged, State};
+use super::{Cover, HourState, Losses, Merged, State};
 use crate::error::Result;
 use crate::layout::{Kind, MergedId};
 use crate::storage::{Listed, Storage};
@@ -13,6 +13,7 @@ use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectMeta;
 use parquet::file::metadata::ParquetMetaData;
+use std::collections::BTreeSet;
 use std::mem::take;
 
 /// The entry of a merged object's footer that has its [`Cover`], as JSON.
@@ -57,11 +58,7 @@ impl HourState {
     /// damaged.
     pub async fn find_unknown(&mut self, storage: &Storage, listing: &[Listed]) -> Result<Vec<Merged>> {
         let mut unknown = Vec::new();
-        for object in listing {
-            let Kind::Replacement(id) = Kind::from(&object.path) else { continue };
-            if self.accounts_for(id, object, listing) {
-                continue;
-            }
+        for (id, object) in self.unexplained(listing) {
             match storage.footer(&object.meta).await? {
                 Some(footer) => unknown.push(Merged::from_footer(id, State::Replaced, &object.meta, &footer)),
                 None => self.losses.note_damaged(object),
@@ -70,11 +67,19 @@ impl HourState {
         Ok(unknown)
     }
 
-    fn accounts_for(&self, id: MergedId, object: &Listed, listing: &[Listed]) -> bool {
+    /// The listed replacements that have no entry, and are neither replaced themselves nor known to be damaged.
+    fn unexplained<'l>(&self, listing: &'l [Listed]) -> Vec<(MergedId, &'l Listed)> {
+        let known: BTreeSet<MergedId> = self.merged.iter().chain(&self.losses.merged).map(|it| it.id).collect();
         let is_there = |merged: &&Merged| merged.state == State::Replacing || merged.replacement_in(listing).is_some();
-        self.merged.iter().chain(&self.losses.merged).any(|merged| merged.id == id)
-            || self.replacements().filter(is_there).any(|merged| merged.cover.contains(&object.path))
-            || self.losses.is_damaged(object)
+        let joined: BTreeSet<MergedId> = self.replacements().filter(is_there).flat_map(Merged::joined).collect();
+        let mut unexplained = Vec::new();
+        for object in listing {
+            let Kind::Replacement(id) = Kind::from(&object.path) else { continue };
+            if !known.contains(&id) && !joined.contains(&id) && !self.losses.is_damaged(object) {
+                unexplained.push((id, object));
+            }
+        }
+        unexplained
     }
 
     /// Brings the entries and losses up to date with a listing that includes empty objects, and takes the damaged
@@ -93,20 +98,19 @@ impl HourState {
         let mut damaged: Vec<Listed> =
             listing.extract_if(.., |object| object.meta.size == 0 || self.losses.is_damaged(object)).collect();
 
-        let lookup = Lookup::new(listing);
         let mut arrivals = unknown;
         let mut lost = Vec::new();
         let current = take(&mut self.merged).into_iter().map(|merged| (merged, false));
         for (mut merged, was_lost) in
             current.chain(take(&mut self.losses.merged).into_iter().map(|merged| (merged, true)))
         {
-            let size_in_table = lookup.replacement(&merged).map(|listed| listed.meta.size);
+            let size_in_table = merged.replacement_in(listing).map(|listed| listed.meta.size);
             let is_in_table = size_in_table.is_some();
             // A manifest from before an erasure names side objects that have the erased rows.
             if size_in_table.is_some_and(|size| size != merged.size) {
                 merged.sides.retain(|_, side| side.source.is_some());
             }
-            let has_inputs = || merged.inputs.objects > 0 && lookup.is_intact(&merged);
+            let has_inputs = || merged.inputs.objects > 0 && merged.is_intact(listing);
             if merged.state == State::Copy {
                 expected.insert_all(&merged.cover);
             }
@@ -126,15 +130,12 @@ impl HourState {
                 }
             }
         }
-        drop(lookup);
-        // The later of two comes first.
-        arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
-        for merged in arrivals {
-            self.admit(merged, name, &listed);
+        if !arrivals.is_empty() {
+            self.admit_all(arrivals, name, &listed);
         }
         lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
 
-        let replaced = Cover::from_ranges(self.replacements().flat_map(|merged| merged.cover.ranges()));
+        let replaced = Merged::joint_cover(self.replacements());
         // These objects hold no rows that anybody needs, so their damage is no loss. They are deleted like any others
         // of their kind.
         let is_void = |object: &mut Listed| {
@@ -157,11 +158,29 @@ impl HourState {
         }
     }
 
-    /// Enters a replacement that is in the table, so that the covers stay disjoint. `name` gives an entry's own path.
+    /// Enters replacements that are in the table, so that the covers stay disjoint. `name` gives an entry's own path.
+    fn admit_all(&mut self, mut arrivals: Vec<Merged>, name: impl Fn(&Merged) -> Cover, listed: &Cover) {
+        // After the loss of a catalog thousands arrive, and few of them need to be compared with each of the others.
+        let mut taken = self.covered();
+        self.merged.iter().for_each(|merged| taken.insert_all(&name(merged)));
+        // The later of two comes first.
+        arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
+        for new in arrivals {
+            // What it replaces is about to be deleted, which invalidates the listings in progress.
+            self.epoch += 1;
+            self.losses.doubled = self.losses.doubled.without(&name(&new));
+            let claimed = new.cover.union(&name(&new));
+            if claimed.overlaps(&taken) {
+                self.admit(new, &name, listed);
+            } else {
+                self.merged.push(new);
+            }
+            taken.insert_all(&claimed);
+        }
+    }
+
+    /// Enters a replacement that has objects in common with other entries.
     fn admit(&mut self, mut new: Merged, name: impl Fn(&Merged) -> Cover, listed: &Cover) {
-        // What it replaces is about to be deleted, which invalidates the listings in progress.
-        self.epoch += 1;
-        self.losses.doubled = self.losses.doubled.without(&name(&new));
         if self.hide(&new, &name(&new)) {
             return;
         }

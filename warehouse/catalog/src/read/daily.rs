@@ -3,7 +3,7 @@
 //! **Invariant.** It stands in only for consecutive parts that the query was about to read, in the versions that it was
 //! built from. The rows of its other parts are told apart by their hours.
 use super::{Object, TableView};
-use crate::catalog::{DailyKind, Manifest, StoredDaily};
+use crate::catalog::{DailyKind, Detail, Manifest, Outline, SharedHour, StoredDaily};
 use crate::layout::{Day, Side};
 use crate::storage::CONCURRENT_REQUESTS;
 use chrono::DateTime;
@@ -103,13 +103,19 @@ impl TableView {
 
     async fn parts_of_day(&self, day: Day, objects: &[Object]) -> Vec<DailyPart> {
         let mut parts = Vec::new();
-        let Ok(manifest) = self.manifests.load(&self.storage, self.versions.newest(day)).await else {
+        let Ok(open) = self.open(&self.versions, day).await else { return parts };
+        let outline = &open.outline;
+        let mut hours: Vec<Hour> = objects.iter().filter_map(|object| object.path.partition.hour()).collect();
+        hours.dedup();
+        hours.retain(|hour| DailyKind::of(self.table).any(|it| outline.hour(*hour).daily(self.table, it).marked > 0));
+        let Ok(states) = self.manifests.hours(&self.storage, &open, &hours, Detail::Objects).await else {
             return parts;
         };
+        let states: Vec<(Hour, SharedHour)> = hours.into_iter().zip(states).collect();
         for kind in DailyKind::of(self.table).collect::<Vec<_>>() {
-            let Some(stored) = manifest.daily.get(&kind.name()) else { continue };
+            let Some(stored) = outline.head.daily.get(&kind.name()) else { continue };
             if self.is_stored(&stored.id.daily_key(self.table, day, kind.0), stored.size).await {
-                parts.extend(self.parts_of(&manifest, day, kind, stored, objects).unwrap_or_default());
+                parts.extend(self.parts_of(outline, &states, day, kind, stored, objects).unwrap_or_default());
             }
         }
         parts
@@ -117,15 +123,16 @@ impl TableView {
 
     fn parts_of(
         &self,
-        manifest: &Manifest,
+        outline: &Outline,
+        states: &[(Hour, SharedHour)],
         day: Day,
         kind: DailyKind,
         stored: &StoredDaily,
         objects: &[Object],
     ) -> Option<Vec<DailyPart>> {
         let name = kind.name();
-        let marked = manifest.merged_by_hour(day).filter_map(|(hour, it)| Some((hour, it.id, stored.mark(&name, it)?)));
-        let marked: Vec<_> = marked.collect();
+        let of_hour = |hour: Hour| std::iter::repeat_n(hour, outline.hour(hour).daily(self.table, kind).marked);
+        let hours: Vec<Hour> = day.hours().flat_map(of_hour).collect();
         let last_modified = DateTime::from_timestamp_micros(stored.created_at)?;
         let mut files = stored.files(self.table, day, kind).map(|(key, size)| ObjectMeta {
             location: self.storage.path(&key),
@@ -134,17 +141,19 @@ impl TableView {
             e_tag: None,
             version: None,
         });
-        let path = stored.id.path(self.table, marked.first()?.0);
+        let path = stored.id.path(self.table, *hours.first()?);
         let meta = files.next()?;
         let object = Object { path, meta, sides: files.map(|meta| (Side::Search, meta)).collect(), is_summary: true };
-        let daily = Arc::new(Daily { object, hours: marked.iter().map(|(hour, ..)| *hour).collect() });
-        let parts = marked.iter().filter_map(|(hour, id, mark)| {
-            let path = id.path(self.table, *hour);
+        let daily = Arc::new(Daily { object, hours });
+        let entries = states.iter().flat_map(|(hour, state)| state.merged.iter().map(move |merged| (hour, merged)));
+        let parts = entries.filter_map(|(hour, merged)| {
+            let mark = stored.mark(&name, merged)?;
+            let path = merged.id.path(self.table, *hour);
             let object = &objects[objects.binary_search_by(|object| object.path.cmp(&path)).ok()?];
             let meta = object.part(kind).filter(|_| mark.describes(&object.meta))?.clone();
             Some(DailyPart { hour: *hour, meta, daily: Arc::clone(&daily) })
         });
-        (marked.len() == stored.parts).then(|| parts.collect())
+        (daily.hours.len() == stored.parts).then(|| parts.collect())
     }
 
     /// True if a day's copies are probably not read, and have not been deleted all at once. Checking each of them would

@@ -1,6 +1,6 @@
 //! Finds the objects that hold the rows of given originals, without a listing unless the manifest cannot tell.
 use super::{Catalog, FoundObjects, Hot, Object, Resolver};
-use crate::catalog::{HourState, State, Versions};
+use crate::catalog::{Detail, HourState, State, Versions};
 use crate::error::{Error, Result};
 use crate::storage::CONCURRENT_REQUESTS;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -59,8 +59,9 @@ impl Catalog {
         // A replacement is committed before it deletes anything, so these manifests know where the rows went.
         let versions = if missing.is_empty() { Versions::default() } else { Versions::list(storage, table).await? };
         for (hour, paths) in missing {
-            let manifest = self.manifests.load(storage, versions.newest(hour.into())).await?;
-            if !resolver.add_replacements(hour, manifest.hour(hour), &paths, &mut found.objects).await? {
+            let day = self.manifests.open(storage, table, hour.into(), &versions).await?;
+            let states = self.manifests.hours(storage, &day, &[hour], Detail::Covers).await?;
+            if !resolver.add_replacements(hour, &states[0], &paths, &mut found.objects).await? {
                 unexplained.push(hour.into());
             }
         }

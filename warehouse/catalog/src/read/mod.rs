@@ -13,7 +13,10 @@ pub use resolve::Resolver;
 pub use resolve::{FoundObjects, Hot, Object};
 pub use unpartitioned::IndexDemands;
 
-use crate::catalog::{self, CLOCK_LEAD_MICROS, Loss, Manifest, ManifestCache, Merged, State, TRUST_MICROS, Versions};
+use crate::catalog::{
+    self, CLOCK_LEAD_MICROS, Detail, HourState, HourTotals, Loss, Manifest, ManifestCache, Merged, OpenDay, Outline,
+    State, TRUST_MICROS, Versions,
+};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
 use crate::storage::{CONCURRENT_REQUESTS, Listed, Storage};
@@ -166,10 +169,10 @@ impl TableView {
         let absent: Vec<Day> = self.versions.days().filter(|day| listed.binary_search(day).is_err()).collect();
         let mut vanished = Vec::new();
         for day in absent.into_iter().rev() {
-            match self.manifests.load(&self.storage, self.versions.newest(day)).await {
-                Ok(manifest) if !day.hours().any(|hour| manifest.hour(hour).expects_objects()) => {
+            match self.outline(day).await {
+                Ok(outline) if !day.hours().any(|hour| outline.head.hour(hour).expects_objects()) => {
                     // The oldest days expire first, and their manifests stay for ever.
-                    if manifest.expired.objects > 0 && listed.first().is_none_or(|first| day < *first) {
+                    if outline.head.expired.objects > 0 && listed.first().is_none_or(|first| day < *first) {
                         break;
                     }
                 }
@@ -186,9 +189,49 @@ impl TableView {
 
     /// The hours of a day that should have objects. A manifest that cannot be read gives them all.
     pub async fn expected_hours(&self, day: Day) -> Vec<Hour> {
-        let manifest = self.manifests.load(&self.storage, self.versions.newest(day)).await.ok();
-        let is_expected = |hour: &Hour| manifest.as_ref().is_none_or(|it| it.hour(*hour).expects_objects());
+        let outline = self.outline(day).await.ok();
+        let is_expected = |hour: &Hour| outline.as_ref().is_none_or(|it| it.head.hour(*hour).expects_objects());
         day.hours().filter(|hour| is_expected(hour) || self.late.contains(hour)).collect()
+    }
+
+    /// What those of a day's hours hold that need no listing and have no hot rows. It reads no list of objects.
+    ///
+    /// # Errors
+    /// As for [`TableView::find`].
+    pub async fn totals(&self, day: Day) -> Result<Vec<HourTotals>> {
+        self.check_hot_sources()?;
+        let outline = self.outline(day).await?;
+        let is_moving = self.unpartitioned.moves.current.as_ref().is_some_and(|it| it.days.contains(&day.0));
+        if self.is_distrustful || is_moving || self.may_have_hot_rows(&outline) {
+            return Ok(Vec::new());
+        }
+        let trusted = day.hours().filter(|hour| self.trusts_seal(&outline, *hour));
+        Ok(trusted.filter_map(|hour| outline.totals(hour)).collect())
+    }
+
+    async fn open(&self, versions: &Versions, day: Day) -> Result<OpenDay> {
+        self.manifests.open(&self.storage, self.table, day, versions).await
+    }
+
+    async fn outline(&self, day: Day) -> Result<Arc<Outline>> {
+        Ok(self.open(&self.versions, day).await?.outline)
+    }
+
+    /// True if an hour is sealed, and nothing suggests that it has changed since.
+    fn trusts_seal(&self, outline: &Outline, hour: Hour) -> bool {
+        let state = outline.head.hour(hour);
+        let doubts_versions = self.is_distrustful && outline.hour(hour).is_sealed_in_table;
+        state.is_sealed
+            && !doubts_versions
+            && (state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + TRUST_MICROS).contains(&self.now)
+            && !self.late.contains(&hour)
+            && !outline.is_modified(&self.storage, self.table, hour)
+    }
+
+    /// True if a hot segment may be in one of a day's merged or sealed objects. Only the covers tell in which.
+    fn may_have_hot_rows(&self, outline: &Outline) -> bool {
+        let Some(hot) = &self.hot else { return false };
+        outline.last_segments.iter().any(|(listener, last)| hot.contains(listener, *last))
     }
 
     /// The objects that [`TableView::find`] gives, whatever is lost.
@@ -263,7 +306,8 @@ impl TableView {
         if draft.listed.is_empty() || newest.map_or(0, |(version, _)| version) == draft.version {
             return Ok(true);
         }
-        let manifest = self.manifests.load(&self.storage, newest).await?;
+        let outline = self.open(versions, draft.day).await?.outline;
+        let manifest = &outline.head;
         // What seems lost may have expired, which is committed first.
         let is_known = |loss: &Loss| {
             let recorded = |hour| manifest.hour(hour).losses.iter(self.table, hour).any(|it| it == *loss);
@@ -274,10 +318,12 @@ impl TableView {
     }
 
     async fn draft(&self, versions: &Versions, day: Day, hours: Vec<Hour>) -> Result<Draft> {
-        let manifest = self.manifests.load(&self.storage, versions.newest(day)).await?;
+        let stored = self.open(versions, day).await?;
+        let outline = &stored.outline;
+        let manifest = &outline.head;
         let is_cheap =
-            || self.storage.directory.is_some() && !(hours.len() == 24 && self.has_daily_objects(&manifest, day));
-        let is_checked = (self.is_distrustful || is_cheap()) && manifest.merged().next().is_some();
+            || self.storage.directory.is_some() && !(hours.len() == 24 && self.has_daily_objects(manifest, day));
+        let is_checked = (self.is_distrustful || is_cheap()) && outline.has_merged();
         let existing = if is_checked { Some(self.storage.list_copies(self.table, day).await?) } else { None };
         let exists =
             |meta: &ObjectMeta| existing.as_ref().is_none_or(|sizes| sizes.get(&meta.location) == Some(&meta.size));
@@ -285,30 +331,31 @@ impl TableView {
         let is_usable = |hour, merged: &Merged| {
             existing.is_none() || merged.state == State::Replaced || exists(&resolver.copy(hour, merged).meta)
         };
-        let (sealed, open): (Vec<Hour>, Vec<Hour>) = hours.iter().partition(|hour| {
-            let state = manifest.hour(**hour);
-            (state.is_sealed || (state.is_sealed_in_table() && !self.is_distrustful))
-                && (state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + TRUST_MICROS).contains(&self.now)
-                && !self.late.contains(hour)
-                && !state.is_modified(&self.storage, self.table, **hour)
-                && state.merged.iter().all(|merged| is_usable(**hour, merged) && !resolver.has_hot_rows(merged))
-        });
-        let mut listing = self.list(day, &manifest, &open).await?;
+        let (sealed, mut open): (Vec<Hour>, Vec<Hour>) = hours.iter().partition(|it| self.trusts_seal(outline, **it));
+        let detail = if self.may_have_hot_rows(outline) { Detail::Covers } else { Detail::Objects };
+        let states = self.manifests.hours(&self.storage, &stored, &sealed, detail).await?;
+        let mut found = FoundObjects::default();
+        for (hour, state) in sealed.into_iter().zip(states) {
+            if state.merged.iter().all(|merged| is_usable(hour, merged) && !resolver.has_hot_rows(merged)) {
+                found.append(resolver.sealed(hour, &state));
+            } else {
+                open.push(hour);
+            }
+        }
+        open.sort_unstable();
+        let states = self.manifests.hours(&self.storage, &stored, &open, Detail::Covers).await?;
+        let states: Vec<HourState> = states.into_iter().map(|state| HourState::clone(&state)).collect();
+        let mut listing = self.list(day, outline, &open).await?;
         let mut surveys = Vec::new();
-        for hour in open.iter().rev() {
+        for (hour, mut state) in open.iter().zip(states).rev() {
             listing.truncate(listing.partition_point(|object| object.path.partition <= Partition::Hour(*hour)));
             let start = listing.partition_point(|object| object.path.partition < Partition::Hour(*hour));
             let of_hour = listing.split_off(start);
-            let mut state = manifest.hour(*hour).clone();
             let unknown = state.find_unknown(&self.storage, &of_hour).await;
             surveys.push((*hour, state, of_hour, unknown));
         }
         drop(listing);
         let resolve = || {
-            let mut found = FoundObjects::default();
-            for hour in &sealed {
-                found.objects.extend(resolver.sealed(*hour, manifest.hour(*hour)));
-            }
             for (hour, state, listing, unknown) in surveys {
                 let is_usable = |merged: &Merged| is_usable(hour, merged);
                 found.append(resolver.find((hour, manifest.version), state, listing, unknown?, is_usable)?);
@@ -325,13 +372,12 @@ impl TableView {
     }
 
     /// Lists at least these hours of a day, sorted by path.
-    async fn list(&self, day: Day, manifest: &Manifest, hours: &[Hour]) -> Result<Vec<Listed>> {
+    async fn list(&self, day: Day, outline: &Outline, hours: &[Hour]) -> Result<Vec<Listed>> {
         let root = self.table.name();
         let mut hours = hours.to_vec();
         if hours.len() > FEW_HOURS {
-            let is_replaced = |merged: &Merged| merged.state == State::Replaced;
-            let is_wanted = hours.len() == 24 || manifest.merged().next().is_some();
-            if is_wanted && manifest.merged().all(is_replaced) {
+            let is_wanted = hours.len() == 24 || outline.has_merged();
+            if is_wanted && !outline.has_copies() {
                 return self.storage.list_with_empty(&day.directory(root)).await;
             }
             let existing = self.storage.hours(root, day).await?;

@@ -1,5 +1,5 @@
 //! The rule that gives each row of an hour exactly once: from its manifest, its listing and the hot rows to objects.
-use crate::catalog::{Cover, Defect, HourState, Lookup, Loss, Manifest, Merged, State};
+use crate::catalog::{Contents, Defect, HourState, Loss, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId, Side};
 use crate::storage::{Listed, Storage};
@@ -75,12 +75,15 @@ pub struct FoundObjects {
     pub objects: Vec<Object>,
     /// At least one loss of each hour that has any. If there is one, `objects` do not have exactly the stored rows.
     pub losses: Vec<Loss>,
+    /// The rows in those of `objects` for which the catalog knows them.
+    pub contents: BTreeMap<ObjectPath, Contents>,
 }
 
 impl FoundObjects {
     pub(super) fn append(&mut self, other: FoundObjects) {
         self.objects.extend(other.objects);
         self.losses.extend(other.losses);
+        self.contents.extend(other.contents);
     }
 }
 
@@ -113,16 +116,13 @@ impl Resolver<'_> {
     }
 
     /// The objects of a sealed hour.
-    pub(super) fn sealed(&self, hour: Hour, state: &HourState) -> Vec<Object> {
+    pub(super) fn sealed(&self, hour: Hour, state: &HourState) -> FoundObjects {
         let mut objects = Vec::new();
-        let mut replacements: BTreeMap<MergedId, (u64, &String)> =
-            state.sealed_replacements.iter().map(|it| (it.id, (it.size, &it.e_tag))).collect();
+        let replacements = state.sealed_versions();
         for sealed in &state.sealed_objects {
             let listener = sealed.listener.clone();
             let path = ObjectPath { table: self.table, partition: hour.into(), listener, segment: sealed.segment };
-            if let Kind::Replacement(id) = Kind::from(&path) {
-                replacements.insert(id, (sealed.size, &sealed.e_tag));
-            } else if !self.is_hot(&path) {
+            if Kind::from(&path) == Kind::Original && !self.is_hot(&path) {
                 let meta = ObjectMeta { e_tag: Some(sealed.e_tag.clone()), ..self.meta(0, &path.key(), sealed.size) };
                 objects.push(Object { path, meta, sides: Vec::new(), is_summary: false });
             }
@@ -131,12 +131,22 @@ impl Resolver<'_> {
             objects.push(match replacements.get(&merged.id) {
                 Some((size, e_tag)) => {
                     let meta = self.meta(merged.created_at, &merged.id.path(self.table, hour).key(), *size);
-                    self.stored_at(hour, merged, ObjectMeta { e_tag: Some((*e_tag).clone()), ..meta })
+                    self.stored_at(hour, merged, ObjectMeta { e_tag: Some((*e_tag).to_owned()), ..meta })
                 }
                 None => self.copy(hour, merged),
             });
         }
-        objects
+        self.with_contents(state, objects, Vec::new())
+    }
+
+    fn with_contents(&self, state: &HourState, objects: Vec<Object>, losses: Vec<Loss>) -> FoundObjects {
+        let entry = |Object { path, meta, .. }: &Object| {
+            let contents = state.contents(self.storage.key(&meta.location), meta.size, meta.e_tag.as_deref())?;
+            Some((path.clone(), contents))
+        };
+        // A damaged object may no longer have what its footer once said.
+        let contents = objects.iter().filter(|_| state.losses.damaged.is_empty()).filter_map(entry).collect();
+        FoundObjects { objects, losses, contents }
     }
 
     /// A merged object, given its copy or its replacement.
@@ -180,7 +190,7 @@ impl Resolver<'_> {
             objects.extend(is_read.then(|| Object::from(object)));
         }
         losses.extend(state.losses.iter(self.table, hour).filter(|loss| !self.is_hot(&loss.path)).take(LOSSES_MAX));
-        Ok(FoundObjects { objects, losses })
+        Ok(self.with_contents(&state, objects, losses))
     }
 
     /// True for a damaged replacement that is not cut short, if none of its rows are hot or in the `chosen` objects.
@@ -217,15 +227,14 @@ impl Resolver<'_> {
     ) -> Result<Vec<Object>> {
         let mut objects = Vec::new();
         let mut used = Vec::new();
-        let lookup = Lookup::new(listing);
         for merged in &state.merged {
             let object = match merged.state {
-                State::Copy if self.has_hot_rows(merged) || !is_usable(merged) || !lookup.is_intact(merged) => {
+                State::Copy if self.has_hot_rows(merged) || !is_usable(merged) || !merged.is_intact(listing) => {
                     continue;
                 }
                 State::Copy => self.copy(hour, merged),
                 State::Replacing if is_usable(merged) => self.copy(hour, merged),
-                State::Replacing | State::Replaced => match lookup.replacement(merged) {
+                State::Replacing | State::Replaced => match merged.replacement_in(listing) {
                     Some(listed) => self.stored_at(hour, merged, listed.meta.clone()),
                     None => continue,
                 },
@@ -236,7 +245,7 @@ impl Resolver<'_> {
             objects.push(object);
             used.push(merged);
         }
-        let covered = Cover::from_ranges(used.iter().flat_map(|merged| merged.cover.ranges()));
+        let covered = Merged::joint_cover(used.iter().copied());
         let used_ids: BTreeSet<MergedId> = used.iter().map(|merged| merged.id).collect();
         for listed in listing {
             let is_hidden = match Kind::from(&listed.path) {

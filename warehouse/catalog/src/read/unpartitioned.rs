@@ -138,6 +138,7 @@ impl TableView {
             return Ok(FoundObjects {
                 objects: readable.map(Object::from).collect(),
                 losses: losses.take(LOSSES_MAX).collect(),
+                ..FoundObjects::default()
             });
         }
         Err(Error::Conflict)

@@ -1,8 +1,7 @@
 //! Measures whether merging keeps up, and publishes that after each round: a pass that falls behind may not end for hours.
 use super::context::Context;
 use super::outlines::Outlines;
-use super::policy;
-use crate::catalog::{HourState, Losses, State};
+use crate::catalog::{Losses, Outline};
 use crate::error::Result;
 use crate::layout::{self, Kind};
 use crate::storage::Storage;
@@ -25,6 +24,8 @@ pub(super) struct Pace {
     started_at: i64,
     /// The size of the originals that have been merged.
     pub(super) merged_bytes: u64,
+    /// The number of footers that were read to describe busy hours.
+    pub(super) described: usize,
     is_published: bool,
 }
 
@@ -54,10 +55,11 @@ impl BacklogPublisher<'_> {
             arrived += recent.map(|meta| meta.size).sum::<u64>();
         }
         let per_second = |bytes: u64, micros: i64| (bytes as f64 * SECOND as f64 / micros.max(1) as f64) as u64;
-        let waiting = self.hours(table).filter(|(hour, state)| state.pending_since.is_some() || is_waiting(*hour));
+        let waiting =
+            self.hours(table).filter(|(hour, day)| day.head.hour(*hour).pending_since.is_some() || is_waiting(*hour));
         let backlog = Backlog::new(
             now,
-            waiting.map(|(_, state)| unmerged_bytes(state)).sum(),
+            waiting.map(|(hour, day)| day.hour(hour).unmerged_bytes).sum(),
             per_second(self.pace.merged_bytes, now - self.pace.started_at),
             per_second(arrived, WINDOW_MICROS),
         );
@@ -76,8 +78,8 @@ impl BacklogPublisher<'_> {
     /// Publishes the status at the end of a pass that has `finished` these tables. That also clears what a killed
     /// compactor had published.
     pub(super) async fn publish_pass(&self, tables: &[Table], finished: &[Table]) {
-        let copies = tables.iter().flat_map(|table| self.hours(*table)).flat_map(|(_, state)| &state.merged);
-        let duplicate_bytes = copies.filter(|it| it.state == State::Copy).map(|it| it.inputs.bytes).sum();
+        let hours = tables.iter().flat_map(|table| self.hours(*table));
+        let duplicate_bytes = hours.map(|(hour, day)| day.hour(hour).copied_bytes).sum();
         self.publish(|status| {
             status.backlogs.retain(|name, _| finished.iter().all(|table| table.name() != name));
             status.reclaimable_bytes = if self.context.settings.replace_after.is_none() { duplicate_bytes } else { 0 };
@@ -93,7 +95,7 @@ impl BacklogPublisher<'_> {
 
     fn describe_losses(&self, status: &mut MergeStatus) {
         let hours = Table::ALL.into_iter().flat_map(|table| self.hours(table));
-        let losses = hours.map(|(_, state)| &state.losses).chain(self.outlines.unpartitioned.values());
+        let losses = hours.map(|(hour, day)| &day.head.hour(hour).losses).chain(self.outlines.unpartitioned.values());
         status.lost_objects = losses.map(Losses::count).sum();
         status.losses = self.outlines.losses().take(LOSSES_MAX).map(|loss| loss.to_string()).collect();
     }
@@ -111,16 +113,11 @@ impl BacklogPublisher<'_> {
         }
     }
 
-    fn hours(&self, table: Table) -> impl Iterator<Item = (Hour, &HourState)> {
+    /// A table's hours, each with the outline of its day.
+    fn hours(&self, table: Table) -> impl Iterator<Item = (Hour, &Outline)> {
         let days = self.outlines.days.iter().filter(move |((of, _), _)| *of == table);
-        days.flat_map(|((_, day), outline)| day.hours().map(|hour| (hour, outline.hour(hour))))
+        days.flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)))
     }
-}
-
-fn unmerged_bytes(state: &HourState) -> u64 {
-    let merged = state.merged.iter().map(|it| if it.state == State::Replaced { it.size } else { it.inputs.bytes });
-    let staying = state.checked.values().filter(|it| it.is_indexed && it.size >= policy::STAYING_BYTES_MIN);
-    state.listed.bytes.saturating_sub(merged.chain(staying.map(|it| it.size)).sum())
 }
 
 /// How merging is doing, as the compactors last said.

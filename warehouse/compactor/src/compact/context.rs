@@ -6,7 +6,7 @@ use super::clock::Clock;
 use super::policy;
 use super::report::Report;
 use super::settings::{Cutoffs, Mode, Settings, micros};
-use crate::catalog::HourState;
+use crate::catalog::{self, Cover, HourState, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter, is_joined};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day, Kind};
@@ -34,6 +34,10 @@ use std::sync::Arc;
 const PREFETCH_BYTES: u64 = 32 << 20;
 /// Copies must not take the last of a disk, which the journal probably shares.
 const FREE_BYTES_MIN: u64 = 512 << 20;
+/// A smaller manifest is read whole sooner than a second request is answered.
+const SPLIT_BYTES_MIN: u64 = 256 << 10;
+/// A query opens fewer objects all at once, so knowing their contents would save it little.
+const BUSY_OBJECTS_MIN: u64 = 8;
 /// The key of an object that never exists. Deleting it shows whether originals could be deleted.
 const PROBE_KEY: &str = "messages/delete-check";
 
@@ -62,6 +66,10 @@ pub(crate) struct Limits {
     pub(crate) original_bytes_max: u64,
     /// An original of this size or more is not even copied, if it has a search index.
     pub(crate) staying_bytes_min: u64,
+    /// A manifest of this size or more gets a split.
+    pub(crate) split_bytes_min: u64,
+    /// An hour with this many objects to read is *busy*: its manifest records the rows and times of each.
+    pub(crate) busy_objects_min: u64,
     /// A job merges about this many bytes at most.
     pub(crate) job_bytes: u64,
     /// A copy that outgrows its inputs is given up at this size, and made from fewer of them.
@@ -91,7 +99,9 @@ impl Context {
             limits: Limits {
                 free_bytes_min: FREE_BYTES_MIN,
                 original_bytes_max: policy::ORIGINAL_BYTES_MAX,
-                staying_bytes_min: policy::STAYING_BYTES_MIN,
+                staying_bytes_min: catalog::STAYING_BYTES_MIN,
+                split_bytes_min: SPLIT_BYTES_MIN,
+                busy_objects_min: BUSY_OBJECTS_MIN,
                 job_bytes: policy::JOB_BYTES,
                 copy_bytes_max: policy::GROWN_BYTES_MAX,
                 memory_bytes: u64::MAX,
@@ -144,11 +154,33 @@ impl Context {
             && object.meta.size >= self.limits.staying_bytes_min / policy::STAYING_FRACTION
     }
 
-    /// True for an original that [may stay](Context::may_stay), has a search index, and is not merged.
-    pub(super) fn can_stay(&self, state: &HourState, object: &Listed) -> bool {
+    /// True for an original that [may stay](Context::may_stay), has a search index, and is not `covered`.
+    pub(super) fn can_stay(&self, state: &HourState, covered: &Cover, object: &Listed) -> bool {
         self.may_stay(object)
             && state.checked.get(&object.path.key()).map_or(!self.reads_footers, |checked| checked.is_indexed)
-            && !state.merged.iter().any(|merged| merged.cover.contains(&object.path))
+            && !covered.contains(&object.path)
+    }
+
+    /// Commits a day's manifest as [`catalog::commit`] does, and splits it if it is large.
+    pub(super) async fn commit(&self, table: Table, day: Day, manifest: &mut Manifest) -> Result<Versions> {
+        let versions = catalog::commit(&self.storage, table, day, manifest).await?;
+        if self.lacks_split(&versions, day) {
+            self.split(table, day, manifest).await;
+        }
+        Ok(versions)
+    }
+
+    /// True if a day's newest manifest is large, and has no split.
+    pub(super) fn lacks_split(&self, versions: &Versions, day: Day) -> bool {
+        let Some((version, meta)) = versions.newest(day) else { return false };
+        meta.size >= self.limits.split_bytes_min && versions.split(day, version).is_none()
+    }
+
+    /// Stores the split of a manifest. A failure only costs speed, so it must not keep retention from making room.
+    pub(super) async fn split(&self, table: Table, day: Day, manifest: &Manifest) {
+        if let Err(error) = Box::pin(catalog::write_split(&self.storage, table, day, manifest)).await {
+            tracing::warn!("warehouse: cannot split the manifest of {}: {error}", day.directory(table.name()));
+        }
     }
 
     /// The table as a query would see it if no seal were trusted.

@@ -5,7 +5,6 @@ use super::lease::Lease;
 use super::outlines::Outlines;
 use super::report::Report;
 use super::settings::Cutoffs;
-use crate::catalog::State;
 use crate::error::{Error, Result};
 use crate::iceberg::{ManifestFile, RECEIVED_AT, Transaction};
 use crate::layout::Day;
@@ -119,12 +118,12 @@ impl Exporter<'_> {
         if table.schema().index_of(RECEIVED_AT).is_ok() {
             text.push_str(RECEIVED_AT);
         }
-        for state in hours.iter().map(|hour| outline.hour(*hour)) {
+        for hour in hours {
+            let state = outline.head.hour(*hour);
             if state.pending_since.is_some() {
                 return None;
             }
-            let merged: Vec<_> = state.merged.iter().map(|it| (it.id, it.state == State::Replaced)).collect();
-            let _ = write!(text, "{:?}", (state.listed, state.checked_rules, merged));
+            let _ = write!(text, "{:?}", (state.listed, state.checked_rules, outline.hour(*hour).merged_checksum));
         }
         Some(crc32c::crc32c(text.as_bytes()))
     }

@@ -1,14 +1,15 @@
-//! Deletes the copies and side objects that no manifest needs, and old manifests.
+//! Deletes the copies and side objects that no manifest needs, and old manifests with their splits.
 use super::context::Context;
 use super::report::Report;
-use crate::catalog::{self, Manifest, Merged, State, Versions};
+use crate::catalog::{Detail, Manifest, ManifestCache, Merged, State, Versions};
 use crate::error::{Error, Result};
 use crate::layout::{Day, MergedId};
 use crate::storage::Storage;
 use metlog_model::table::Table;
-use metlog_model::time::HOUR;
+use metlog_model::time::{HOUR, Hour};
+use object_store::ObjectMeta;
 use object_store::path::Path;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a superseded manifest and its copies stay, in µs, for queries that are still running.
 pub(super) const GRACE_MICROS: i64 = HOUR;
@@ -54,21 +55,7 @@ impl GarbageCollector<'_> {
             if garbage.is_empty() {
                 break;
             }
-            let manifest = catalog::load(storage, Some(*listed)).await?;
-            let daily = manifest.daily_files(self.table, self.day).map(|(key, _)| key);
-            for key in daily.chain(manifest.spare_copies(self.table, self.day)) {
-                garbage.remove(&storage.path(&key));
-            }
-            for hour in self.day.hours() {
-                for merged in &manifest.hour(hour).merged {
-                    if merged.state != State::Replaced {
-                        garbage.remove(&storage.path(&merged.id.copy_key(self.table, hour)));
-                    }
-                    for (side, stored) in merged.stored_sides(self.table) {
-                        garbage.remove(&storage.path(&side.key(self.table, hour, stored.id)));
-                    }
-                }
-            }
+            Box::pin(self.spare_used(versions, *listed, &mut garbage)).await?;
         }
         let garbage = garbage.into_keys().collect();
         if collect == Collect::WithoutGrace {
@@ -77,7 +64,39 @@ impl GarbageCollector<'_> {
             // The old manifests stay, so that the next pass tries again.
             return Ok(());
         }
-        self.tidy(all[..first_kept].iter().map(|(_, meta)| meta.location.clone()).collect()).await;
+        let kept = all[first_kept..].iter().filter_map(|(version, _)| versions.split(self.day, *version));
+        let kept: Vec<_> = kept.map(|(name, _)| name).collect();
+        let splits = versions.splits(self.day).filter(|(name, _)| !kept.contains(name)).map(|(_, meta)| meta);
+        let old = splits.chain(all[..first_kept].iter().map(|(_, meta)| *meta));
+        let old = old.map(|meta| meta.location.clone()).collect();
+        self.tidy(old).await;
+        Ok(())
+    }
+
+    /// Takes what a version of the manifest uses out of `garbage`. It looks only into the hours that have any.
+    async fn spare_used(
+        &self,
+        versions: &Versions,
+        listed: (u64, &ObjectMeta),
+        garbage: &mut BTreeMap<Path, u64>,
+    ) -> Result<()> {
+        let storage = &self.context.storage;
+        let cache = ManifestCache::default();
+        let open = cache.open_version(storage, (self.table, self.day), versions, listed).await?;
+        let with_garbage: BTreeSet<i64> = garbage.keys().filter_map(hour_of_day).collect();
+        let hours: Vec<Hour> = self.day.hours().filter(|hour| with_garbage.contains(&hour.of_day())).collect();
+        let states = cache.hours(storage, &open, &hours, Detail::Objects).await?;
+        let mut used: Vec<String> = open.outline.head.daily_files(self.table, self.day).map(|(key, _)| key).collect();
+        for (hour, state) in hours.into_iter().zip(states) {
+            // The copy of a lost object may be the last that has its rows.
+            let copies = state.merged.iter().filter(|it| it.state != State::Replaced).chain(&state.losses.merged);
+            used.extend(copies.map(|merged| merged.id.copy_key(self.table, hour)));
+            let sides = state.merged.iter().flat_map(|merged| merged.stored_sides(self.table));
+            used.extend(sides.map(|(side, stored)| side.key(self.table, hour, stored.id)));
+        }
+        for key in used {
+            garbage.remove(&storage.path(&key));
+        }
         Ok(())
     }
 
@@ -93,6 +112,11 @@ impl GarbageCollector<'_> {
     async fn tidy(&mut self, paths: Vec<Path>) -> bool {
         tidy(&self.context.storage, self.table, self.day, paths, self.report).await
     }
+}
+
+/// The hour in the name of a file's directory.
+fn hour_of_day(path: &Path) -> Option<i64> {
+    path.as_ref().rsplit('/').nth(1)?.strip_prefix("hour=")?.parse().ok()
 }
 
 /// The position of the oldest manifest that a running query can have read, given when each version was stored. That is

@@ -1,8 +1,8 @@
 //! What a compactor remembers of the warehouse between passes, so that a pass reads only what has changed.
 //!
-//! An *outline* is a day's newest manifest without its covers, which are nearly all of its size.
+//! That is the [`Outline`] of each day's newest manifest: about 20 KiB, however many objects the day has.
 use super::context::Context;
-use crate::catalog::{self, HourState, Loss, Losses, Manifest, State, StoredSide, Versions};
+use crate::catalog::{self, Loss, Losses, Manifest, ManifestCache, Outline, StoredSide, Versions};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
 use crate::storage::Storage;
@@ -11,11 +11,12 @@ use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::warehouse_status::TableStatus;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 /// The warehouse as the compactor last saw it.
 #[derive(Default)]
 pub(super) struct Outlines {
-    pub(super) days: BTreeMap<(Table, Day), Manifest>,
+    pub(super) days: BTreeMap<(Table, Day), Outline>,
     /// What the unknown partitions have lost.
     pub(super) unpartitioned: BTreeMap<Table, Losses>,
     /// The tables that it finished without an error when it last worked on them.
@@ -28,7 +29,7 @@ impl Outlines {
     /// The objects that the last pass found missing or damaged, and whose loss has not been accepted.
     pub(super) fn losses(&self) -> impl Iterator<Item = Loss> {
         let of_hours = self.days.iter().flat_map(|((table, day), outline)| {
-            day.hours().flat_map(move |hour| outline.hour(hour).losses.iter(*table, hour))
+            day.hours().flat_map(move |hour| outline.head.hour(hour).losses.iter(*table, hour))
         });
         of_hours.chain(self.unpartitioned.iter().flat_map(|(table, losses)| losses.iter(*table, Partition::Unknown)))
     }
@@ -84,13 +85,13 @@ impl Outlines {
         // A listener gives each table an object without rows, from which other engines take its columns.
         let mut rowless = BTreeMap::new();
         for ((_, day), outline) in self.days.iter().filter(|((of, _), _)| *of == table) {
-            for state in day.hours().map(|hour| outline.hour(hour)) {
-                let checked = state.checked.iter().filter(|(_, checked)| checked.rows == 0);
-                let has_rows = checked.clone().count() as u64 != state.listed.objects || !state.merged.is_empty();
-                if has_rows || !state.losses.is_empty() || state.pending_since.is_some() {
+            for hour in day.hours() {
+                let state = outline.head.hour(hour);
+                let Some(files) = &outline.hour(hour).files else { return Ok(false) };
+                if !outline.hour(hour).is_rowless || !state.losses.is_empty() || state.pending_since.is_some() {
                     return Ok(false);
                 }
-                rowless.extend(checked.map(|(key, checked)| (storage.path(key), checked.size)));
+                rowless.extend(files.iter().map(|(key, size)| (storage.path(key), *size)));
             }
         }
         let listing = storage.store.list(Some(&storage.path(table.name()))).take(rowless.len() + 1);
@@ -98,7 +99,7 @@ impl Outlines {
         Ok(listed == rowless)
     }
 
-    /// Reads a day's manifest if it has changed.
+    /// Reads a day's outline if its manifest has changed.
     pub(super) async fn refresh(
         &mut self,
         storage: &Storage,
@@ -107,19 +108,23 @@ impl Outlines {
         versions: &Versions,
     ) -> Result<()> {
         let newest = versions.newest(day);
-        let known = self.days.get(&(table, day)).map(|outline| (outline.version, outline.stored_as));
+        let known = self.days.get(&(table, day)).map(|outline| (outline.head.version, outline.head.stored_as));
         if known != newest.map(|(version, meta)| (version, Some(StoredSide::version_of(meta)))) {
-            let manifest = catalog::load(storage, newest).await?;
-            self.remember(table, day, &manifest);
+            let open = ManifestCache::default().open(storage, table, day, versions).await?;
+            self.keep(table, day, Arc::unwrap_or_clone(open.outline));
         }
         Ok(())
     }
 
     pub(super) fn remember(&mut self, table: Table, day: Day, manifest: &Manifest) {
-        for (listener, segment) in manifest.merged().flat_map(|merged| merged.cover.listeners()) {
-            self.note_segment(listener, segment);
+        self.keep(table, day, Outline::new(table, day, manifest));
+    }
+
+    fn keep(&mut self, table: Table, day: Day, mut outline: Outline) {
+        for (listener, segment) in std::mem::take(&mut outline.last_segments) {
+            self.note_segment(&listener, segment);
         }
-        self.days.insert((table, day), manifest.outline());
+        self.days.insert((table, day), outline);
     }
 
     pub(super) fn note_segment(&mut self, listener: &str, segment: u64) {
@@ -131,25 +136,19 @@ impl Outlines {
 }
 
 /// Adds a day to its table's figures.
-fn add_day(status: &mut TableStatus, day: Day, manifest: &Manifest) {
+fn add_day(status: &mut TableStatus, day: Day, outline: &Outline) {
+    let manifest = &outline.head;
     status.expired_objects += manifest.expired.objects;
     status.expired_bytes += manifest.expired.bytes;
     status.bytes += manifest.daily_bytes();
     for hour in day.hours() {
         let state = manifest.hour(hour);
-        let in_state = |wanted: State| state.merged.iter().filter(move |merged| merged.state == wanted);
-        status.bytes += stored_bytes(state);
-        status.originals += state.listed.objects.saturating_sub(in_state(State::Replaced).count() as u64);
-        status.copied_originals += in_state(State::Copy).map(|merged| merged.inputs.objects).sum::<u64>();
-        status.merged_objects += state.merged.len() as u64;
+        let sums = outline.hour(hour);
+        status.bytes += sums.stored_bytes;
+        status.originals += state.listed.objects.saturating_sub(sums.replaced);
+        status.copied_originals += sums.copied_originals;
+        status.merged_objects += sums.merged;
         status.oldest = status.oldest.into_iter().chain((state.listed.objects > 0).then(|| hour.start())).min();
         status.pending_since = status.pending_since.into_iter().chain(state.pending_since).min();
     }
-}
-
-/// What deleting an hour would free.
-pub(super) fn stored_bytes(state: &HourState) -> u64 {
-    let copies = state.merged.iter().filter(|merged| merged.state != State::Replaced).map(|merged| merged.size);
-    let sides = state.merged.iter().flat_map(|merged| merged.sides.values()).map(|side| side.size);
-    state.listed.bytes + state.summary_bytes + copies.chain(sides).sum::<u64>()
 }

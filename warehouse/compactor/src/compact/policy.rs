@@ -13,9 +13,7 @@ use metlog_model::time::SECOND;
 /// Originals and copies of at least these sizes gain nothing from being merged with others.
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 const COPY_BYTES_MAX: u64 = 16 << 20;
-/// An original with a search index is never merged from this size on.
-pub(super) const STAYING_BYTES_MIN: u64 = 8 << 20;
-/// From this fraction of [`STAYING_BYTES_MIN`] on, an indexed original is not merged if it is alone, or while it could
+/// From this fraction of `STAYING_BYTES_MIN` on, an indexed original is not merged if it is alone, or while it could
 /// not be replaced. Smaller ones belong in daily objects.
 pub(super) const STAYING_FRACTION: u64 = 8;
 /// Inputs are divided evenly among as few jobs as keep each below about this size.

@@ -18,13 +18,15 @@ use std::sync::Arc;
 
 /// The header entry with what a file was made from, for the next export. Iceberg has no fields for some of it.
 const SOURCE_KEY: &str = "metlog.source";
+/// Records are encoded this many at a time, since each takes kilobytes until then.
+const BLOCK_RECORDS: usize = 1_000;
 
 /// Encodes `records`, in which bytes are hexadecimal strings.
 pub(super) fn encode(
     schema: &str,
     header: &[(&str, String)],
     source: &impl Serialize,
-    records: &[Value],
+    mut records: impl Iterator<Item = Value>,
 ) -> Result<Bytes, ArrowError> {
     let source = serde_json::to_string(source).map_err(|error| ArrowError::JsonError(error.to_string()))?;
     let own = [(SCHEMA_METADATA_KEY, schema.to_owned()), ("avro.codec", "null".to_owned()), (SOURCE_KEY, source)];
@@ -34,9 +36,11 @@ pub(super) fn encode(
     let schema = arrow_avro::reader::ReaderBuilder::new().build(empty.as_slice())?.schema();
     let schema = Schema::new_with_metadata(schema.fields().clone(), header);
     let mut decoder = arrow::json::ReaderBuilder::new(Arc::new(schema.clone())).build_decoder()?;
-    decoder.serialize(records)?;
     let mut writer = WriterBuilder::new(schema).build::<_, Container>(Vec::new())?;
-    if let Some(batch) = decoder.flush()? {
+    loop {
+        let block: Vec<Value> = records.by_ref().take(BLOCK_RECORDS).collect();
+        decoder.serialize(&block)?;
+        let Some(batch) = decoder.flush()? else { break };
         writer.write(&batch)?;
     }
     add_to_avro(&writer.into_inner()).map_err(|damage| ArrowError::ExternalError(damage.into()))

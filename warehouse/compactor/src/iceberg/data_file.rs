@@ -1,11 +1,10 @@
 //! What Iceberg records about one object, taken from its footer.
 use super::schema::RECEIVED_AT;
+use crate::catalog::time_range;
 use crate::error::Result;
 use crate::read::Object;
 use crate::storage::Storage;
 use object_store::ObjectMeta;
-use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
-use parquet::file::statistics::Statistics;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -43,14 +42,4 @@ impl DataFile {
     pub(super) fn describes(&self, meta: &ObjectMeta) -> bool {
         self.size == meta.size && self.e_tag == meta.e_tag
     }
-}
-
-fn time_range(footer: &ParquetMetaData, column: &str) -> Option<(i64, i64)> {
-    let of_group = |group: &RowGroupMetaData| {
-        let chunk = group.columns().iter().find(|chunk| chunk.column_path().parts() == [column])?;
-        let Statistics::Int64(statistics) = chunk.statistics()? else { return None };
-        Some((*statistics.min_opt()?, *statistics.max_opt()?))
-    };
-    let ranges: Vec<_> = footer.row_groups().iter().map(of_group).collect::<Option<_>>()?;
-    ranges.into_iter().reduce(|(first, last), (min, max)| (first.min(min), last.max(max)))
 }

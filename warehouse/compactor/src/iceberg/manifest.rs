@@ -6,7 +6,7 @@ use arrow::error::ArrowError;
 use bytes::Bytes;
 use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// The status of an entry that inherits its snapshot and sequence number from the list.
 const ADDED: u8 = 1;
@@ -95,8 +95,7 @@ pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile
         ("partition-spec", partition_fields().to_string()),
         ("partition-spec-id", "0".to_owned()),
     ];
-    let entries: Vec<Value> = files.iter().map(entry).collect();
-    avro::encode(include_str!("manifest_entry.avsc"), &header, &files, &entries)
+    avro::encode(include_str!("manifest_entry.avsc"), &header, &files, files.iter().map(entry))
 }
 
 /// Encodes a manifest list. `url` is that of the manifests' directory.
@@ -132,6 +131,5 @@ pub(super) fn encode_list(url: &str, version: u64, manifests: &[ManifestFile]) -
         ("snapshot-id", version.to_string()),
         ("sequence-number", version.to_string()),
     ];
-    let entries: Vec<Value> = manifests.iter().map(entry).collect();
-    avro::encode(include_str!("manifest_file.avsc"), &header, &manifests, &entries)
+    avro::encode(include_str!("manifest_file.avsc"), &header, &manifests, manifests.iter().map(entry))
 }

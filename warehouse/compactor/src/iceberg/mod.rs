@@ -34,6 +34,8 @@ use std::collections::{BTreeMap, HashMap};
 const VERSION_HINT: &str = "version-hint.text";
 /// At most this many versions are kept, however short the interval between passes.
 const VERSIONS_MAX: usize = 100;
+/// Manifests wait for the commit, so that a failed export leaves none behind, until they have this many bytes.
+const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
 
 impl ManifestFile {
     /// The day that this manifest is for; `None` for the unknown partition.
@@ -184,7 +186,17 @@ impl Transaction {
             bytes: files.iter().map(|file| file.size).sum(),
         };
         self.unwritten.push((manifest.name.clone(), bytes));
+        if self.unwritten.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > UNWRITTEN_BYTES_MAX {
+            self.store_unwritten().await?;
+        }
         Ok(Some(manifest))
+    }
+
+    async fn store_unwritten(&mut self) -> Result<()> {
+        let unwritten = std::mem::take(&mut self.unwritten);
+        let this = &*self;
+        let put = |(name, bytes): (String, Bytes)| async move { this.storage.put(&this.key(&name), bytes).await };
+        stream::iter(unwritten).map(put).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
 
     /// Commits a version with these manifests, unless the newest has them. Versions that were superseded before
@@ -212,10 +224,7 @@ impl Transaction {
         let list_name = self.new_name("list");
         let directory = format!("{location}/metadata");
         self.unwritten.push((list_name.clone(), manifest::encode_list(&directory, version, manifests)?));
-        let this = &*self;
-        let put = |(name, bytes): (String, Bytes)| async move { this.storage.put(&this.key(&name), bytes).await };
-        let puts = stream::iter(self.unwritten.iter().cloned()).map(put);
-        puts.buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
+        self.store_unwritten().await?;
         let new_uuid = uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string();
         let metadata = Metadata {
             uuid: self.base.metadata["table-uuid"].as_str().unwrap_or(&new_uuid),

@@ -75,6 +75,8 @@ pub(super) struct Run {
     pub(super) has_wrong_clocks: bool,
     /// True if a listener is restored in the end, and does not notice.
     pub(super) reuses_segment: bool,
+    /// True if most compactors split every manifest.
+    pub(super) splits: bool,
     pub(super) model: RefCell<Model>,
 }
 
@@ -223,6 +225,9 @@ impl Run {
         // Not every compactor does, like those of an earlier release.
         if self.leaves_originals && self.below(6) > 0 {
             compactor.context.limits.staying_bytes_min = 7;
+        }
+        if self.splits && self.below(4) > 0 {
+            compactor.context.limits.split_bytes_min = 0;
         }
         compactor.daily_parts_min = if self.builds_daily { 2 } else { usize::MAX };
         compactor.context.generator = StdRng::seed_from_u64(self.below(usize::MAX) as u64).into();

@@ -130,6 +130,7 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         table_changes: 0,
         requests: 0,
         writes: 0,
+        split_reads: 0,
         deleted: BTreeSet::new(),
     };
     let is_new = world.random.random_bool(0.5);
@@ -155,6 +156,8 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         is_new,
         has_wrong_clocks,
         reuses_segment,
+        // Eleven shares no factor with the other kinds, so splits meet each of them.
+        splits: bug.is_none() && seed % 11 < 3,
         model,
     }
 }
@@ -275,6 +278,7 @@ fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
     let run = start(seed, bug);
     interleave(&run);
     let result = finish(settle(&run));
+    run.count("reads of splits", run.client.world().split_reads);
     let mut model = run.model.into_inner();
     model.violations.extend(result.err().map(|error| format!("failed without faults: {error}")));
     model
@@ -291,7 +295,7 @@ fn readers_see_each_row_once_whatever_fails() {
             assert_eq!(model.violations, [""; 0], "seed {seed}");
             model.events.into_iter().for_each(|(event, count)| *events.entry(event).or_default() += count);
         }
-        for rare in ["daily objects read", "jobs of other servers", "queries of moved rows"] {
+        for rare in ["daily objects read", "jobs of other servers", "queries of moved rows", "reads of splits"] {
             assert!(events[rare] > seeds / threads as u64 / 50, "{events:?}");
         }
         for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {

@@ -42,6 +42,7 @@ pub(super) struct World {
     pub(super) table_changes: u64,
     pub(super) requests: u64,
     pub(super) writes: u64,
+    pub(super) split_reads: u64,
     pub(super) deleted: BTreeSet<Path>,
 }
 
@@ -276,6 +277,7 @@ impl ObjectStore for Client {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let (meta, bytes) = self.request(|world| world.get(path)).await?;
+        self.world().split_reads += u64::from(path.extension() == Some("split"));
         let range = options.range.and_then(|range| range.as_range(meta.size).ok()).unwrap_or(0..meta.size);
         let bytes = bytes.slice(range.start as usize..range.end as usize);
         let payload = GetResultPayload::Stream(stream::iter([Ok(bytes)]).boxed());

@@ -16,6 +16,7 @@ mod removal;
 mod replacing;
 mod restores;
 mod sides;
+mod splits;
 mod unnoticed;
 mod workers;
 

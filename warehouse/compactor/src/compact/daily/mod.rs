@@ -8,11 +8,11 @@ use super::outlines::Outlines;
 use super::report::Report;
 use super::settings::Mode;
 use crate::catalog::{
-    self, CLOSED_AFTER_MICROS, DailyKind, Manifest, Merged, State, StoredDaily, StoredSide, Versions,
+    self, CLOSED_AFTER_MICROS, DailyKind, Manifest, Merged, Outline, State, StoredDaily, StoredSide, Versions,
 };
 use crate::codec::{Reading, combine_sides, is_joined};
 use crate::error::{Error, Result};
-use crate::layout::{self, Day, MergedId, Side};
+use crate::layout::{self, Day, MergedId};
 use crate::read::{Object, Resolver};
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -24,8 +24,6 @@ use parquet::errors::ParquetError;
 
 /// Fewer parts are not worth a daily object, nor, until the day is over, worth building it again.
 pub(super) const PARTS_MIN: usize = 6;
-/// Reading a larger object takes longer than opening it, so it is not stored twice.
-const PART_BYTES_MAX: u64 = 1 << 20;
 /// The rows of all parts wait in this fraction of the memory. Parts can unpack to far more than they store.
 const ROWS_MEMORY_FRACTION: u64 = 3;
 /// A background pass starts no further day after this many µs, so that a long history does not hold up merging.
@@ -33,8 +31,8 @@ const STAGE_MICROS: i64 = 30 * SECOND;
 
 /// What a daily object needs.
 enum Change {
-    /// It is built from these merged objects.
-    Build(Vec<(Hour, MergedId)>),
+    /// It is built from the candidates of these hours.
+    Build(Vec<Hour>),
     Drop,
 }
 
@@ -62,12 +60,12 @@ impl DailyBuilder<'_> {
             self.outlines.days.keys().copied().filter(|(of, _)| tables.contains(of)).collect();
         days.sort_by_key(|(_, day)| std::cmp::Reverse(*day));
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
-        let others = total.saturating_sub(days.iter().map(|key| self.outlines.days[key].daily_bytes()).sum());
+        let others = total.saturating_sub(days.iter().map(|key| self.outlines.days[key].head.daily_bytes()).sum());
         // Daily objects get only what the rows leave, so they never cost history.
         let mut room = self.context.settings.max_bytes.map_or(u64::MAX, |max_bytes| max_bytes.saturating_sub(others));
         let started = self.context.now();
         for key @ (table, day) in days {
-            let before = self.outlines.days[&key].daily_bytes();
+            let before = self.outlines.days[&key].head.daily_bytes();
             if !self.daily_changes(&self.outlines.days[&key], key, mode, room).is_empty() {
                 let outcome = self.change_daily(table, day, mode, room).await;
                 self.crashes.step(None);
@@ -76,7 +74,7 @@ impl DailyBuilder<'_> {
                     Err(error) => return report.errors.push((table, day, error)),
                 }
             }
-            let after = self.outlines.days[&key].daily_bytes();
+            let after = self.outlines.days[&key].head.daily_bytes();
             room = room.saturating_sub(after);
             if let Some(status) = status.tables.get_mut(table.name()) {
                 status.bytes = (status.bytes + after).saturating_sub(before);
@@ -89,12 +87,13 @@ impl DailyBuilder<'_> {
 
     fn daily_changes(
         &self,
-        manifest: &Manifest,
+        outline: &Outline,
         key: (Table, Day),
         mode: Mode,
         mut room: u64,
     ) -> Vec<(DailyKind, Change)> {
         let (table, day) = key;
+        let manifest = &outline.head;
         let now = self.context.now();
         let mut changes = Vec::new();
         // A day with losses is left alone: its daily object may be the last that has the lost rows.
@@ -110,35 +109,30 @@ impl DailyBuilder<'_> {
             && now >= manifest.held_until
             && day.hours().all(|hour| self.crashes.allows(table, hour, Mode::Background, false));
         let is_over = mode != Mode::Background || now >= layout::end(last) + 2 * GRACE_MICROS;
-        let is_ready = |(hour, merged): &(Hour, &Merged)| {
+        let is_ready = |hour: &Hour| {
             let state = manifest.hour(*hour);
             state.listed_at >= layout::end(*hour) + CLOSED_AFTER_MICROS
                 && state.pending_since.is_none()
-                && merged.state != State::Replacing
                 // Late rows tend to be followed by more.
-                && (mode != Mode::Background || merged.created_at + GRACE_MICROS <= now)
+                && (mode != Mode::Background || outline.hour(*hour).merged_at + GRACE_MICROS <= now)
         };
-        let ready: Vec<(Hour, &Merged)> = manifest.merged_by_hour(day).filter(is_ready).collect();
+        let ready: Vec<Hour> = day.hours().filter(is_ready).collect();
         for kind in DailyKind::of(table) {
-            let name = kind.name();
-            let stored = manifest.daily.get(&name);
-            let side_size = |merged: &Merged, side: Side| merged.sides.get(side.name()).map_or(0, |it| it.size);
-            let size = |merged: &Merged| kind.0.map_or(merged.size, |side| side_size(merged, side));
-            let parts: Vec<_> = ready.iter().filter(|(_, it)| (1..=PART_BYTES_MAX).contains(&size(it))).collect();
-            let new = parts.iter().filter(|(_, it)| stored.and_then(|daily| daily.mark(&name, it)).is_none()).count();
+            let stored = manifest.daily.get(&kind.name());
+            let shares: Vec<_> = ready.iter().map(|hour| outline.hour(*hour).daily(table, kind)).collect();
+            let parts: usize = shares.iter().map(|share| share.candidates).sum();
+            let new: usize = shares.iter().map(|share| share.new).sum();
             let is_due = may_build
-                && parts.len() >= self.parts_min.max(stored.map_or(0, |daily| daily.parts))
+                && parts >= self.parts_min.max(stored.map_or(0, |daily| daily.parts))
                 && new >= if is_over { 1 } else { self.parts_min }
                 && !self.skipped.contains(&attempt(key, kind, manifest));
-            // If a part has its search index in a side object, that index moves into the daily object.
-            let index_size = |merged: &Merged| if kind.0.is_none() { side_size(merged, Side::Search) } else { 0 };
             // The estimate is generous, since an object that turns out too large would be dropped and built again by
             // turns.
-            let estimate = 2 * parts.iter().map(|(_, it)| size(it) + index_size(it)).sum::<u64>();
+            let estimate = 2 * shares.iter().map(|share| share.bytes).sum::<u64>();
             let bytes = stored.map_or(0, StoredDaily::bytes);
             if is_due && estimate <= room && !self.context.is_low_on_disk() {
                 room -= estimate;
-                changes.push((kind, Change::Build(parts.iter().map(|(hour, merged)| (*hour, merged.id)).collect())));
+                changes.push((kind, Change::Build(ready.clone())));
             } else if bytes <= room {
                 room -= bytes;
             } else {
@@ -153,12 +147,16 @@ impl DailyBuilder<'_> {
         let mut manifest = catalog::load(&self.context.storage, versions.newest(day)).await?;
         let before = manifest.daily.clone();
         let mut dropped = Vec::new();
-        for (kind, change) in self.daily_changes(&manifest, (table, day), mode, room) {
-            let Change::Build(parts) = change else {
+        for (kind, change) in self.daily_changes(&Outline::new(table, day, &manifest), (table, day), mode, room) {
+            let Change::Build(hours) = change else {
                 let files = manifest.daily.remove(&kind.name()).into_iter().flat_map(|it| it.files(table, day, kind));
                 dropped.extend(files.map(|(key, _)| self.context.storage.path(&key)));
                 continue;
             };
+            let mut parts = Vec::new();
+            for hour in hours {
+                parts.extend(manifest.hour(hour).daily_candidates(kind).map(|merged| (hour, merged.id)));
+            }
             match self.build_daily(&mut manifest, table, day, kind, &parts).await {
                 Err(Error::Parquet(error)) => {
                     let attempt = attempt((table, day), kind, &manifest);
@@ -169,9 +167,9 @@ impl DailyBuilder<'_> {
             }
         }
         if manifest.daily != before {
-            catalog::commit(&self.context.storage, table, day, &mut manifest).await?;
+            self.context.commit(table, day, &mut manifest).await?;
         }
-        self.outlines.days.insert((table, day), manifest.outline());
+        self.outlines.remember(table, day, &manifest);
         self.context.storage.delete(dropped).await
     }
 

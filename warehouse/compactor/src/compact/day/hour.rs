@@ -5,7 +5,7 @@
 //! 2. Finish a replacement that has begun, delete leftovers, or remove rows that have expired or are being erased.
 //! 3. Merge originals into copies, and then build the side objects that are missing.
 //! 4. Start the replacements that are due, or join small ones.
-//! 5. Write the hour's inventory, and seal it.
+//! 5. Write the hour's inventory, record what its objects hold if it is busy, and seal it.
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, State, Versions};
 use crate::compact::action::{Action, HourOutcome};
@@ -55,7 +55,8 @@ impl DayJob<'_> {
     ) -> Result<HourOutcome> {
         let version = manifest.version;
         let state = manifest.hour_mut(hour);
-        let has_new_piece = listing.objects.iter().any(|it| it.path.listener == MOVED && !state.knows(&it.path));
+        let known = state.known();
+        let has_new_piece = listing.objects.iter().any(|it| it.path.listener == MOVED && !known.contains(&it.path));
         if has_new_piece && has_unfinished_piece(&self.compactor.context.storage, self.table, &listing.objects).await? {
             // The hour's markers must not be deleted: they still have to announce the piece when it begins to count.
             self.markers.remove(&hour);
@@ -122,8 +123,10 @@ impl DayJob<'_> {
             return Ok(HourOutcome::Act(Action::Replace(objects)));
         }
         Box::pin(self.history().update(state, hour, &objects)).await?;
+        let covered = state.covered();
         let staying: Vec<&Listed> =
-            objects.iter().filter(|object| self.compactor.context.can_stay(state, object)).collect();
+            objects.iter().filter(|object| self.compactor.context.can_stay(state, &covered, object)).collect();
+        Box::pin(self.describe(state, hour, &objects, &staying)).await?;
         state.seal(hour, &objects, &staying);
         Ok(HourOutcome::Finished)
     }

@@ -5,6 +5,7 @@
 //!
 //! `hour` has the order of the steps for one hour, `preview` the same steps in a dry run, and `parts` lends each step
 //! the state that it needs.
+mod describe;
 mod hour;
 mod parts;
 mod preview;
@@ -52,6 +53,8 @@ pub(super) struct DayJob<'j> {
     /// The day's copies and side objects at the start of this round, with their sizes.
     copies: BTreeMap<Path, u64>,
     ignores_hold: bool,
+    /// False if the pass leaves it to a later one to describe the busy hours.
+    may_describe: bool,
     /// When this job started, in µs.
     started_at: i64,
     /// True if the last round had no time for all that was due.
@@ -69,6 +72,7 @@ impl<'j> DayJob<'j> {
     ) -> DayJob<'j> {
         DayJob {
             started_at: compactor.context.now(),
+            may_describe: task.mode != Mode::Background || compactor.pace.described < describe::FOOTERS_MAX,
             compactor,
             task,
             table,
@@ -97,8 +101,9 @@ impl<'j> DayJob<'j> {
         // The rows may be in the object, in its copy or in its daily object, none of which can be rewritten.
         let outline = self.compactor.outlines.days.get(&(self.table, self.day)).filter(|_| self.task.erase.is_some());
         let mut losses = outline.into_iter().flat_map(|outline| {
-            let unreachable = self.day.hours().map(|hour| (hour, &outline.hour(hour).losses));
-            let unreachable = unreachable.filter(|(_, losses)| !losses.merged.is_empty() || !losses.damaged.is_empty());
+            let unreachable = self.day.hours().map(|hour| (hour, &outline.head.hour(hour).losses));
+            let unreachable =
+                unreachable.filter(|(hour, losses)| outline.hour(*hour).has_lost_merged || !losses.damaged.is_empty());
             unreachable.flat_map(|(hour, losses)| losses.iter(self.table, hour))
         });
         losses.next().map_or(Ok(()), |loss| Err(Error::Lost(loss)))
@@ -106,13 +111,18 @@ impl<'j> DayJob<'j> {
 
     async fn run_rounds(&mut self, versions: &Versions, exists: bool) -> Result<()> {
         let key = (self.table, self.day);
+        // An earlier release has committed it, or a compactor that was killed, or it is from a backup. Other modes of
+        // a pass commit the day again anyway.
+        if self.task.mode == Mode::Background && self.compactor.context.lacks_split(versions, self.day) {
+            Box::pin(self.add_split(versions)).await?;
+        }
         self.compactor.outlines.refresh(&self.compactor.context.storage, self.table, self.day, versions).await?;
         let outline = self.compactor.outlines.days.get(&key).cloned().unwrap_or_default();
-        let is_empty = |hour| !outline.hour(hour).expects_objects() && outline.hour(hour).summary_bytes == 0;
+        let is_empty = |hour| !outline.head.hour(hour).expects_objects() && outline.head.hour(hour).summary_bytes == 0;
         // The manifest of a day that is gone stays, so that its version numbers are never used twice.
         let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
-        let needs_planning =
-            |hour: Hour| self.planner().needs_planning(hour, outline.hour(hour), self.markers.contains_key(&hour));
+        let is_wanted = |hour: Hour| self.markers.contains_key(&hour) || self.is_description_due(&outline, hour);
+        let needs_planning = |hour: Hour| self.planner().needs_planning(hour, &outline, is_wanted(hour));
         let mut queue: BTreeSet<Hour> = self.day.hours().filter(|hour| needs_planning(*hour)).collect();
         if queue.is_empty() || (is_gone && self.task.erase.is_none()) {
             return if self.task.mode == Mode::DryRun {
@@ -141,11 +151,20 @@ impl<'j> DayJob<'j> {
             }
         }
         if !actions.is_empty() {
-            match self.compactor.outlines.days.get(&key).is_some_and(|outline| outline.expired.objects > 0) {
+            match self.compactor.outlines.days.get(&key).is_some_and(|outline| outline.head.expired.objects > 0) {
                 true => self.compactor.context.storage.remove_empty_directories(self.table, self.day),
                 false => self.compactor.context.storage.remove_empty_derived_directories(self.table, self.day),
             }
         }
+        Ok(())
+    }
+
+    async fn add_split(&mut self, versions: &Versions) -> Result<()> {
+        let Compactor { context, lease, outlines, .. } = &mut *self.compactor;
+        lease.renew(&context.storage, context.now()).await?;
+        let manifest = catalog::load(&context.storage, versions.newest(self.day)).await?;
+        context.split(self.table, self.day, &manifest).await;
+        outlines.remember(self.table, self.day, &manifest);
         Ok(())
     }
 
@@ -179,7 +198,7 @@ impl<'j> DayJob<'j> {
             self.count_committed(&manifest);
             self.compactor.outlines.remember(self.table, self.day, &manifest);
             // Its version is not what the store has.
-            self.compactor.outlines.days.entry((self.table, self.day)).or_default().version = u64::MAX;
+            self.compactor.outlines.days.entry((self.table, self.day)).or_default().head.version = u64::MAX;
             return Ok(Vec::new());
         }
         let erases = actions.iter().any(|(_, action)| matches!(action, Action::Erase(_)));
@@ -188,7 +207,7 @@ impl<'j> DayJob<'j> {
         manifest.store_reached = self.compactor.context.clock.reached;
         manifest.expired.objects += self.expired.objects;
         manifest.expired.bytes += self.expired.bytes;
-        let versions = catalog::commit(&storage, self.table, self.day, &mut manifest).await?;
+        let versions = self.compactor.context.commit(self.table, self.day, &mut manifest).await?;
         self.expired = Expired::default();
         self.compactor.lease.is_failing = false;
         self.count_committed(&manifest);

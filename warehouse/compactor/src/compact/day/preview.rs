@@ -65,7 +65,9 @@ impl DayJob<'_> {
     fn finish_replacing(&mut self, state: &mut HourState, hour: Hour, sizes: &mut Sizes) {
         for merged in state.merged.iter_mut().filter(|merged| merged.state == State::Replacing) {
             let before = sizes.len();
-            sizes.retain(|path, _| !merged.cover.contains(path));
+            for path in merged.cover.paths(self.table, hour) {
+                sizes.remove(&path);
+            }
             self.report.replaced += (before - sizes.len()) as u64;
             sizes.insert(merged.id.path(self.table, hour), ObjectSize { object: merged.size, summary: 0 });
             merged.state = State::Replaced;

@@ -3,10 +3,9 @@
 //! Bytes count only if moving that hour can free them, or else something out of reach would cost all history. Copies
 //! go with their hour and no sooner: rows always grow back to the cap, so in the end no hour would have a copy.
 use super::rewrite::remaining_rows;
-use crate::catalog::State;
 use crate::codec::prune_index;
 use crate::compact::context::Context;
-use crate::compact::outlines::{Outlines, stored_bytes};
+use crate::compact::outlines::Outlines;
 use crate::compact::report::Report;
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
@@ -172,21 +171,19 @@ impl CapPlanner<'_> {
             let mut last_day = None;
             let mut is_idle = true;
             for ((_, day), outline) in self.outlines.days.iter().filter(|((of, _), _)| *of == table) {
-                for hour in day.hours().filter(|hour| outline.hour(*hour).listed.objects > 0) {
+                for hour in day.hours().filter(|hour| outline.head.hour(*hour).listed.objects > 0) {
                     last_day = Some(*day);
                     is_idle = is_idle && hour != now;
                     if retention.expires_all(hour) {
                         continue;
                     }
-                    let state = outline.hour(hour);
+                    let sums = outline.hour(hour);
                     // Like superseded copies, these originals only wait for running queries.
                     let is_due = self.context.is_replace_due(hour);
-                    let copies =
-                        state.merged.iter().filter(|it| it.state == State::Replacing || (is_due && it.is_ready()));
-                    let leaving: u64 = copies.map(|copy| copy.inputs.bytes).sum();
+                    let leaving = sums.replacing_bytes + sums.ready_bytes.filter(|_| is_due).unwrap_or_default();
                     let totals = inventory.hours.entry(hour).or_default();
-                    totals.objects += state.listed.objects;
-                    totals.bytes += stored_bytes(state).saturating_sub(leaving);
+                    totals.objects += outline.head.hour(hour).listed.objects;
+                    totals.bytes += sums.stored_bytes.saturating_sub(leaving);
                     inventory.with_future_rows.extend((hour > now).then_some(table));
                 }
             }

@@ -38,13 +38,14 @@ impl Surveyor<'_> {
         copies: &BTreeMap<Path, u64>,
         unreadable: &BTreeSet<String>,
     ) -> Result<()> {
+        let covered = state.covered();
         if self.context.reads_footers {
-            self.check_footers(state, listing, unreadable).await?;
+            self.check_footers(state, &covered, listing, unreadable).await?;
         }
         let mut unknown = state.find_unknown(&self.context.storage, listing).await?;
         // A replacement of an earlier release does not name its inputs. If they return, only comparing the rows can
         // tell them.
-        let is_new = |path| !state.unmerged.contains(path) && !state.merged.iter().any(|it| it.cover.contains(path));
+        let is_new = |path| !state.unmerged.contains(path) && !covered.contains(path);
         let has_new = state.merged.iter().any(|merged| !merged.knows_originals())
             && listing.iter().any(|object| Kind::from(&object.path) == Kind::Original && is_new(&object.path));
         let known = state.merged.iter_mut().filter(|_| has_new);
@@ -64,7 +65,9 @@ impl Surveyor<'_> {
         }
         if !state.checked.is_empty() {
             let lost = state.losses.iter(table, hour).map(|loss| loss.path.key());
-            let keys: BTreeSet<String> = listing.iter().map(|object| object.path.key()).chain(lost).collect();
+            let copied = state.merged.iter().filter(|merged| merged.state != State::Replaced);
+            let copied = copied.map(|merged| merged.id.copy_key(table, hour));
+            let keys: BTreeSet<String> = listing.iter().map(|it| it.path.key()).chain(lost).chain(copied).collect();
             state.checked.retain(|key, _| keys.contains(key));
         }
         Ok(())
@@ -172,14 +175,15 @@ impl Surveyor<'_> {
     async fn check_footers(
         &self,
         state: &mut HourState,
+        covered: &Cover,
         listing: &[Listed],
         unreadable: &BTreeSet<String>,
     ) -> Result<()> {
-        let is_unmerged = |object: &Listed| !state.merged.iter().any(|merged| merged.cover.contains(&object.path));
+        let is_unmerged = |object: &Listed| !covered.contains(&object.path);
         let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original && is_unmerged(it));
         let has_few_originals = originals.count() <= FEW_ORIGINALS;
-        let changed: Vec<&Merged> =
-            state.merged.iter().filter(|merged| merged.state == State::Copy && !merged.is_intact(listing)).collect();
+        let copies = state.merged.iter().filter(|merged| merged.state == State::Copy);
+        let changed = Merged::joint_cover(copies.filter(|copy| !copy.is_intact(listing)));
         let mut suspects = Vec::new();
         for object in listing.iter().filter(|object| object.meta.size > 0 && !state.losses.is_damaged(object)) {
             let key = object.path.key();
@@ -187,7 +191,7 @@ impl Surveyor<'_> {
             let is_suspect = match (state.checked.get(&key), Kind::from(&object.path)) {
                 (Some(checked), _) => checked.size != object.meta.size,
                 (None, Kind::Original) if is_unmerged(object) => has_few_originals || self.context.may_stay(object),
-                (None, Kind::Original) => changed.iter().any(|merged| merged.cover.contains(&object.path)),
+                (None, Kind::Original) => changed.contains(&object.path),
                 (None, Kind::Replacement(_)) => is_unmerged(object),
                 (None, Kind::Guard(_)) => false,
             };
@@ -205,14 +209,22 @@ impl Surveyor<'_> {
     }
 
     /// What an object's footer says; `None` if it is damaged.
-    async fn check_whole(&self, object: &Listed, is_read_whole: bool) -> Result<Option<Checked>> {
+    pub(in crate::compact) async fn check_whole(
+        &self,
+        object: &Listed,
+        is_read_whole: bool,
+    ) -> Result<Option<Checked>> {
         if is_read_whole && self.context.storage.check_parquet(&object.meta).await?.is_err() {
             return Ok(None);
         }
+        let is_copy = self.context.storage.key(&object.meta.location).starts_with(layout::COPIES);
+        let tag = if is_copy { Some(Checked::COPY_TAG) } else { object.meta.e_tag.as_deref().map(Checked::tag_for) };
         Ok(self.context.storage.footer(&object.meta).await?.map(|footer| Checked {
             size: object.meta.size,
             rows: footer.file_metadata().num_rows().unsigned_abs(),
             is_indexed: self.context.may_stay(object) && !lacks_index(&footer),
+            times: catalog::time_range(&footer, object.path.table.definition().time),
+            tag,
         }))
     }
 }

@@ -134,8 +134,10 @@ impl NoteChecker<'_> {
     ) -> Result<Vec<&'p ObjectPath>> {
         let storage = &self.context.storage.clone();
         let mut manifest = catalog::load(storage, Versions::list(storage, table).await?.newest(day)).await?;
+        let hours: BTreeSet<Hour> = paths.iter().filter_map(|path| path.partition.hour()).collect();
+        let known: BTreeMap<Hour, Cover> = hours.into_iter().map(|hour| (hour, manifest.hour(hour).known())).collect();
         let is_new = |(hour, path): &(Hour, &ObjectPath)| {
-            !manifest.hour(*hour).knows(path)
+            !known[hour].contains(path)
                 && !may_have_expired(self.context, &manifest, table, *hour)
                 && !self.freed.contains(&storage.path(&path.key()))
         };
@@ -157,7 +159,7 @@ impl NoteChecker<'_> {
             state.unseal();
         }
         // Whoever has deleted one since the manifest was read has committed first, so this fails.
-        catalog::commit(storage, table, day, &mut manifest).await?;
+        self.context.commit(table, day, &mut manifest).await?;
         self.outlines.remember(table, day, &manifest);
         Ok(Vec::new())
     }

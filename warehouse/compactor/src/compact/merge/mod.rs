@@ -9,7 +9,7 @@ use super::report::Report;
 use super::settings::{Mode, Task};
 use super::soundness::CopyChecker;
 use super::work::{Job, JobResult, JobRunner, Uploaded, Worker};
-use crate::catalog::{self, HourState, Merged, State};
+use crate::catalog::{self, Cover, HourState, Merged, State};
 use crate::error::Result;
 use crate::layout::{self, Kind, MergedId};
 use crate::storage::Listed;
@@ -98,7 +98,8 @@ impl HourMerger<'_> {
         state.merged.retain(|merged| !split.contains(&merged.id));
         let mut settled = Candidates { is_worth_sealing: !state.merged.is_empty(), ..Candidates::default() };
         let mut held = Candidates::default();
-        for at in (0..listing.len()).filter(|at| self.is_pending(state, &listing[*at])) {
+        let covered = state.covered();
+        for at in (0..listing.len()).filter(|at| self.is_pending(state, &covered, &listing[*at])) {
             if is_held(&listing[at]) { &mut held } else { &mut settled }.originals.push(at);
         }
         if settled.originals.len() == 1 && !held.originals.is_empty() && state.merged.is_empty() {
@@ -125,7 +126,9 @@ impl HourMerger<'_> {
                     Work::CopyIfIndexed(at) => (Vec::new(), vec![at]),
                     Work::Merge { copies, originals } => (copies, originals),
                 };
-                if copies.is_empty() && matches!(originals[..], [at] if self.context.can_stay(state, original(at))) {
+                if copies.is_empty()
+                    && matches!(originals[..], [at] if self.context.can_stay(state, &covered, original(at)))
+                {
                     continue;
                 }
                 let copies = copies.iter().map(|at| candidates.copies[*at]);
@@ -253,15 +256,15 @@ impl HourMerger<'_> {
     }
 
     /// True for an original that can be merged, and is not yet.
-    fn is_pending(&self, state: &HourState, object: &Listed) -> bool {
+    fn is_pending(&self, state: &HourState, covered: &Cover, object: &Listed) -> bool {
         let skipped = &self.skipped;
         // A copy of a listener's last segment would be a duplicate for up to a week.
         let is_held = self.context.settings.replace_after.is_some() && !self.planner.is_settled(object);
         let is_large = object.meta.size >= self.context.limits.staying_bytes_min;
-        let stays = (is_large || is_held) && self.context.can_stay(state, object);
+        let stays = (is_large || is_held) && self.context.can_stay(state, covered, object);
         !stays
             && Kind::from(&object.path) == Kind::Original
-            && !state.merged.iter().any(|merged| merged.cover.contains(&object.path))
+            && !covered.contains(&object.path)
             && (skipped.is_empty() || !skipped.contains(&(object.path.key(), object.meta.size)))
     }
 }

@@ -9,7 +9,7 @@ use super::crashes::Crashes;
 use super::garbage::GRACE_MICROS;
 use super::outlines::Outlines;
 use super::settings::{Mode, Task, micros};
-use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, HourState, Merged, State, TRUST_MICROS};
+use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, HourState, Merged, Outline, State, TRUST_MICROS};
 use crate::layout::{self, Kind, Side};
 use crate::storage::Listed;
 use metlog_model::table::Table;
@@ -38,8 +38,9 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// True if an hour must be listed in this pass. `has_marker` tells whether a late object was announced for it.
-    pub(super) fn needs_planning(&self, hour: Hour, state: &HourState, has_marker: bool) -> bool {
+    /// True if an hour must be listed in this pass. `is_wanted` tells whether the caller has a reason of its own.
+    pub(super) fn needs_planning(&self, hour: Hour, outline: &Outline, is_wanted: bool) -> bool {
+        let state = outline.head.hour(hour);
         let now = self.context.now();
         let cutoffs = &self.task.cutoffs;
         let is_expiring =
@@ -48,14 +49,14 @@ impl Planner<'_> {
             return false;
         }
         self.task.mode != Mode::Background
-            || has_marker
+            || is_wanted
             || state.pending_since.is_some()
             || !(state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + TRUST_MICROS / 2).contains(&now)
             || !state.losses.is_empty()
             || (hour.start() <= now && state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS)
-            || (self.is_replace_due(hour) && state.merged.iter().any(Merged::is_ready))
+            || (self.is_replace_due(hour) && outline.hour(hour).ready_bytes.is_some())
             || (state.listed.objects > 0 && is_expiring)
-            || state.is_modified(&self.context.storage, self.table, hour)
+            || outline.is_modified(&self.context.storage, self.table, hour)
     }
 
     /// Records a listing that has been surveyed, and drops the copies that are gone.

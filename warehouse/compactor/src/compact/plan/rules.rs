@@ -64,9 +64,8 @@ pub(super) fn state_after_listing(merged: &Merged, objects: &[Listed], copy_size
 /// The objects that no reader uses: guards of finished replacements, inputs that were stored again after one, and
 /// summaries of deleted originals.
 pub(in crate::compact) fn leftovers(state: &HourState, listing: &Listing) -> Vec<Path> {
-    let is_replaced = |object: &Listed| {
-        state.merged.iter().any(|merged| merged.state == State::Replaced && merged.cover.contains(&object.path))
-    };
+    let replaced = Merged::joint_cover(state.merged.iter().filter(|merged| merged.state == State::Replaced));
+    let is_replaced = |object: &Listed| replaced.contains(&object.path);
     // Guards go last, because other engines would count the others twice.
     let has_doubles = listing.objects.iter().any(is_replaced);
     let is_leftover = |object: &&Listed| if has_doubles { is_replaced(object) } else { is_guard(object) };

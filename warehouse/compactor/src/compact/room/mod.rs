@@ -249,7 +249,9 @@ impl RoomMaker<'_> {
         let listing = self.context.storage.list_objects(&day.directory(table.name())).await?;
         for (hour, merged) in manifest.merged_by_hour(day) {
             keys.extend(merged.stored_sides(table).map(|(side, stored)| side.key(table, hour, stored.id)));
-            let inputs = || merged.inputs_in(&listing).filter(|input| input.path.partition == hour.into());
+            let start = listing.partition_point(|object| object.path.partition < Partition::Hour(hour));
+            let end = listing.partition_point(|object| object.path.partition <= Partition::Hour(hour));
+            let inputs = || merged.inputs_in(&listing[start..end]);
             if merged.state == State::Copy
                 && catalog::fingerprint(inputs()) == merged.inputs
                 && self.context.unreadable_input(table, inputs()).await?.is_none()

@@ -258,12 +258,14 @@ impl Inspector<'_> {
     /// What other engines would count twice or fail on, and what only the footers say. `stored` is the manifest's state.
     fn look_for_doubles(&self, stored: &HourState, state: &HourState, hour: Hour, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
+        let replaced = Merged::joint_cover(state.replacements());
         for object in listing.iter().filter(|object| !state.losses.doubled.contains(&object.path)) {
             let rows = self.content(&object.meta).and_then(|content| content.rows);
             let problem = |defect, reason: &str, fix| {
                 Problem::new(&object.path.key(), defect, reason, Some(only(hour)), fix).with_rows(rows)
             };
-            let holder = state.replacements().find(|merged| merged.cover.contains(&object.path));
+            let find_holder = || state.replacements().find(|merged| merged.cover.contains(&object.path));
+            let holder = replaced.contains(&object.path).then(find_holder).flatten();
             let entry = |id| state.merged.iter().chain(&state.losses.merged).find(|merged| merged.id == id);
             problems.extend(match (Kind::from(&object.path), holder) {
                 (Kind::Guard(id), _) => {

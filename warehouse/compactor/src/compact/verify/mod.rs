@@ -283,6 +283,7 @@ impl Verifier<'_> {
     async fn verify_day(&mut self, day: Day, progress: Range<usize>) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         let mut found = self.inspector().look_at_manifests(day).await?;
+        self.mend(&found).await?;
         if self.writes() && !found.is_empty() {
             catalog::rebuild(&storage, self.table, day).await?;
         }
@@ -374,11 +375,18 @@ impl Verifier<'_> {
 impl Inspector<'_> {
     async fn look_at_manifests(&self, day: Day) -> Result<Vec<Problem>> {
         let storage = &self.context.storage;
-        let (_, damaged) = catalog::salvage(storage, &Versions::list(storage, self.table).await?, day).await?;
+        let versions = Versions::list(storage, self.table).await?;
+        let (_, damaged) = catalog::salvage(storage, &versions, day).await?;
         let reason = "it is cut short, or does not match its checksum";
         let hours = (day != Day::UNPARTITIONED).then(|| hours_of(day));
-        let problem = |path| Problem::new(storage.key(path), Defect::Damaged, reason, hours.clone(), Fix::Pass);
-        Ok(damaged.iter().map(problem).collect())
+        let problem = |key: &str, fix| Problem::new(key, Defect::Damaged, reason, hours.clone(), fix);
+        let mut problems: Vec<Problem> = damaged.iter().map(|path| problem(storage.key(path), Fix::Pass)).collect();
+        for (name, meta) in versions.splits(day) {
+            if storage.get(&meta.location).await?.is_some_and(|content| !catalog::is_split_whole(name, &content)) {
+                problems.push(problem(storage.key(&meta.location), Fix::Delete));
+            }
+        }
+        Ok(problems)
     }
 
     async fn look_at_daily(&mut self, day: Day) -> Result<Vec<Problem>> {

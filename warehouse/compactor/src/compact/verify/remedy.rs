@@ -1,7 +1,7 @@
 //! The only changes that a verification makes by itself: it records losses, puts objects back, and takes them away.
 use super::hour::Inspection;
 use super::{ATTEMPTS_MAX, Problem, Verifier};
-use crate::catalog::{self, Cover, Defect, HourState, Manifest, Merged, State};
+use crate::catalog::{Cover, Defect, HourState, Manifest, Merged, State};
 use crate::codec::{Remains, Rewritten, RowFilter};
 use crate::compact::integrity::heal::heal_object;
 use crate::compact::integrity::history;
@@ -282,7 +282,7 @@ impl Verifier<'_> {
             state.unseal();
             // Any pass finishes the work if this one is interrupted.
             state.pending_since = Some(self.compactor.context.now());
-            match catalog::commit(&self.compactor.context.storage, self.table, hour.into(), manifest).await {
+            match self.compactor.context.commit(self.table, hour.into(), manifest).await {
                 Err(Error::Conflict) => (),
                 other => return other.map(|_| look),
             }

@@ -1,0 +1,82 @@
+//! A map of bounded weight, which forgets what was used longest ago.
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
+
+/// A cache. It always keeps the last entry that it was given, even one that is heavier than its limit.
+#[derive(Debug)]
+pub struct Lru<K, V> {
+    entries: HashMap<K, Entry<V>>,
+    by_use: BTreeMap<u64, K>,
+    uses: u64,
+    weight: u64,
+    weight_max: u64,
+}
+
+#[derive(Debug)]
+struct Entry<V> {
+    value: V,
+    weight: u64,
+    last_use: u64,
+}
+
+impl<K: Hash + Eq + Clone, V: Clone> Lru<K, V> {
+    /// An empty cache for entries whose weights add up to `weight_max`.
+    pub fn new(weight_max: u64) -> Lru<K, V> {
+        Lru { entries: HashMap::new(), by_use: BTreeMap::new(), uses: 0, weight: 0, weight_max }
+    }
+
+    /// The value of a key, which then counts as used.
+    pub fn get(&mut self, key: &K) -> Option<V> {
+        let entry = self.entries.get_mut(key)?;
+        let key = self.by_use.remove(&entry.last_use)?;
+        self.uses += 1;
+        entry.last_use = self.uses;
+        self.by_use.insert(self.uses, key);
+        Some(entry.value.clone())
+    }
+
+    /// Adds an entry, or replaces that of its key.
+    pub fn insert(&mut self, key: K, value: V, weight: u64) {
+        self.remove(&key);
+        self.make_room(weight);
+        self.uses += 1;
+        self.weight += weight;
+        self.by_use.insert(self.uses, key.clone());
+        self.entries.insert(key, Entry { value, weight, last_use: self.uses });
+    }
+
+    /// Forgets the entry of a key.
+    pub fn remove(&mut self, key: &K) {
+        if let Some(entry) = self.entries.remove(key) {
+            self.by_use.remove(&entry.last_use);
+            self.weight -= entry.weight;
+        }
+    }
+
+    /// Forgets entries until one of this weight would fit, or none is left.
+    pub(crate) fn make_room(&mut self, weight: u64) {
+        while self.weight + weight > self.weight_max
+            && let Some((_, key)) = self.by_use.pop_first()
+        {
+            self.remove(&key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_was_used_longest_ago_makes_room() {
+        let mut cache = Lru::new(6);
+        for key in ['a', 'b', 'b', 'c'] {
+            cache.insert(key, key, 2);
+        }
+        assert_eq!(cache.get(&'a'), Some('a'));
+        cache.insert('d', 'd', 1);
+        assert_eq!("abcde".chars().filter_map(|key| cache.get(&key)).collect::<String>(), "acd");
+        cache.insert('e', 'e', 7);
+        assert_eq!("abcde".chars().filter_map(|key| cache.get(&key)).collect::<String>(), "e");
+    }
+}

@@ -1,0 +1,71 @@
+//! Records the rows and times of each object in a busy hour, so that queries can skip or count them unopened.
+//!
+//! A survey reads the footers of new objects in the table anyway. This adds those of copies, and those that an earlier
+//! release has read without recording the times.
+use super::DayJob;
+use crate::catalog::{Checked, HourState, Outline, State};
+use crate::error::Result;
+use crate::read::Resolver;
+use crate::storage::{CONCURRENT_REQUESTS, Listed};
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_model::time::Hour;
+
+/// A background pass describes no further day of a table once it has read this many footers for that, so that a long
+/// history does not hold up merging.
+pub(super) const FOOTERS_MAX: usize = 20_000;
+
+impl DayJob<'_> {
+    fn is_busy(&self, objects: u64) -> bool {
+        self.compactor.context.reads_footers && objects >= self.compactor.context.limits.busy_objects_min
+    }
+
+    /// True for a sealed hour that this job should list only in order to describe it.
+    pub(super) fn is_description_due(&self, outline: &Outline, hour: Hour) -> bool {
+        let is_busy = outline.totals(hour).is_some_and(|totals| self.is_busy(totals.objects));
+        self.may_describe && is_busy && !outline.head.hour(hour).is_described
+    }
+
+    /// Describes an hour's merged objects, and the originals that are `staying` as they are.
+    pub(super) async fn describe(
+        &mut self,
+        state: &mut HourState,
+        hour: Hour,
+        listing: &[Listed],
+        staying: &[&Listed],
+    ) -> Result<()> {
+        state.is_described = false;
+        if !self.is_busy((state.merged.len() + staying.len()) as u64) {
+            return Ok(());
+        }
+        let storage = &self.compactor.context.storage.clone();
+        let mut objects: Vec<Listed> = staying.iter().copied().cloned().collect();
+        for merged in &state.merged {
+            if merged.state == State::Replaced {
+                objects.extend(merged.replacement_in(listing).cloned());
+            } else {
+                let copy = Resolver { storage, table: self.table, hot: None }.copy(hour, merged);
+                objects.push(Listed { path: copy.path, meta: copy.meta });
+            }
+        }
+        objects.retain(|Listed { meta, .. }| {
+            let known = state.contents(storage.key(&meta.location), meta.size, meta.e_tag.as_deref());
+            known.is_none_or(|contents| !contents.is_complete())
+        });
+        if !objects.is_empty() && !self.may_describe {
+            return Ok(());
+        }
+        self.compactor.pace.described += objects.len();
+        let surveyor = self.compactor.surveyor();
+        let checks = stream::iter(&objects).map(|object| surveyor.check_whole(object, false));
+        let checks: Vec<Option<Checked>> = checks.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        for (object, checked) in objects.iter().zip(checks) {
+            let key = storage.key(&object.meta.location);
+            match checked {
+                Some(checked) => drop(state.checked.insert(key.to_owned(), checked)),
+                None => tracing::warn!("warehouse: the footer of {key} is damaged; run `metlog verify --repair`"),
+            }
+        }
+        state.is_described = true;
+        Ok(())
+    }
+}
