@@ -1,7 +1,7 @@
 //! Measures whether merging keeps up, and publishes that after each round: a pass that falls behind may not end for hours.
 use super::context::Context;
 use super::outlines::Outlines;
-use crate::catalog::{Losses, Outline};
+use crate::catalog::{Losses, Outline, TRUST_MICROS};
 use crate::error::Result;
 use crate::layout::{self, Kind};
 use crate::storage::Storage;
@@ -18,6 +18,9 @@ const WINDOW_MICROS: i64 = 10 * 60 * SECOND;
 /// The status names at most this many lost objects.
 const LOSSES_MAX: usize = 10;
 
+/// A pass puts off the renewal of seals once it has listed this many objects in sealed hours.
+const RELISTED_MAX: u64 = 400_000;
+
 /// The work on the current table.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
@@ -26,12 +29,20 @@ pub(super) struct Pace {
     pub(super) merged_bytes: u64,
     /// The number of footers that were read to describe busy hours.
     pub(super) described: usize,
+    /// The number of objects that were listed in sealed hours.
+    pub(super) relisted: u64,
     is_published: bool,
 }
 
 impl Pace {
     pub(super) fn starting_at(started_at: i64) -> Pace {
         Pace { started_at, ..Pace::default() }
+    }
+
+    /// The age, in µs, at which an hour's listing is repeated. The seals of a large history may all fall due at once,
+    /// and renewing them in one pass would hold up merging.
+    pub(super) fn listing_age_max(&self) -> i64 {
+        if self.relisted < RELISTED_MAX { TRUST_MICROS / 2 } else { TRUST_MICROS * 3 / 4 }
     }
 }
 

@@ -61,6 +61,7 @@ impl Fleet {
             table_changes: 0,
             requests: 0,
             writes: 0,
+            split_reads: 0,
             deleted: BTreeSet::new(),
         };
         Fleet { client: Client::new(world), spans: RefCell::default(), last_segments: RefCell::default() }

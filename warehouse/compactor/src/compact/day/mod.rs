@@ -121,8 +121,9 @@ impl<'j> DayJob<'j> {
         let is_empty = |hour| !outline.head.hour(hour).expects_objects() && outline.head.hour(hour).summary_bytes == 0;
         // The manifest of a day that is gone stays, so that its version numbers are never used twice.
         let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
+        let age_max = self.compactor.pace.listing_age_max();
         let is_wanted = |hour: Hour| self.markers.contains_key(&hour) || self.is_description_due(&outline, hour);
-        let needs_planning = |hour: Hour| self.planner().needs_planning(hour, &outline, is_wanted(hour));
+        let needs_planning = |hour: Hour| self.planner().needs_planning(hour, &outline, is_wanted(hour), age_max);
         let mut queue: BTreeSet<Hour> = self.day.hours().filter(|hour| needs_planning(*hour)).collect();
         if queue.is_empty() || (is_gone && self.task.erase.is_none()) {
             return if self.task.mode == Mode::DryRun {
@@ -131,6 +132,8 @@ impl<'j> DayJob<'j> {
                 self.garbage().collect(versions, Collect::IfDue).await
             };
         }
+        let sealed = queue.iter().map(|hour| outline.head.hour(*hour)).filter(|state| state.is_sealed);
+        self.compactor.pace.relisted += sealed.map(|state| state.listed.objects).sum::<u64>();
         let mut conflicts = 0;
         let mut actions = BTreeMap::<Hour, usize>::new();
         while !queue.is_empty() {

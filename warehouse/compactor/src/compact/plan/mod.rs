@@ -9,7 +9,7 @@ use super::crashes::Crashes;
 use super::garbage::GRACE_MICROS;
 use super::outlines::Outlines;
 use super::settings::{Mode, Task, micros};
-use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, HourState, Merged, Outline, State, TRUST_MICROS};
+use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, HourState, Merged, Outline, State};
 use crate::layout::{self, Kind, Side};
 use crate::storage::Listed;
 use metlog_model::table::Table;
@@ -38,8 +38,9 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// True if an hour must be listed in this pass. `is_wanted` tells whether the caller has a reason of its own.
-    pub(super) fn needs_planning(&self, hour: Hour, outline: &Outline, is_wanted: bool) -> bool {
+    /// True if an hour must be listed in this pass. `is_wanted` tells whether the caller has a reason of its own,
+    /// and no listing may be older than `age_max` µs.
+    pub(super) fn needs_planning(&self, hour: Hour, outline: &Outline, is_wanted: bool, age_max: i64) -> bool {
         let state = outline.head.hour(hour);
         let now = self.context.now();
         let cutoffs = &self.task.cutoffs;
@@ -51,7 +52,7 @@ impl Planner<'_> {
         self.task.mode != Mode::Background
             || is_wanted
             || state.pending_since.is_some()
-            || !(state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + TRUST_MICROS / 2).contains(&now)
+            || !(state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + age_max).contains(&now)
             || !state.losses.is_empty()
             || (hour.start() <= now && state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS)
             || (self.is_replace_due(hour) && outline.hour(hour).ready_bytes.is_some())

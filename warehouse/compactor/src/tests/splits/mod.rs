@@ -318,3 +318,22 @@ async fn small_warehouse_has_no_splits() {
     assert!(fleet.warehouse.keys("catalog/messages").await.iter().all(|key| key.ends_with(".json")));
     assert!(fleet.manifest().await.hour(fleet.hour()).checked.is_empty(), "no footer of a copy was read");
 }
+
+#[tokio::test]
+async fn seals_of_a_large_history_are_renewed_over_several_passes_but_in_time() {
+    for (hours_later, passes) in [(13, 2), (19, 1)] {
+        let fleet = Fleet::new(Warehouse::remote(), None).await;
+        fleet.warehouse.store(AGE - 24, "app", &["a", "b"]).await;
+        fleet.compact(Mode::Complete).await;
+        let newer = Hour(fleet.hour().0 + 24);
+        let mut large = catalog::load(&fleet.storage(), fleet.versions().await.newest(newer.into())).await.unwrap();
+        large.hour_mut(newer).listed.objects = 1_000_000;
+        catalog::commit(&fleet.storage(), Table::Messages, newer.into(), &mut large).await.unwrap();
+        let listed_at = fleet.manifest().await.hour(fleet.hour()).listed_at;
+        fleet.warehouse.ahead.set(hours_later * HOUR);
+        for pass in 1..=passes {
+            fleet.compact(Mode::Background).await;
+            assert_eq!(fleet.manifest().await.hour(fleet.hour()).listed_at > listed_at, pass == passes);
+        }
+    }
+}
