@@ -28,6 +28,7 @@ mod place;
 pub mod read;
 pub mod rollup;
 pub mod storage;
+pub mod tally;
 
 pub use catalog::{Contents, HourTotals};
 pub use error::{Error, Result};
@@ -36,4 +37,6 @@ pub use loss::{Defect, Loss};
 pub use lru::Lru;
 pub use metlog_search as search;
 pub use place::Place;
-pub use read::{Catalog, DailyPart, FoundObjects, Hot, IndexDemands, Object, Substitute, TableView, substitute_daily};
+pub use read::{
+    BusyHours, Catalog, DailyPart, FoundObjects, Hot, IndexDemands, Object, Substitute, TableView, substitute_daily,
+};

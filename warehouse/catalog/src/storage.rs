@@ -4,7 +4,7 @@
 //! are deleted on the strength of these writes.
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES, Day};
-use arrow::array::AsArray;
+use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Int64Type};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -230,13 +230,29 @@ impl Storage {
 
     /// The distinct results of `map` for a column of integers or timestamps. No other column is downloaded.
     pub async fn distinct<T: Ord>(&self, meta: &ObjectMeta, column: &str, map: fn(i64) -> T) -> Result<BTreeSet<T>> {
+        let mut values = BTreeSet::new();
+        let add = |batch: &ArrayRef| -> Result<()> {
+            let numbers = arrow::compute::cast(batch, &DataType::Int64)?;
+            values.extend(numbers.as_primitive::<Int64Type>().iter().flatten().map(map));
+            Ok(())
+        };
+        self.read_column(meta, column, add).await?;
+        Ok(values)
+    }
+
+    /// Downloads one column of an object, and passes it to `visit` in batches.
+    pub async fn read_column(
+        &self,
+        meta: &ObjectMeta,
+        column: &str,
+        mut visit: impl FnMut(&ArrayRef) -> Result<()>,
+    ) -> Result<()> {
         let corrupt = || ParquetError::General("it is corrupt".to_owned());
         let (tail, checksums) = self.tail(meta, TAIL_BYTES).await??;
         let footer = decode_footer(&tail, meta.size).ok_or_else(corrupt)?;
         let builder = ParquetPushDecoderBuilder::try_new_decoder(footer.into())?;
         let projection = ProjectionMask::columns(builder.parquet_schema(), [column]);
         let mut decoder = builder.with_projection(projection).build()?;
-        let mut values = BTreeSet::new();
         loop {
             match catch_unwind(AssertUnwindSafe(|| decoder.try_decode())).map_err(|_| corrupt())?? {
                 DecodeResult::NeedsData(ranges) if ranges.iter().any(|range| range.end > meta.size) => {
@@ -249,11 +265,8 @@ impl Storage {
                     ranges.iter().zip(&parts).try_for_each(|(range, part)| checksums.check(range.start, part))?;
                     decoder.push_ranges(ranges, parts)?;
                 }
-                DecodeResult::Data(rows) => {
-                    let numbers = arrow::compute::cast(rows.columns().first().ok_or_else(corrupt)?, &DataType::Int64)?;
-                    values.extend(numbers.as_primitive::<Int64Type>().iter().flatten().map(map));
-                }
-                DecodeResult::Finished => return Ok(values),
+                DecodeResult::Data(rows) => visit(rows.columns().first().ok_or_else(corrupt)?)?,
+                DecodeResult::Finished => return Ok(()),
             }
         }
     }

@@ -3,7 +3,7 @@
 //! **Invariant.** A daily object stays in the manifest only while each part has its *mark*. A mark is an empty side
 //! object, so whatever drops or outdates the side objects of a merged object, in any release, does the same to it. The one
 //! exception has the rows of a lost part: it stays, and no query reads it.
-use super::{HourState, Manifest, Merged, State, StoredSide};
+use super::{HourState, Manifest, Merged, State, StoredSide, TalliedHour};
 use crate::layout::{Day, MergedId, Side};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -96,18 +96,27 @@ impl Manifest {
         DailyKind::of(table).filter_map(|kind| Some((kind, self.daily.get(&kind.name())?)))
     }
 
-    /// The keys and sizes of its daily objects and their indexes.
+    /// The keys and sizes of its daily objects, their indexes, and its tallies.
     pub fn daily_files(&self, table: Table, day: Day) -> impl Iterator<Item = (String, u64)> {
-        self.daily_objects(table).flat_map(move |(kind, daily)| daily.files(table, day, kind))
+        let tallies = self.tallies.iter().map(move |tally| (tally.key(day), tally.size));
+        self.daily_objects(table).flat_map(move |(kind, daily)| daily.files(table, day, kind)).chain(tallies)
     }
 
-    /// The size of all the day's daily objects.
+    /// The size of all the day's daily objects and tallies.
     pub fn daily_bytes(&self) -> u64 {
-        self.daily.values().map(StoredDaily::bytes).sum()
+        self.daily.values().map(StoredDaily::bytes).chain(self.tallies.iter().map(|tally| tally.size)).sum()
     }
 
-    /// Forgets the daily objects that have lost a part.
+    /// True if an hour of messages is sealed with the objects that were counted.
+    pub fn is_as_tallied(&self, tallied: TalliedHour) -> bool {
+        let hour = tallied.hour();
+        self.hour(hour).totals(Table::Messages, hour).is_some_and(|totals| totals.digest == tallied.digest)
+    }
+
+    /// Forgets the daily objects that have lost a part, and the tallies of hours that have changed.
     pub(super) fn drop_stale_daily(&mut self, table: Table) {
+        let tallies = std::mem::take(&mut self.tallies).into_iter();
+        self.tallies = tallies.filter(|tally| tally.hours.iter().all(|hour| self.is_as_tallied(*hour))).collect();
         self.retain_daily(table, |manifest, kind, daily| {
             let name = kind.name();
             let is_spare = kind.0.is_none() && manifest.lost().any(|merged| daily.mark(&name, merged).is_some());
@@ -115,8 +124,9 @@ impl Manifest {
         });
     }
 
-    /// Forgets the daily objects that are not stored. `size_of` gives the size of what is stored under a key.
+    /// Forgets the daily objects and tallies that are not stored. `size_of` gives the size of what a key holds.
     pub fn drop_lost_daily(&mut self, table: Table, day: Day, size_of: impl Fn(&str) -> Option<u64>) {
+        self.tallies.retain(|tally| size_of(&tally.key(day)) == Some(tally.size));
         self.retain_daily(table, |_, kind, daily| {
             daily.files(table, day, kind).all(|(key, size)| size_of(&key) == Some(size))
         });

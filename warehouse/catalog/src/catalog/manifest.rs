@@ -4,6 +4,7 @@ use super::daily::StoredDaily;
 use super::indexed::IndexedSegments;
 use super::losses::Losses;
 use super::moves::Moves;
+use super::tallies::StoredTally;
 use crate::layout::{self, Day, MergedId, Side};
 use crate::storage::{Listed, unquoted};
 use metlog_model::table::Table;
@@ -47,6 +48,9 @@ pub struct Manifest {
     /// The day's daily objects, by [`super::DailyKind::name`]. Earlier releases drop them when they commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub daily: BTreeMap<String, StoredDaily>,
+    /// The tallies of its busy hours. Earlier releases drop these too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tallies: Vec<StoredTally>,
     /// The state of the moves. Only the manifest of the unknown partition has it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moves: Moves,

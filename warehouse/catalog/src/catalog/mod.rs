@@ -13,6 +13,7 @@ mod outline;
 mod shard;
 mod split;
 mod survey;
+mod tallies;
 mod unpartitioned;
 
 pub use crate::loss::{Defect, Loss};
@@ -31,6 +32,7 @@ pub use outline::{DailyShare, HourOutline, Outline, STAYING_BYTES_MIN};
 pub use shard::{IndexScope, Shard, needs_sharding};
 pub use split::{Detail, is_split_whole, write_split};
 pub use survey::REPLACES_KEY;
+pub use tallies::{StoredTally, TalliedHour};
 
 use crate::error::{Error, Result};
 use crate::layout::{self, Day, SplitName};

@@ -216,6 +216,7 @@ impl Manifest {
         Manifest {
             hours: Box::new(self.hours.each_ref().map(HourState::head)),
             daily: self.daily.clone(),
+            tallies: self.tallies.clone(),
             moves: Default::default(),
             indexed: Default::default(),
             ..*self

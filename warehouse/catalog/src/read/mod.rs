@@ -6,11 +6,13 @@
 mod daily;
 mod locate;
 mod resolve;
+mod tallies;
 mod unpartitioned;
 
 pub use daily::{DailyPart, Substitute, substitute_daily};
 pub use resolve::Resolver;
 pub use resolve::{FoundObjects, Hot, Object};
+pub use tallies::{BusyHours, Tally};
 pub use unpartitioned::IndexDemands;
 
 use crate::catalog::{

@@ -12,6 +12,7 @@ mod side;
 mod size;
 mod sort;
 mod split;
+mod tally;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ pub(crate) use index::{ShardBuilder, build_index, index_batches, index_entries, 
 pub(crate) use join::{is_joined, lacks_index};
 pub(crate) use mend::Remains;
 pub(crate) use split::{Piece, Pieces, times};
+pub(crate) use tally::{Counter, EncodedTally, combine_tallies, groups_in};
 
 use crate::catalog::Cover;
 use crate::error::{Error, Result};

@@ -36,8 +36,6 @@ const PREFETCH_BYTES: u64 = 32 << 20;
 const FREE_BYTES_MIN: u64 = 512 << 20;
 /// A smaller manifest is read whole sooner than a second request is answered.
 const SPLIT_BYTES_MIN: u64 = 256 << 10;
-/// A query opens fewer objects all at once, so knowing their contents would save it little.
-const BUSY_OBJECTS_MIN: u64 = 8;
 /// The key of an object that never exists. Deleting it shows whether originals could be deleted.
 const PROBE_KEY: &str = "messages/delete-check";
 
@@ -101,7 +99,7 @@ impl Context {
                 original_bytes_max: policy::ORIGINAL_BYTES_MAX,
                 staying_bytes_min: catalog::STAYING_BYTES_MIN,
                 split_bytes_min: SPLIT_BYTES_MIN,
-                busy_objects_min: BUSY_OBJECTS_MIN,
+                busy_objects_min: metlog_catalog::tally::BUSY_OBJECTS_MIN,
                 job_bytes: policy::JOB_BYTES,
                 copy_bytes_max: policy::GROWN_BYTES_MAX,
                 memory_bytes: u64::MAX,

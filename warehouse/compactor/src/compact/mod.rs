@@ -17,7 +17,7 @@
 //! | `moves` | `Mover` | moves rows from the unknown partition to their hours |
 //! | `shards` | `ShardMerger` | merges the trace index across listeners |
 //! | `garbage` | `GarbageCollector` | deletes the copies and manifests that no query needs |
-//! | `daily` | `DailyBuilder` | builds daily objects |
+//! | `daily` | `DailyBuilder`, `TallyBuilder` | builds daily objects and tallies |
 //! | `export` | `Exporter` | writes the Iceberg metadata |
 //! | `erase` | `Eraser` | erases the rows of the unknown partition, which no pass over the days reaches |
 //! | `verify` | `Inspector` | reads objects whole and names their problems, without changing anything |
@@ -109,6 +109,7 @@ pub struct Compactor {
     index_health: IndexHealth,
     cap_outcome: CapOutcome,
     skipped: SkippedObjects,
+    unfinished_tally: Option<daily::tallies::UnfinishedTally>,
     /// The keys and versions of damaged objects that could not be healed.
     incurable: BTreeSet<(String, u32)>,
     /// The merged objects that were bad in the table, until the next round sees to them.
@@ -139,6 +140,7 @@ impl Compactor {
             index_health: IndexHealth::default(),
             cap_outcome: CapOutcome::default(),
             skipped: SkippedObjects::new(),
+            unfinished_tally: None,
             incurable: BTreeSet::new(),
             unsound: BTreeSet::new(),
             freed: BTreeSet::new(),

@@ -2,6 +2,7 @@
 use super::Compactor;
 use super::backlog::BacklogPublisher;
 use super::daily::DailyBuilder;
+use super::daily::tallies::TallyBuilder;
 use super::expire::cap::CapPlanner;
 use super::expire::sweep::Sweeper;
 use super::export::Exporter;
@@ -42,6 +43,11 @@ impl Compactor {
     pub(super) fn daily_builder(&mut self) -> DailyBuilder<'_> {
         let Compactor { context, crashes, outlines, skipped, daily_parts_min, .. } = self;
         DailyBuilder { context, crashes, outlines, skipped, parts_min: *daily_parts_min }
+    }
+
+    pub(super) fn tally_builder(&mut self) -> TallyBuilder<'_> {
+        let Compactor { context, crashes, outlines, skipped, unfinished_tally, .. } = self;
+        TallyBuilder { context, crashes, outlines, skipped, unfinished: unfinished_tally }
     }
 
     pub(super) fn backlog(&mut self) -> BacklogPublisher<'_> {

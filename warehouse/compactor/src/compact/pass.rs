@@ -2,7 +2,7 @@
 //!
 //! For each table in turn, a pass moves rows out of the unknown partition, works through the days, and updates the
 //! export. Then, for the whole warehouse, it checks the listeners' notes, applies the size cap, expires what has no
-//! hour, builds daily objects, and writes the status.
+//! hour, builds tallies and daily objects, and writes the status.
 use super::Compactor;
 use super::backlog::Pace;
 use super::crashes::Step;
@@ -125,6 +125,7 @@ impl Compactor {
             if floor > 0 || sweeps || !cap.to_sweep.is_empty() {
                 status.tables = self.outlines.measure(&self.context, tables, &empty).await?;
             }
+            Box::pin(self.tally_builder().update(mode, &mut status, &mut report)).await;
             Box::pin(self.daily_builder().update(mode, tables, &mut status, &mut report)).await;
             self.backlog().publish_pass(tables, &finished).await;
             if sweeps && let Err(error) = remove_expired(&self.context.storage, self.context.now()).await {

@@ -1,6 +1,8 @@
 //! The last stage of a pass: builds the daily objects that are due, and drops those that the size cap has no room for.
 //!
 //! They only repeat what is merged, so this stage commits by itself, and leaves a day to the next pass on any conflict.
+pub(super) mod tallies;
+
 use super::context::{Context, SkippedObjects, download};
 use super::crashes::{Crashes, Step};
 use super::garbage::GRACE_MICROS;

@@ -202,6 +202,7 @@ impl Compactor {
                 self.outlines.observe(&self.context.storage, table).await?;
             }
             let mut status = read_status(&self.context.storage).await?.unwrap_or_default();
+            Box::pin(self.tally_builder().update(Mode::Complete, &mut status, &mut Report::default())).await;
             Box::pin(self.daily_builder().update(Mode::Complete, &scope.tables, &mut status, &mut Report::default()))
                 .await;
             self.backlog().publish_losses().await;
@@ -393,7 +394,7 @@ impl Inspector<'_> {
         self.state.contents.clear();
         for _ in 0..ATTEMPTS_MAX {
             let manifest = self.manifest(day).await?;
-            let mut files = Vec::new();
+            let mut files = Vec::from_iter(manifest.tallies.iter().map(|tally| (tally.key(day), Format::Parquet)));
             for kind in DailyKind::of(self.table) {
                 let stored =
                     manifest.daily.get(&kind.name()).into_iter().flat_map(|it| it.files(self.table, day, kind));

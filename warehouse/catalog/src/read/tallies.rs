@@ -1,0 +1,67 @@
+//! The busy hours of a day, and the [tallies](crate::tally) that a query may count in place of their objects.
+use super::{Object, TableView};
+use crate::catalog::{HourTotals, StoredTally, TalliedHour};
+use crate::error::Result;
+use crate::layout::Day;
+use crate::tally::{BUSY_OBJECTS_MIN, Grouping};
+use chrono::DateTime;
+use metlog_model::time::Hour;
+use object_store::ObjectMeta;
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+/// What can be counted of a day without looking at its objects.
+#[derive(Debug, Default)]
+pub struct BusyHours {
+    /// The busy hours whose seals the reader trusts.
+    pub totals: Vec<HourTotals>,
+    /// The tallies of those hours, the longest first. An hour may be in two of them.
+    pub tallies: Vec<Tally>,
+}
+
+/// A tally that is up to date.
+#[derive(Debug, Clone)]
+pub struct Tally {
+    /// Its path has the first of its hours.
+    pub object: Arc<Object>,
+    /// The hours whose messages it counts.
+    pub hours: Vec<Hour>,
+    /// The groupings that it has.
+    pub groupings: Vec<Grouping>,
+}
+
+impl TableView {
+    /// The busy hours of a day.
+    ///
+    /// # Errors
+    /// If the store fails, or the day's manifest cannot be read.
+    pub async fn busy_hours(&self, day: Day) -> Result<BusyHours> {
+        let outline = self.outline(day).await?;
+        // In a directory, checking a seal costs system calls, which a small warehouse is spared.
+        if day.hours().filter_map(|hour| outline.totals(hour)).all(|hour| hour.objects < BUSY_OBJECTS_MIN) {
+            return Ok(BusyHours::default());
+        }
+        let mut totals = self.totals(day).await?;
+        totals.retain(|hour| hour.objects >= BUSY_OBJECTS_MIN);
+        let trusted = Vec::from_iter(totals.iter().map(|it| TalliedHour::new(it.hour, it.digest)));
+        let current = outline.head.tallies.iter().filter(|tally| tally.hours.iter().all(|it| trusted.contains(it)));
+        let mut tallies: Vec<Tally> = current.filter_map(|stored| self.tally(day, stored)).collect();
+        tallies.sort_by_key(|tally| Reverse(tally.hours.len()));
+        Ok(BusyHours { totals, tallies })
+    }
+
+    fn tally(&self, day: Day, stored: &StoredTally) -> Option<Tally> {
+        let hours = Vec::from_iter(stored.hours.iter().map(|it| it.hour()));
+        let meta = ObjectMeta {
+            location: self.storage.path(&stored.key(day)),
+            last_modified: DateTime::from_timestamp_micros(stored.created_at)?,
+            size: stored.size,
+            e_tag: None,
+            version: None,
+        };
+        let path = stored.id.path(self.table, *hours.first()?);
+        let object = Arc::new(Object { path, meta, sides: Vec::new(), is_summary: true });
+        let groupings = Grouping::ALL.into_iter().filter(|it| stored.groupings.contains(&(*it as i32))).collect();
+        Some(Tally { object, hours, groupings })
+    }
+}

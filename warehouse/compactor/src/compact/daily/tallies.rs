@@ -1,0 +1,294 @@
+//! Builds the [tallies](metlog_catalog::tally) of busy hours of messages, and combines those of a day that is over.
+//!
+//! Like daily objects, they only repeat what is stored, so this stage commits by itself and gives way on any conflict.
+//! An hour may change while it is counted. Its digest then differs, and the commit leaves the tally out.
+use crate::catalog::{self, Manifest, StoredTally, TalliedHour, Versions};
+use crate::codec::{Counter, EncodedTally, combine_tallies, groups_in};
+use crate::compact::context::{Context, SkippedObjects, download};
+use crate::compact::crashes::{Crashes, Step};
+use crate::compact::garbage::GRACE_MICROS;
+use crate::compact::outlines::Outlines;
+use crate::compact::report::Report;
+use crate::compact::settings::Mode;
+use crate::error::{Error, Result};
+use crate::layout::{self, Day, MergedId};
+use crate::read::Catalog;
+use crate::storage::{CONCURRENT_REQUESTS, Storage};
+use arrow::array::{Array, ArrayRef, AsArray};
+use futures::TryStreamExt;
+use futures::future::try_join_all;
+use metlog_catalog::search::embedded;
+use metlog_catalog::search::tally::Tally;
+use metlog_catalog::tally::BUSY_OBJECTS_MIN;
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, SECOND};
+use metlog_model::warehouse_status::WarehouseStatus;
+use object_store::ObjectMeta;
+use parquet::errors::ParquetError;
+use std::sync::Arc;
+
+const TABLE: Table = Table::Messages;
+/// A background pass stops counting after this many µs, so that it does not hold up merging.
+const STAGE_MICROS: i64 = 30 * SECOND;
+/// An object of up to this size is downloaded, since the request for its footer would fetch all of it anyway.
+const SMALL_BYTES_MAX: u64 = 64 << 10;
+
+/// An hour that is being counted. The next pass goes on with it.
+pub(in crate::compact) struct UnfinishedTally {
+    hour: TalliedHour,
+    uncounted: Vec<ObjectMeta>,
+    counter: Counter,
+}
+
+/// Builds tallies.
+pub(in crate::compact) struct TallyBuilder<'a> {
+    pub(in crate::compact) context: &'a Context,
+    pub(in crate::compact) crashes: &'a Crashes,
+    pub(in crate::compact) outlines: &'a mut Outlines,
+    pub(in crate::compact) skipped: &'a mut SkippedObjects,
+    pub(in crate::compact) unfinished: &'a mut Option<UnfinishedTally>,
+}
+
+impl TallyBuilder<'_> {
+    /// Builds what is due, newest day first, and corrects the size in `status`.
+    pub(in crate::compact) async fn update(&mut self, mode: Mode, status: &mut WarehouseStatus, report: &mut Report) {
+        if !self.context.reads_footers || self.context.is_low_on_disk() {
+            return;
+        }
+        let deadline = if mode == Mode::Background { self.context.now() + STAGE_MICROS } else { i64::MAX };
+        let days = self.outlines.days.keys().filter(|(table, _)| *table == TABLE);
+        let mut days = Vec::from_iter(days.map(|(_, day)| *day));
+        let begun = self.unfinished.as_ref().map(|it| Day::from(it.hour.hour()));
+        days.sort_by_key(|day| (Some(*day) == begun, *day));
+        for day in days.into_iter().rev() {
+            let before = self.head(day).daily_bytes();
+            match self.update_day(day, mode, deadline).await {
+                Ok(()) | Err(Error::Conflict | Error::Moved(_)) => (),
+                Err(error) => return report.errors.push((TABLE, day, error)),
+            }
+            if let Some(status) = status.tables.get_mut(TABLE.name()) {
+                status.bytes = (status.bytes + self.head(day).daily_bytes()).saturating_sub(before);
+            }
+            if self.context.now() >= deadline {
+                return;
+            }
+        }
+        *self.unfinished = None;
+    }
+
+    fn head(&self, day: Day) -> &Manifest {
+        &self.outlines.days[&(TABLE, day)].head
+    }
+
+    /// True once an hour's objects are unlikely to change again: late rows and replacements come soon after its end.
+    fn is_settled(&self, hour: Hour, mode: Mode) -> bool {
+        mode != Mode::Background || self.context.now() >= layout::end(hour) + 2 * GRACE_MICROS
+    }
+
+    /// The busy hours of a day that should have a tally and have none. The one that was begun comes last.
+    fn due_hours(&self, day: Day, mode: Mode) -> Vec<TalliedHour> {
+        let outline = &self.outlines.days[&(TABLE, day)];
+        let busy = day.hours().filter_map(|hour| outline.totals(hour)).filter(|it| it.objects >= BUSY_OBJECTS_MIN);
+        let mut due = Vec::from_iter(busy.map(|totals| TalliedHour::new(totals.hour, totals.digest)));
+        due.retain(|it| {
+            self.is_settled(it.hour(), mode)
+                && outline.head.tallies.iter().all(|tally| tally.hours != [*it])
+                && self.crashes.allows(TABLE, it.hour(), Mode::Background, false)
+                && !self.skipped.contains(&attempt(*it))
+        });
+        due.sort_by_key(|it| self.unfinished.as_ref().is_some_and(|begun| begun.hour == *it));
+        due
+    }
+
+    async fn update_day(&mut self, day: Day, mode: Mode, deadline: i64) -> Result<()> {
+        if self.context.now() < self.head(day).held_until {
+            return Ok(());
+        }
+        let counted = self.count_hours(self.due_hours(day, mode), deadline).await?;
+        let is_over = self.unfinished.is_none() && day.hours().all(|hour| self.is_settled(hour, mode));
+        if counted.is_empty() && (!is_over || parts_to_combine(self.head(day)).is_empty()) {
+            return Ok(());
+        }
+        let versions = Versions::list(&self.context.storage, TABLE).await?;
+        let mut manifest = catalog::load(&self.context.storage, versions.newest(day)).await?;
+        for (hour, tally) in counted {
+            // What has been erased in the meantime must not be stored again.
+            if manifest.is_as_tallied(hour) {
+                manifest.tallies.retain(|other| other.hours != [hour]);
+                self.store(&mut manifest, day, vec![hour], tally).await?;
+            }
+        }
+        if is_over {
+            self.combine(&mut manifest, day).await?;
+        }
+        self.context.commit(TABLE, day, &mut manifest).await?;
+        self.outlines.remember(TABLE, day, &manifest);
+        Ok(())
+    }
+
+    /// The tallies of these hours, from the last one on, as far as there is time.
+    async fn count_hours(&mut self, due: Vec<TalliedHour>, deadline: i64) -> Result<Vec<(TalliedHour, EncodedTally)>> {
+        let storage = &self.context.storage;
+        let catalog = Arc::new(Catalog::new(storage.prefix.clone(), storage.directory.clone()));
+        let mut counted = Vec::new();
+        for hour in due.into_iter().rev() {
+            self.crashes.step(Some(Step::new(TABLE, hour.hour())));
+            let outcome = self.count_hour(&catalog, hour, deadline).await;
+            self.crashes.step(None);
+            match outcome {
+                Ok(Some(tally)) => counted.push((hour, tally)),
+                Ok(None) => break,
+                Err(Error::Conflict) => (),
+                Err(Error::Parquet(error)) => {
+                    tracing::warn!("warehouse: cannot build {}: {error}", attempt(hour).0);
+                    self.skipped.insert(attempt(hour));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(counted)
+    }
+
+    /// `None` if the time has run out.
+    async fn count_hour(
+        &mut self,
+        catalog: &Arc<Catalog>,
+        hour: TalliedHour,
+        deadline: i64,
+    ) -> Result<Option<EncodedTally>> {
+        let mut tally = match self.unfinished.take().filter(|begun| begun.hour == hour) {
+            Some(begun) => begun,
+            None => {
+                UnfinishedTally { hour, uncounted: self.objects(catalog, hour).await?, counter: Counter::default() }
+            }
+        };
+        while !tally.uncounted.is_empty() {
+            if self.context.now() >= deadline {
+                *self.unfinished = Some(tally);
+                return Ok(None);
+            }
+            let objects = tally.uncounted.split_off(tally.uncounted.len().saturating_sub(CONCURRENT_REQUESTS));
+            count_objects(&self.context.storage, objects, &mut tally.counter).await?;
+        }
+        tally.counter.finish(self.context.settings.compression_level).map(Some)
+    }
+
+    /// The objects that a query would read for an hour. It is a conflict if the hour has changed.
+    async fn objects(&self, catalog: &Arc<Catalog>, hour: TalliedHour) -> Result<Vec<ObjectMeta>> {
+        let store = Arc::clone(&self.context.storage.store);
+        let view = catalog.table(store, TABLE, None, self.context.now()).await?;
+        let found = view.find(&[Partition::Hour(hour.hour())]).await?;
+        let totals = view.totals(hour.hour().into()).await?;
+        if !found.losses.is_empty() || totals.iter().all(|it| TalliedHour::new(it.hour, it.digest) != hour) {
+            return Err(Error::Conflict);
+        }
+        Ok(found.objects.into_iter().map(|object| object.meta).collect())
+    }
+
+    /// Adds a tally of the whole day, if that is due. If one of an hour is lost or damaged, all are built again.
+    async fn combine(&self, manifest: &mut Manifest, day: Day) -> Result<()> {
+        let parts = parts_to_combine(manifest);
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let storage = &self.context.storage;
+        let mut contents = Vec::new();
+        for part in &parts {
+            let content = storage.get(&storage.path(&part.key(day))).await?.unwrap_or_default();
+            contents.push(EncodedTally { content, groupings: part.groupings.clone() });
+        }
+        manifest.tallies.retain(|tally| tally.hours.len() == 1);
+        match combine_tallies(&contents, self.context.settings.compression_level) {
+            Ok(tally) => self.store(manifest, day, parts.iter().map(|part| part.hours[0]).collect(), tally).await?,
+            Err(Error::Parquet(_)) => manifest.tallies.clear(),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Stores a tally, and enters it in `manifest`.
+    async fn store(
+        &self,
+        manifest: &mut Manifest,
+        day: Day,
+        hours: Vec<TalliedHour>,
+        tally: EncodedTally,
+    ) -> Result<()> {
+        let stored = StoredTally {
+            id: MergedId::new(manifest.version + 1, self.context.random()),
+            created_at: self.context.now(),
+            size: tally.content.len() as u64,
+            hours,
+            groupings: tally.groupings,
+        };
+        self.context.storage.put(&stored.key(day), tally.content).await?;
+        manifest.tallies.push(stored);
+        Ok(())
+    }
+}
+
+/// The tallies of a day's hours, in order, unless one has them all already. A day that expires hour by hour has none
+/// to combine, since the result would last only an hour.
+fn parts_to_combine(manifest: &Manifest) -> Vec<StoredTally> {
+    let hourly = manifest.tallies.iter().filter(|tally| tally.hours.len() == 1);
+    let count = hourly.clone().count();
+    if manifest.expired.objects > 0 || manifest.tallies.iter().any(|tally| tally.hours.len() >= count) {
+        return Vec::new();
+    }
+    let mut parts = Vec::from_iter(hourly.cloned());
+    parts.sort_by_key(|part| part.hours[0]);
+    parts
+}
+
+/// Identifies a failed build among the skipped objects. It is tried again when the hour has changed.
+fn attempt(hour: TalliedHour) -> (String, u64) {
+    (format!("the tally of {}", layout::directory(TABLE.name(), hour.hour())), hour.digest)
+}
+
+/// Counts some objects by their indexes, and downloads those for which that is not enough.
+async fn count_objects(storage: &Storage, objects: Vec<ObjectMeta>, counter: &mut Counter) -> Result<()> {
+    let indexed = try_join_all(objects.iter().map(|meta| tallies_of_row_groups(storage, meta))).await?;
+    let mut others = Vec::new();
+    for (meta, tallies) in objects.into_iter().zip(&indexed) {
+        match tallies.as_ref().and_then(|tallies| tallies.iter().map(groups_in).collect::<Option<Vec<_>>>()) {
+            Some(groups) => groups.into_iter().flatten().for_each(|(group, rows)| counter.add(group, rows)),
+            None => others.push(meta),
+        }
+    }
+    let mut downloads = std::pin::pin!(download(storage, others));
+    while let Some((_, content)) = downloads.try_next().await? {
+        counter.add_object(content)?;
+    }
+    Ok(())
+}
+
+/// The tallies in an object's search index. `None` if a row group has none, or a message has tokens, which they lack.
+async fn tallies_of_row_groups(storage: &Storage, meta: &ObjectMeta) -> Result<Option<Vec<Tally>>> {
+    if meta.size <= SMALL_BYTES_MAX {
+        return Ok(None);
+    }
+    let damaged = || ParquetError::General(format!("{} is damaged", storage.key(&meta.location)));
+    let footer = storage.footer(meta).await?.ok_or_else(damaged)?;
+    let places: Option<Vec<_>> = embedded::places(&footer).into_iter().collect();
+    let Some(places) = places else { return Ok(None) };
+    let mut has_tokens = false;
+    let look_for_tokens = |lists: &ArrayRef| {
+        has_tokens |= lists.as_list_opt::<i32>().is_none_or(|lists| !lists.values().is_empty());
+        Ok(())
+    };
+    storage.read_column(meta, "tokens", look_for_tokens).await?;
+    if has_tokens {
+        return Ok(None);
+    }
+    let mut tallies = Vec::new();
+    for (place, group) in places.iter().zip(footer.row_groups()) {
+        let directory = storage.range(meta, place.directory.clone()).await?;
+        let section = place.decode(&directory, 0..group.num_rows() as usize).and_then(|mut it| it.sections.pop());
+        let Some(section) = section else { return Ok(None) };
+        let content = storage.range(meta, section.tally().unwrap_or_default()).await?;
+        let Some(tally) = section.decode_tally(&content) else { return Ok(None) };
+        tallies.push(tally);
+    }
+    Ok(Some(tallies))
+}
