@@ -160,6 +160,7 @@ impl Run {
         corrections::check_optimized(&optimized)?;
         sources.narrow_to(&optimized, &state)?;
         let optimized = rollups::apply(optimized, &state, &sources, permissions)?;
+        let optimized = rollups::counts::apply(optimized, &state, &sources).await?;
         let optimized = guards::apply(optimized, &mut state)?;
         corrections::after_optimizing(&optimized, state.config_mut().options_mut());
         if spilling::has_join(&optimized) {

@@ -44,6 +44,7 @@
 //!    They are older, so use only the syntax that they have.
 //! 5. If it searches long texts, add it to `Input::of_text` in `objects/search/condition.rs`. On labels and on the
 //!    entries of maps, any operator is tested on dictionaries already.
+pub(crate) mod counts;
 pub(crate) mod daily;
 pub(crate) mod footers;
 pub(crate) mod forward;

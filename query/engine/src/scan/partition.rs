@@ -10,7 +10,7 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
 use metlog_model::object_path::Partition;
 use metlog_model::time::{HOUR, Hour};
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// The range of valid hours: 1970 to 9999.
@@ -94,6 +94,8 @@ pub(crate) struct Pruning {
     window: Option<HourWindow>,
     /// No hour outside this range is kept.
     range: Option<Hours>,
+    /// The objects of these hours are not listed. Their rows in the unknown partition still count.
+    left_out: BTreeSet<Hour>,
 }
 
 impl Pruning {
@@ -110,12 +112,28 @@ impl Pruning {
             PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema)).try_build(expression).ok()
         });
         let window = state.config().get_extension::<HourWindow>().map(|window| *window);
-        Pruning { predicate: predicate.filter(|predicate| !predicate.always_true()), window, range }
+        Pruning {
+            predicate: predicate.filter(|predicate| !predicate.always_true()),
+            window,
+            range,
+            left_out: BTreeSet::new(),
+        }
     }
 
     /// Keeps the hours from the first µs to the last.
     pub(crate) fn between((first, last): (i64, i64)) -> Pruning {
-        Pruning { predicate: None, window: None, range: Some(Hours { first: Hour::of(first), last: Hour::of(last) }) }
+        let range = Some(Hours { first: Hour::of(first), last: Hour::of(last) });
+        Pruning { predicate: None, window: None, range, left_out: BTreeSet::new() }
+    }
+
+    /// True for an hour whose objects are not listed.
+    pub(crate) fn leaves_out(&self, hour: Hour) -> bool {
+        self.left_out.contains(&hour)
+    }
+
+    /// Leaves out the objects of these hours.
+    pub(crate) fn without(self, left_out: BTreeSet<Hour>) -> Pruning {
+        Pruning { left_out, ..self }
     }
 
     /// True if the scan is one of several that go through the table from its newest rows on.

@@ -26,6 +26,7 @@ use futures::future::join_all;
 use metlog_catalog::Side;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
+use metlog_model::time::{Hour, MINUTE};
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,6 +35,10 @@ use std::sync::Arc;
 /// A search for the newest rows puts at most this many large objects in the order of their times.
 const ORDERED_OBJECTS_MAX: usize = 64;
 
+/// In a longer time range, the objects before its start are a small part. They stay in the scan, so that the cache of
+/// aggregates finds the same chunks while the range slides.
+const SHORT_RANGE_MICROS: i64 = 30 * MINUTE;
+
 /// A table as one query sees it.
 pub(crate) struct FactTable {
     table: Table,
@@ -41,6 +46,8 @@ pub(crate) struct FactTable {
     sources: Arc<Sources>,
     /// Objects that are not read.
     left_out: BTreeSet<ObjectPath>,
+    /// Hours whose objects are not even listed.
+    left_out_hours: BTreeSet<Hour>,
     /// True if an object may be represented by its summary.
     takes_summaries: bool,
 }
@@ -48,7 +55,14 @@ pub(crate) struct FactTable {
 impl FactTable {
     pub(crate) fn new(table: Table, sources: Arc<Sources>) -> FactTable {
         let schema = Arc::clone(file_schema(table).table_schema());
-        FactTable { table, schema, sources, left_out: BTreeSet::new(), takes_summaries: false }
+        FactTable {
+            table,
+            schema,
+            sources,
+            left_out: BTreeSet::new(),
+            left_out_hours: BTreeSet::new(),
+            takes_summaries: false,
+        }
     }
 
     /// Rows of `metrics` or `samples`, at least one for each series and hour: a merged object that is wanted whole is represented by
@@ -60,6 +74,11 @@ impl FactTable {
     /// Leaves the rows of these objects out of the table.
     pub(crate) fn without(self, objects: impl Iterator<Item = ObjectPath>) -> FactTable {
         FactTable { left_out: objects.collect(), ..self }
+    }
+
+    /// Leaves the rows of all objects of these hours out of the table.
+    pub(crate) fn without_hours(self, left_out_hours: BTreeSet<Hour>) -> FactTable {
+        FactTable { left_out_hours, ..self }
     }
 }
 
@@ -101,7 +120,7 @@ impl FactTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let (hot, warehouse) = self.sources.get().await?;
-        let pruning = Pruning::new(state, &self.schema, filters);
+        let pruning = Pruning::new(state, &self.schema, filters).without(self.left_out_hours.clone());
         let predicates = Predicate::of_filters(filters);
         let traces = trace_index::wanted(&predicates).filter(|_| self.table == Table::Spans);
         let indexed = match &traces {
@@ -116,6 +135,14 @@ impl FactTable {
         objects.retain(|object| !self.left_out.contains(&object.path));
         let time = self.table.definition().time;
         let times = Times::of(time, filters);
+        let times_of = |object: &Object| warehouse.contents(object)?.times;
+        if let Some((first, last)) = times.range() {
+            let is_short = last.min(chrono::Utc::now().timestamp_micros()).saturating_sub(first) <= SHORT_RANGE_MICROS;
+            let is_outside = |(earliest, latest): (i64, i64)| last < earliest || (is_short && latest < first);
+            objects.retain(|it| times.hold_throughout(it.path.partition) || !times_of(it).is_some_and(is_outside));
+        }
+        let ordered = if pruning.has_window() { objects.as_slice() } else { &[] };
+        let latest_times = Arc::new(ordered.iter().filter_map(|it| Some((it.path.clone(), times_of(it)?.1))).collect());
         let reading = Reading {
             // Most rows in the remaining objects fall within the requested time range. But a filter above the scan would
             // hold the newest messages back, and the sort would learn too late that it needs no others.
@@ -127,13 +154,15 @@ impl FactTable {
             times: times.range().map(|(first, last)| TimeBounds { column: time, first, last }),
             newest_first_by: pruning.has_window().then_some(time),
             newest_rows: state.config().get_extension::<WantedRows>().map_or(0, |wanted| wanted.0),
+            latest_times,
             has_join: state.config().get_extension::<HasJoin>().is_some(),
             ..Reading::default()
         };
         if pruning.has_window() {
             // The names of merged objects do not tell which is the newest, so the scan looks at their footers. One that
             // cannot be read is reported by the scan.
-            let large = objects.iter().rev().filter(|object| count_pieces(object) > 1).take(ORDERED_OBJECTS_MAX);
+            let unknown = objects.iter().rev().filter(|object| !reading.latest_times.contains_key(&object.path));
+            let large = unknown.filter(|object| count_pieces(object) > 1).take(ORDERED_OBJECTS_MAX);
             let mut readers = Vec::from_iter(large.map(|object| warehouse.open(object.meta.clone()).reader()));
             let without_page_index = ArrowReaderOptions::new();
             join_all(readers.iter_mut().map(|reader| reader.get_metadata(Some(&without_page_index)))).await;

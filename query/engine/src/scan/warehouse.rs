@@ -17,7 +17,8 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::union::UnionExec;
 use futures::future::{join, try_join_all};
 use futures::{StreamExt, TryStreamExt, stream};
-use metlog_catalog::{Day, IndexDemands, Loss, Substitute, TableView, substitute_daily};
+use metlog_catalog::tally::BUSY_OBJECTS_MIN;
+use metlog_catalog::{BusyHours, Contents, Day, IndexDemands, Loss, Substitute, TableView, substitute_daily};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::time::Hour;
@@ -64,14 +65,11 @@ impl Warehouse {
     /// # Errors
     /// Store errors, if the query is strict.
     pub(crate) async fn list(&self, table: Table, pruning: &Pruning) -> Result<Vec<Object>> {
-        let hours = match pruning.few_hours(FEW_HOURS)? {
-            Some(hours) if hours.is_empty() && !pruning.has_window() => return Ok(Vec::new()),
-            Some(hours) => hours,
-            None => {
-                let days = self.days(table, pruning).await?;
-                pruning.keep(days.into_iter().flat_map(Hours::iter).collect(), |hour| Hours::of_object(*hour))?
-            }
-        };
+        let Some(hours) = self.hours_to_read(table, pruning).await? else { return Ok(Vec::new()) };
+        if hours.len() > FEW_HOURS {
+            let busy = Box::pin(self.busy_hours(table, &hours)).await?;
+            self.store.check_planned(busy.totals.iter().map(|hour| hour.objects).sum())?;
+        }
         let unknown = pruning.keeps_unpartitioned().then_some(Partition::Unknown);
         let partitions: Vec<Partition> = hours.into_iter().map(Partition::Hour).chain(unknown).collect();
         let is_missing = |partition: &Partition| self.known(&Of::Partition(table, *partition)).is_none();
@@ -88,6 +86,65 @@ impl Warehouse {
         let listings = partitions.into_iter().filter_map(|partition| seen.get(&Of::Partition(table, partition)));
         self.report(listings.clone().find_map(|listing| listing.losses.first()))?;
         Ok(listings.flat_map(|listing| listing.objects.iter().cloned()).collect())
+    }
+
+    /// The hours that may hold matching rows, in order. `None` if no row can match, not even one without an hour.
+    pub(crate) async fn hours_to_read(&self, table: Table, pruning: &Pruning) -> Result<Option<Vec<Hour>>> {
+        let mut hours = match pruning.few_hours(FEW_HOURS)? {
+            Some(hours) if hours.is_empty() && !pruning.has_window() => return Ok(None),
+            Some(hours) => hours,
+            None => {
+                let days = self.days(table, pruning).await?;
+                pruning.keep(days.into_iter().flat_map(Hours::iter).collect(), |hour| Hours::of_object(*hour))?
+            }
+        };
+        hours.retain(|hour| !pruning.leaves_out(*hour));
+        Ok(Some(hours))
+    }
+
+    /// The busy ones of these sorted hours, with their tallies. This makes only requests that listing them would.
+    pub(crate) async fn busy_hours(&self, table: Table, hours: &[Hour]) -> Result<BusyHours> {
+        let may_be_busy = |hour: &&Hour| {
+            let listing = self.known(&Of::Partition(table, Partition::Hour(**hour)));
+            listing.is_none_or(|listing| listing.objects.len() as u64 >= BUSY_OBJECTS_MIN)
+        };
+        // The recent listing does without a view of the catalog.
+        let older = &hours[..hours.partition_point(|hour| *hour < first_recent_hour())];
+        let days: BTreeSet<Day> = older.iter().filter(may_be_busy).map(|hour| Day::from(*hour)).collect();
+        let listings = stream::iter(days).map(|day| self.busy_day(table, day)).buffered(DAYS_AT_ONCE);
+        let listings: Vec<_> = listings.collect().await;
+        let is_wanted = |hour: &Hour| hours.binary_search(hour).is_ok();
+        let mut all = BusyHours::default();
+        for listing in listings {
+            match listing {
+                Ok(listing) => {
+                    let BusyHours { totals, tallies } = &listing.busy;
+                    all.totals.extend(totals.iter().filter(|it| is_wanted(&it.hour)).copied());
+                    all.tallies.extend(tallies.iter().filter(|it| it.hours.iter().all(is_wanted)).cloned());
+                }
+                Err(metlog_catalog::Error::Store(error)) if self.gaps().is_strict() => return Err(error.into()),
+                // The day's hours are listed next, which reports the failure.
+                Err(_) => (),
+            }
+        }
+        Ok(all)
+    }
+
+    async fn busy_day(&self, table: Table, day: Day) -> Result<Arc<Listing>, metlog_catalog::Error> {
+        let of = Of::Busy(table, day);
+        if let Some(listing) = self.known(&of) {
+            return Ok(listing);
+        }
+        let made = Instant::now();
+        let view = self.view(table).await?;
+        let epoch = Some(TableEpoch { table, number: view.epoch() });
+        let busy = view.busy_hours(day).await?;
+        Ok(self.keep(of, made, Listing { busy, epoch, ..Listing::default() }))
+    }
+
+    /// What the catalog knows about the rows of a listed object, if its hour is busy.
+    pub(crate) fn contents(&self, object: &Object) -> Option<Contents> {
+        self.seen().get(&Of::Partition(object.path.table, object.path.partition))?.contents.get(&object.path).copied()
     }
 
     /// A lost object fails a strict query, and makes any other partial.
@@ -207,7 +264,7 @@ impl Warehouse {
         partitions: &[Partition],
     ) -> Result<(), metlog_catalog::Error> {
         let mut found: HashMap<Partition, Listing> = partitions.iter().map(|at| (*at, Listing::default())).collect();
-        let metlog_catalog::FoundObjects { objects, losses, .. } = view.find(partitions).await?;
+        let metlog_catalog::FoundObjects { objects, losses, contents, .. } = view.find(partitions).await?;
         for loss in losses {
             found.entry(loss.path.partition).or_default().losses.push(loss);
         }
@@ -216,6 +273,12 @@ impl Warehouse {
         }
         for object in objects {
             found.entry(object.path.partition).or_default().objects.push(Arc::new(object));
+        }
+        for (path, contents) in contents {
+            let listing = found.entry(path.partition).or_default();
+            if listing.objects.len() as u64 >= BUSY_OBJECTS_MIN {
+                listing.contents.insert(path, contents);
+            }
         }
         for (partition, listing) in found {
             let epoch = Some(TableEpoch { table, number: view.epoch() });
@@ -289,7 +352,7 @@ impl Warehouse {
                 store.list_with_delimiter(Some(path)).await.map(|found| listing.directories = found.common_prefixes)
             }
             Of::Files(path) => store.list(Some(path)).try_collect().await.map(|files| listing.files = files),
-            Of::Partition(..) | Of::IndexDemands => {
+            Of::Partition(..) | Of::Busy(..) | Of::IndexDemands => {
                 return datafusion::common::internal_err!("this is listed by the catalog");
             }
         };

@@ -37,9 +37,12 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
         let days = if object.is_daily() { DAILY_DAYS } else { 1 };
         object.path.partition.hour().map(|hour| (days, hour.days().div_euclid(days)))
     };
-    let share = parts.iter().map(bytes).sum::<u64>() / (4 * threads as u64);
+    let total: u64 = parts.iter().map(bytes).sum();
+    let share = total / (4 * threads as u64);
     // A power of two, so that it rarely changes as the scan grows.
     let bytes_max = share.next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+    // The hours of a large fleet would otherwise have too many chunks.
+    let bytes_max = bytes_max.max((2 * total / CHUNKS_MAX as u64).next_power_of_two());
     let mut chunks = Vec::<Range<usize>>::new();
     let mut chunk_bytes = 0;
     for (at, part) in parts.iter().enumerate() {

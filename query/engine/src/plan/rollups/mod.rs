@@ -2,6 +2,9 @@
 //!
 //! That takes two things: no filter or group may tell apart the rows that a rollup combines ([`uniform`]), and each
 //! aggregate must follow from what the rollup holds ([`measures`]). Any other query is left as it is.
+//!
+//! [`counts`] does the like for counts over hours with many objects.
+pub(crate) mod counts;
 mod measures;
 mod uniform;
 
@@ -10,6 +13,7 @@ use crate::scan::restricted::Filtered;
 use crate::scan::rollups::Rollups;
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range;
+use datafusion::common::NullHandling;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
@@ -19,6 +23,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, TableType, ident};
 use measures::Outputs;
 use metlog_catalog::rollup::Resolution;
+use metlog_catalog::tally::TOKEN;
 use metlog_model::table::Table;
 use std::sync::Arc;
 use uniform::is_uniform;
@@ -55,7 +60,7 @@ fn rewrite(
     sources: &Arc<Sources>,
     permissions: &Permissions,
 ) -> Option<LogicalPlan> {
-    let input = Input::of(&aggregate.input)?;
+    let input = Input::of(&aggregate.input).filter(|input| input.table == Table::Metrics)?;
     let groups = input.inline_all(&aggregate.group_expr)?;
     let functions = input.inline_all(&aggregate.aggr_expr)?;
     let (times, filters): (Vec<_>, Vec<_>) = input.filters.into_iter().partition(|it| time_range::is_exact(TIME, it));
@@ -81,11 +86,14 @@ fn rewrite(
     state.optimize(&plan).ok().filter(|plan| plan.schema().fields() == aggregate.schema.fields())
 }
 
-/// A plan that filters and projects `metrics`, in terms of the table's own columns.
+/// A plan that filters and projects a table, in terms of the table's own columns.
 struct Input<'p> {
     plan: &'p LogicalPlan,
     columns: Vec<Expr>,
     filters: Vec<Expr>,
+    table: Table,
+    /// True if it has a row for each token of a message, in a column [`TOKEN`].
+    is_by_token: bool,
 }
 
 impl<'p> Input<'p> {
@@ -94,11 +102,10 @@ impl<'p> Input<'p> {
             LogicalPlan::TableScan(scan) => {
                 // A recursive query may call its own rows by the name of a table.
                 let is_table = scan.source.table_type() == TableType::Base;
-                if !is_table || scan.table_name.table() != Table::Metrics.name() || scan.fetch.is_some() {
-                    return None;
-                }
+                let table = Table::from_name(scan.table_name.table()).filter(|_| is_table && scan.fetch.is_none())?;
                 let columns = scan.projected_schema.fields().iter().map(|field| ident(field.name())).collect();
-                Input { plan, columns, filters: unnormalize_cols(scan.filters.iter().cloned()) }
+                let filters = unnormalize_cols(scan.filters.iter().cloned());
+                Input { plan, columns, filters, table, is_by_token: false }
             }
             LogicalPlan::Filter(filter) => {
                 let mut input = Input::of(&filter.input)?;
@@ -114,6 +121,16 @@ impl<'p> Input<'p> {
                 Input { columns: input.inline_all(&projection.expr)?, ..input }
             }
             LogicalPlan::SubqueryAlias(alias) => Input::of(&alias.input)?,
+            LogicalPlan::Unnest(unnest) if unnest.options.null_handling == NullHandling::Drop => {
+                let input = Input::of(&unnest.input).filter(|it| it.table == Table::Messages && !it.is_by_token)?;
+                let [(list, _)] = unnest.list_type_columns.as_slice() else { return None };
+                if column_name(&input.columns[*list]) != Some("tokens") || !unnest.struct_type_columns.is_empty() {
+                    return None;
+                }
+                let column = |at: &usize| if at == list { ident(TOKEN) } else { input.columns[*at].clone() };
+                let columns = unnest.dependency_indices.iter().map(column).collect();
+                Input { columns, is_by_token: true, ..input }
+            }
             _ => return None,
         };
         Some(Input { plan, ..input })

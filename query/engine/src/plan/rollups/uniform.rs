@@ -12,13 +12,25 @@ const WHOLE_HOURS: [&str; 6] = ["hour", "day", "week", "month", "quarter", "year
 
 /// True if an expression depends only on a row's series and interval.
 pub(super) fn is_uniform(expr: &Expr, resolution: Resolution) -> bool {
-    let is_key = |name: &str| KEYS.contains(&name) || PARTITION_COLUMNS.iter().any(|(column, _)| *column == name);
+    let is_key = |name: &str| KEYS.contains(&name) || is_partition(name);
+    let is_rounded = |time: &Expr| is_time(time) || (resolution == Resolution::Hour && is_end_of_window(time));
+    depends_only_on(expr, |part| {
+        column_name(part).is_some_and(is_key) || rounded(part, resolution).is_some_and(is_rounded)
+    })
+}
+
+pub(super) fn is_partition(name: &str) -> bool {
+    PARTITION_COLUMNS.iter().any(|(column, _)| *column == name)
+}
+
+/// True if an expression's value follows from those of its parts that are known.
+pub(super) fn depends_only_on(expr: &Expr, is_known: impl Fn(&Expr) -> bool) -> bool {
     let outcome = expr.apply(|expr| {
         Ok(match expr {
-            _ if is_bucket(expr, resolution) => TreeNodeRecursion::Jump,
+            _ if is_known(expr) => TreeNodeRecursion::Jump,
             _ if expr.is_volatile_node() => TreeNodeRecursion::Stop,
-            Expr::Column(column) if !is_key(&column.name) => TreeNodeRecursion::Stop,
-            Expr::Exists(_)
+            Expr::Column(_)
+            | Expr::Exists(_)
             | Expr::InSubquery(_)
             | Expr::SetComparison(_)
             | Expr::ScalarSubquery(_)
@@ -31,9 +43,14 @@ pub(super) fn is_uniform(expr: &Expr, resolution: Resolution) -> bool {
 }
 
 /// True for a call that rounds the time down to a multiple of the resolution.
-fn is_bucket(expr: &Expr, resolution: Resolution) -> bool {
-    let Expr::ScalarFunction(call) = expr else { return false };
-    let [Expr::Literal(length, _), time] = call.args.as_slice() else { return false };
+pub(super) fn is_bucket_of_time(expr: &Expr, resolution: Resolution) -> bool {
+    rounded(expr, resolution).is_some_and(is_time)
+}
+
+/// The argument of a call that rounds it down to a multiple of the resolution.
+fn rounded(expr: &Expr, resolution: Resolution) -> Option<&Expr> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let [Expr::Literal(length, _), time] = call.args.as_slice() else { return None };
     let is_multiple = match (call.name(), length) {
         ("date_bin" | "time_bucket", ScalarValue::IntervalMonthDayNano(Some(length))) => {
             length.nanoseconds % (resolution.micros() * 1_000) == 0
@@ -43,7 +60,7 @@ fn is_bucket(expr: &Expr, resolution: Resolution) -> bool {
         }),
         _ => false,
     };
-    is_multiple && (is_time(time) || (resolution == Resolution::Hour && is_end_of_window(time)))
+    is_multiple.then_some(time)
 }
 
 /// Sees through the casts that change neither a time nor its zone, whose hours may start at half past.

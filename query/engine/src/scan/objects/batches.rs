@@ -48,8 +48,11 @@ pub(crate) fn piece_bytes(object: &Object, pieces: &Range<usize>) -> Range<u64> 
     pieces.start as u64 * PIECE_BYTES..object.meta.size.min(pieces.end as u64 * PIECE_BYTES)
 }
 
-/// The latest time in a large object, if its footer is in memory.
+/// The latest time in an object, if the catalog knows it, or it is large and its footer is in memory.
 fn last_time(scan: &ObjectScan, object: &Object, time: &str) -> Option<i64> {
+    if let Some(latest) = scan.reading.latest_times.get(&object.path) {
+        return Some(*latest);
+    }
     let footer = (count_pieces(object) > 1).then(|| scan.known_footer(object))??;
     footer.row_groups().iter().filter_map(|group| footers::bounds(group, time)).map(|(_, last)| last).max()
 }

@@ -98,6 +98,8 @@ pub(crate) struct Reading {
     pub(crate) newest_first_by: Option<&'static str>,
     /// How many of them are wanted.
     pub(crate) newest_rows: usize,
+    /// For that order, the latest time in each object for which the catalog knows it.
+    pub(crate) latest_times: Arc<BTreeMap<ObjectPath, i64>>,
     /// True if the query has a join, whose keys may narrow the scan.
     pub(crate) has_join: bool,
     /// Set if one row may stand for several: see [`search::tally`].

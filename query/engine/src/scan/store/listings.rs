@@ -9,13 +9,13 @@
 //!
 //! The queries of a [`crate::Round`] need no rows from after it began. They reuse each other's listings, with or
 //! without a listener, for as long as they share a view.
-use metlog_catalog::{DailyPart, Hot, IndexDemands, Loss, Object};
-use metlog_model::object_path::Partition;
+use metlog_catalog::{BusyHours, Contents, DailyPart, Day, Hot, IndexDemands, Loss, Object};
+use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_store::LISTING_REUSE_TIME;
 use object_store::ObjectMeta;
 use object_store::path::Path;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::Instant;
@@ -32,6 +32,8 @@ pub(crate) enum Of {
     Files(Path),
     /// The objects that the catalog chooses for a partition.
     Partition(Table, Partition),
+    /// The busy hours of a day.
+    Busy(Table, Day),
     /// What the trace index must cover.
     IndexDemands,
 }
@@ -51,6 +53,9 @@ pub(crate) struct Listing {
     pub(crate) objects: Vec<Arc<Object>>,
     /// Those of `objects`, and of their side objects, that daily objects repeat.
     pub(crate) daily: Vec<DailyPart>,
+    /// What the catalog knows about the rows of `objects`, if the hour is busy.
+    pub(crate) contents: BTreeMap<ObjectPath, Contents>,
+    pub(crate) busy: BusyHours,
     /// The objects that should be among `objects`, and are missing or damaged.
     pub(crate) losses: Vec<Loss>,
     pub(crate) index_demands: Option<Arc<IndexDemands>>,

@@ -124,6 +124,18 @@ impl QueryStore {
         Err(crate::error::Error::new(ErrorKind::Limit, message))
     }
 
+    /// Fails if the query's memory cannot hold a list of so many merged objects.
+    pub(crate) fn check_planned(&self, objects: u64) -> Result<(), crate::error::Error> {
+        if objects <= self.listed_max as u64 {
+            return Ok(());
+        }
+        let message = format!(
+            "the query would open {objects} objects, and `query.memory` allows {}: choose a shorter time range",
+            self.listed_max
+        );
+        Err(crate::error::Error::new(ErrorKind::Limit, message))
+    }
+
     /// What the cache of footers has for this version of an object.
     pub(crate) fn cached_footer(&self, object: &ObjectMeta) -> Option<CachedFileMetadataEntry> {
         self.shared.footers.get(&object.location).filter(|entry| entry.meta == *object && self.gaps.trusts_caches())

@@ -1,6 +1,7 @@
 //! What queries read from the store and the listener.
 mod aggregate_cache;
 mod checksums;
+mod counts;
 mod daily;
 mod hot;
 mod map_values;

@@ -233,7 +233,11 @@ impl ObjectSearch {
     pub(super) fn read(self: &Arc<Self>, partition: &Arc<Partition>, piece: Piece) -> Rows {
         let output_rows = self.counters.output_rows.clone();
         let totals = self.totals;
+        let latest = partition.scan.reading.latest_times.get(&piece.object.path);
         let reader = Arc::new(Reader::new(Arc::clone(self), Arc::clone(partition), piece));
+        if latest.is_some_and(|latest| reader.window().starts_after(*latest)) {
+            return stream::empty().boxed();
+        }
         let row_ranges = stream::once(Arc::clone(&reader).row_ranges());
         let row_ranges = row_ranges.map_ok(|all| stream::iter(all.into_iter().map(Result::Ok))).try_flatten();
         let batches = row_ranges.and_then(move |row_range| Arc::clone(&reader).read(row_range)).try_flatten();

@@ -79,6 +79,10 @@ impl Window {
         self.is_exact.then(|| [Some(self.first), self.last.checked_add(1)].into_iter().flatten())
     }
 
+    pub(super) fn starts_after(self, time: i64) -> bool {
+        time < self.first
+    }
+
     fn contains(self, time: i64) -> bool {
         (self.first..=self.last).contains(&time)
     }
