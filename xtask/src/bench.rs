@@ -25,6 +25,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
     ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
+    ("scale", NOTEBOOK, "benches/fleet/bench_scale.py", &[]),
     ("host", NOTEBOOK, "benches/pipeline/bench_host.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),

@@ -61,6 +61,7 @@ cargo xtask bench [--binary FILE] large      large sorts, groups and joins, besi
 cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million messages, beside DuckDB
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
 cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listeners, and what they add to a query
+cargo xtask bench [--binary FILE] scale      queries over an hour, a day and a month of a large fleet
 cargo xtask bench [--binary FILE] [--fluent-bit FILE] host
                                              a listener idle, under a steady load, and flooded in 64 MiB; needs root
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series

@@ -1,0 +1,138 @@
+"""What queries cost in the warehouse of a large fleet, in CPU time, memory and requests to a mock of S3 on loopback.
+
+Each figure is of a new `metlog serve` with empty caches, after a compactor has brought the catalog up to date.
+"""
+
+import argparse
+import contextlib
+import os
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from attack import family, status_kib
+from metlog_process import until
+from process_cost import cpu_seconds
+from scale_bucket import LargeBucket
+from scale_history import HOSTS_AN_OBJECT, ROWS, open_hour, sealed_days
+from stub_store import RemoteMetlog
+
+PATIENCE_SECONDS = 1_800
+NEWEST = "select timestamp, payload from messages order by timestamp desc limit 100"
+# Yesterday's last hour may not be closed yet.
+LAST_DAY = int(time.time()) // 86400 - 2
+MONTH = range(LAST_DAY - 29, LAST_DAY + 1)
+
+
+@dataclass
+class Fleet:
+    binary: str
+    hosts: int
+    objects_an_hour: int
+    bucket: LargeBucket
+
+    @contextlib.contextmanager
+    def server(self, compactor: str = "none") -> Iterator[RemoteMetlog]:
+        extra = 'time_max = "20m"\nstore_wait = "2m"\n'
+        extra += f'[warehouse]\ncompactor = "{compactor}"\ninterval = "10s"\nreplace_after = "never"\n'
+        store = self.bucket.url, self.bucket.options()
+        with (
+            tempfile.TemporaryDirectory() as folder,
+            RemoteMetlog(self.binary, folder, *store, command="serve", extra=extra) as server,
+        ):
+            yield server
+            server.stop()
+
+    @contextlib.contextmanager
+    def measured(self, title: str) -> Iterator[RemoteMetlog]:
+        """Prints a row with what a new server spends within the `with` statement."""
+        with self.server() as server:
+            pid = server.process.pid
+            earlier_requests, earlier_seconds = self.bucket.counts.copy(), cpu_seconds(pid)
+            yield server
+            requests, seconds = self.bucket.counts - earlier_requests, cpu_seconds(pid) - earlier_seconds
+            peak = max(status_kib(member, "VmHWM:") for member in family(pid)) / 1024
+            print(f"| {title} | {seconds:.2f} | {peak:.0f} | {requests['LIST']:,} | {requests['GET']:,} |", flush=True)
+
+    def query(self, title: str, sql: str, count: int | None = None) -> None:
+        with self.measured(title) as server:
+            rows = server.sql(sql, PATIENCE_SECONDS)
+        assert count is None or rows == [{"n": count}], f"{title}: {rows}, not {count}"
+
+    def logs_page(self, title: str, days: range, count: int) -> None:
+        """The range begins within an hour, as one that ends now does."""
+        path = f"/messages?from={days.start * 86400 + 600}&to={days.stop * 86400}"
+        with self.measured(title) as server:
+            url = f"http://127.0.0.1:{server.http}{path}"
+            page = urllib.request.urlopen(url, timeout=PATIENCE_SECONDS).read().decode()
+        assert f"{count:,} messages" in page and 'class="fault"' not in page, f"{title}: not {count:,} messages"
+
+    def compact(self) -> None:
+        with self.server() as server:
+            _, output = server.run("compact")
+        assert self.bucket.keys("warehouse/catalog/status"), output
+
+
+def count_between(start: int, end: int) -> str:
+    first, last = (time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(at)) for at in (start, end))
+    return f"select count(*) as n from messages where timestamp >= '{first}' and timestamp < '{last}'"
+
+
+def hour(fleet: Fleet) -> None:
+    end = int(time.time()) // 3600 * 3600
+    fleet.bucket.add(open_hour(end // 3600 - 1, fleet.hosts))
+    count = count_between(end - 300, end)
+    fleet.query(f"an open hour of {fleet.hosts:,} hosts: plan a count of five minutes", f"explain {count}")
+    fleet.query("run that count", count, 5 * fleet.hosts * ROWS // HOSTS_AN_OBJECT)
+
+
+def day(fleet: Fleet) -> None:
+    start, objects = LAST_DAY * 86400, 24 * fleet.objects_an_hour
+    fleet.bucket.add(sealed_days(MONTH[-1:], fleet.objects_an_hour))
+    fleet.compact()
+    count = count_between(start, start + 86400)
+    fleet.query(f"a day of {objects:,} objects: count it", count, objects * ROWS)
+    fleet.query("count its errors", f"{count} and severity <= 3", objects * ROWS // 10)
+    fleet.query("search five empty minutes", f"{count_between(start + 300, start + 600)} and payload like '%page%'", 0)
+    fleet.query("the newest 100", NEWEST)
+
+
+def month(fleet: Fleet) -> None:
+    fleet.bucket.add(sealed_days(MONTH, fleet.objects_an_hour))
+    # A complete pass would read every footer. One in the background has split the manifests when it comes to export.
+    with fleet.server(compactor="serve"):
+        until("the manifests are split", lambda: fleet.bucket.counts["export"], PATIENCE_SECONDS)
+    objects = len(MONTH) * 24 * fleet.objects_an_hour
+    count = count_between(MONTH.start * 86400, MONTH.stop * 86400)
+    fleet.query(f"a month of {objects:,} objects: count it", count, objects * ROWS)
+
+
+def logs(fleet: Fleet) -> None:
+    """Tallying opens every object, so this month is smaller."""
+    objects_an_hour = 21
+    fleet.bucket.add(sealed_days(MONTH, objects_an_hour))
+    fleet.compact()
+    objects = len(MONTH) * 24 * objects_an_hour
+    fleet.logs_page(f"a month of {objects:,} objects: the Logs page", MONTH, (objects - objects_an_hour // 3) * ROWS)
+
+
+PARTS = {part.__name__: part for part in (hour, day, month, logs)}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", type=os.path.abspath)
+    parser.add_argument("--hosts", type=int, default=1_000, help="of the open hour; a multiple of 10")
+    parser.add_argument("--objects", type=int, default=2_100, help="of each sealed hour")
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
+    options = parser.parse_args()
+    print("| | CPU s | MiB | LIST | GET |\n|---|---|---|---|---|")
+    for name in options.parts:
+        with LargeBucket() as bucket:
+            PARTS[name](Fleet(options.binary, options.hosts, options.objects, bucket))
+
+
+if __name__ == "__main__":
+    main()
