@@ -5,12 +5,14 @@ Each figure is of a new `metlog serve` with empty caches, after a compactor has 
 
 import argparse
 import contextlib
+import json
 import os
 import tempfile
 import time
 import urllib.request
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 from attack import family, status_kib
 from metlog_process import until
@@ -18,6 +20,7 @@ from process_cost import cpu_seconds
 from scale_bucket import LargeBucket
 from scale_history import HOSTS_AN_OBJECT, ROWS, open_hour, sealed_days
 from stub_store import RemoteMetlog
+from wire import wire_datagram
 
 PATIENCE_SECONDS = 1_800
 NEWEST = "select timestamp, payload from messages order by timestamp desc limit 100"
@@ -34,21 +37,21 @@ class Fleet:
     bucket: LargeBucket
 
     @contextlib.contextmanager
-    def server(self, compactor: str = "none") -> Iterator[RemoteMetlog]:
+    def server(self, compactor: str = "none", settings: str = "") -> Iterator[RemoteMetlog]:
         extra = 'time_max = "20m"\nstore_wait = "2m"\n'
         extra += f'[warehouse]\ncompactor = "{compactor}"\ninterval = "10s"\nreplace_after = "never"\n'
         store = self.bucket.url, self.bucket.options()
         with (
             tempfile.TemporaryDirectory() as folder,
-            RemoteMetlog(self.binary, folder, *store, command="serve", extra=extra) as server,
+            RemoteMetlog(self.binary, folder, *store, command="serve", extra=extra + settings) as server,
         ):
             yield server
             server.stop()
 
     @contextlib.contextmanager
-    def measured(self, title: str) -> Iterator[RemoteMetlog]:
+    def measured(self, title: str, settings: str = "") -> Iterator[RemoteMetlog]:
         """Prints a row with what a new server spends within the `with` statement."""
-        with self.server() as server:
+        with self.server(settings=settings) as server:
             pid = server.process.pid
             earlier_requests, earlier_seconds = self.bucket.counts.copy(), cpu_seconds(pid)
             yield server
@@ -118,7 +121,61 @@ def logs(fleet: Fleet) -> None:
     fleet.logs_page(f"a month of {objects:,} objects: the Logs page", MONTH, (objects - objects_an_hour // 3) * ROWS)
 
 
-PARTS = {part.__name__: part for part in (hour, day, month, logs)}
+def bytes_written(process: RemoteMetlog) -> int:
+    counts = dict(line.split(": ") for line in Path(f"/proc/{process.process.pid}/io").read_text().splitlines())
+    return int(counts["wchar"])
+
+
+def fill(listener: RemoteMetlog, rows: int) -> None:
+    messages = [("log", ["shop"], f"order {number} paid", {"user": str(number)}) for number in range(100)]
+    for sequence in range(rows // len(messages)):
+        datagram = wire_datagram(1, sequence, time.time_ns() // 1000, 1, "host", "shop", messages)
+        listener.send(listener.metlog, [datagram])
+    until("the rows arrive", lambda: listener.ledger()["received"] == rows)
+
+
+def listeners(fleet: Fleet) -> None:
+    store = fleet.bucket.url, fleet.bucket.options()
+    options = {"command": "listen", "roll": "1h", "extra": '[warehouse]\ncompactor = "none"\n'}
+    with contextlib.ExitStack() as stack:
+        peers = []
+        for number in range(50):
+            folder = stack.enter_context(tempfile.TemporaryDirectory())
+            peers.append(stack.enter_context(RemoteMetlog(fleet.binary, folder, *store, name=f"h{number}", **options)))
+            fill(peers[-1], 10_000)
+        before = sum(map(bytes_written, peers))
+        with fleet.measured("50 listeners with 10,000 unstored rows each: the newest 100") as server:
+            assert len(server.sql("select * from messages order by timestamp desc limit 100")) == 100
+            sent = sum(map(bytes_written, peers)) - before
+        print(f"| for that, they send {sent / 1e6:.1f} MB | | | | |")
+
+
+def rules(fleet: Fleet) -> None:
+    count = 200
+    originals = open_hour(int(time.time()) // 3600 - 1, 100)
+    fleet.bucket.add({key: found for key, found in originals.items() if key.startswith("messages/")})
+    fleet.compact()
+    search = "select count(*) from messages where timestamp >= :from and timestamp < :to and payload like"
+    alert = '[alert]\nthreshold = 0\nevery = "1h"\nwindow = "2h"'
+    with tempfile.TemporaryDirectory() as parent:
+        drafts, reports = Path(parent, "drafts"), Path(parent, "reports")
+        drafts.mkdir()
+        reports.mkdir()
+        for number in range(count):
+            (drafts / f"{number}.toml").write_text(f"sql = \"{search} '%refused {number}%'\"\n{alert}")
+        settings = f'[web]\nreports = "{reports}"\n'
+        with fleet.measured(f"a round of {count} rules over an hour of 100 hosts", settings) as server:
+            drafts.rename(reports)
+
+            def is_done() -> bool:
+                time.sleep(1)
+                states = json.loads(server.get("/api/alerts"))["rules"]
+                return len([state for state in states if state["evaluated"] and not state["error"]]) >= count
+
+            until("each rule is evaluated", is_done, 300)
+
+
+PARTS = {part.__name__: part for part in (hour, day, month, logs, listeners, rules)}
 
 
 def main() -> None:
