@@ -142,6 +142,10 @@ class Reader:
         assert top_list(markup) == {name: [len(found)] for name, found in pairs.items()}
         in_file = {f"{it['token']} · {it['logger']}": [int(it["count"])] for it in table_in_file(self.metlog, markup)}
         assert in_file == top_list(markup)
+        pairs = grouped(self.events, lambda event: f"{plan(event)} · {event.logger}")
+        shown = top_list(self.show(by=["plan", "logger"], show="top", top=9))
+        [others] = shown.pop("(other)")
+        assert shown == {name: [len(pairs.pop(name))] for name in shown} and others == sum(map(len, pairs.values()))
 
     def check_rate_and_previous_days(self):
         drawn = chart(self.show(measure="rate", every="1d"))

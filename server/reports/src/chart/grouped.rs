@@ -9,6 +9,7 @@ use super::measure::Measure;
 use metlog_engine::trace::find::span_weight;
 use metlog_model::sql::{identifier, string};
 use metlog_read::filter::Filter;
+use std::collections::BTreeMap;
 
 pub(super) const KEYS: &[&str] =
     &["of", "filter", "measure", "field", "part", "whole", "by", "show", "every", "top", "previous", "scaled", "unit"];
@@ -263,22 +264,12 @@ impl Grouped {
     /// The values of these groups and of all others together. The column `place` has a group's position among them, or
     /// their number for the others. With the seconds of a bucket, there is a column `time` too.
     pub fn folded_sql(&self, groups: &[Group], bucket: Option<i64>) -> String {
-        let is_equal = |(key, value): (String, &Option<String>)| match value {
-            Some(value) => format!("{key} = {}", string(value)),
-            None => format!("{key} is null"),
-        };
-        let cases = groups.iter().enumerate().map(|(place, group)| {
-            let condition = Vec::from_iter(self.keys().into_iter().zip(group).map(is_equal)).join(" and ");
-            format!("when {condition} then {place} ")
-        });
         let length = bucket.map(interval);
         if groups.is_empty() {
             return format!("select 0 as place, * from ({})", self.select(length.as_deref(), &[]));
         }
-        self.select(
-            length.as_deref(),
-            &[format!("case {}else {} end as place", String::from_iter(cases), groups.len())],
-        )
+        let places = Vec::from_iter(groups.iter().map(Vec::as_slice).zip(0..));
+        self.select(length.as_deref(), &[format!("{} as place", place_sql(&self.keys(), &places, groups.len()))])
     }
 
     /// An alert's value for each combination of `groups`. A ratio of totals has one even without a whole, or the alert
@@ -308,6 +299,33 @@ impl Grouped {
             self.rows(SEEN_SINCE),
             group_by(self.by.len())
         )
+    }
+}
+
+/// The SQL for the place of a row's group, given the values of some groups for `keys`. The engine looks up the branches
+/// of `case key when` in a table, but would try conditions one after the other.
+fn place_sql(keys: &[String], places: &[(&[Option<String>], usize)], otherwise: usize) -> String {
+    let Some((key, later_keys)) = keys.split_first() else {
+        return places.first().map_or(otherwise, |(_, place)| *place).to_string();
+    };
+    let mut by_value: BTreeMap<Option<&str>, Vec<_>> = BTreeMap::new();
+    for &(group, place) in places {
+        by_value.entry(group[0].as_deref()).or_default().push((&group[1..], place));
+    }
+    let mut branches = String::new();
+    let mut if_null = None;
+    for (value, places) in by_value {
+        let place = place_sql(later_keys, &places, otherwise);
+        match value {
+            Some(value) => branches.push_str(&format!("when {} then {place} ", string(value))),
+            None => if_null = Some(place),
+        }
+    }
+    let named =
+        if branches.is_empty() { otherwise.to_string() } else { format!("case {key} {branches}else {otherwise} end") };
+    match if_null {
+        Some(place) => format!("case when {key} is null then {place} else {named} end"),
+        None => named,
     }
 }
 
