@@ -118,7 +118,7 @@ impl Intake {
         };
         drop(body);
         let ending = ending(&logger, id.as_deref());
-        let items = items.into_iter().map(|item| with_ending(item, &ending)).collect();
+        let items: Vec<_> = items.into_iter().map(|item| with_ending(item, &ending)).collect();
         let submit = self.submit.clone();
         let journal = move |submit: &Submit, _: &mut Room| {
             submit.journal_items(metlog_json::RECORD_CODE, &items, source, Trust::Authorised).map_err(Failure::from)
