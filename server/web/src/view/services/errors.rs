@@ -2,7 +2,7 @@
 mod read;
 
 use super::one::Data;
-use super::service::{ERRORS, Service};
+use super::service::ERRORS;
 use crate::cell::time;
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;

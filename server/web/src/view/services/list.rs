@@ -30,6 +30,11 @@ pub(super) fn page(request: RequestContext) -> Page {
     page
 }
 
+/// A service's requests and messages in the time range itself.
+fn present(summary: &Summary) -> impl Iterator<Item = Totals> {
+    summary.requests.iter().map(|requests| requests.totals).chain(summary.messages).map(|totals| totals[0])
+}
+
 fn table(request: &RequestContext, services: BTreeMap<String, Summary>) -> Markup {
     let wanted = request.get("find").unwrap_or_default().to_lowercase();
     let mut services: Vec<_> = services.into_iter().filter(|(name, _)| name.to_lowercase().contains(&wanted)).collect();

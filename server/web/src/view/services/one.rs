@@ -73,7 +73,7 @@ impl Data {
     }
 
     pub(super) async fn has_spans(&self) -> Result<bool, ViewError> {
-        Ok(!self.operations.get().await?.0.is_empty())
+        Ok(!self.operations.get().await?.rows.is_empty())
     }
 }
 

@@ -163,7 +163,7 @@ impl Group {
 /// The result of [`Rows::totals`].
 #[derive(Debug, Clone)]
 pub(super) struct Groups {
-    rows: Vec<Group>,
+    pub(super) rows: Vec<Group>,
     /// Why they are partial, if they are.
     pub(super) partial: Option<String>,
 }

@@ -115,8 +115,3 @@ fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> R
     }
     Ok(())
 }
-
-/// A service's requests and messages in the time range itself.
-fn present(summary: &Summary) -> impl Iterator<Item = Totals> {
-    summary.requests.iter().map(|requests| requests.totals).chain(summary.messages).map(|totals| totals[0])
-}
