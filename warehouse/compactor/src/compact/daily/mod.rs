@@ -62,12 +62,12 @@ impl DailyBuilder<'_> {
             self.outlines.days.keys().copied().filter(|(of, _)| tables.contains(of)).collect();
         days.sort_by_key(|(_, day)| std::cmp::Reverse(*day));
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
-        let others = total.saturating_sub(days.iter().map(|key| self.outlines.days[key].head.daily_bytes()).sum());
+        let others = total.saturating_sub(days.iter().map(|key| self.stored_bytes(*key)).sum());
         // Daily objects get only what the rows leave, so they never cost history.
         let mut room = self.context.settings.max_bytes.map_or(u64::MAX, |max_bytes| max_bytes.saturating_sub(others));
         let started = self.context.now();
         for key @ (table, day) in days {
-            let before = self.outlines.days[&key].head.daily_bytes();
+            let before = self.stored_bytes(key);
             if !self.daily_changes(&self.outlines.days[&key], key, mode, room).is_empty() {
                 let outcome = self.change_daily(table, day, mode, room).await;
                 self.crashes.step(None);
@@ -76,7 +76,7 @@ impl DailyBuilder<'_> {
                     Err(error) => return report.errors.push((table, day, error)),
                 }
             }
-            let after = self.outlines.days[&key].head.daily_bytes();
+            let after = self.stored_bytes(key);
             room = room.saturating_sub(after);
             if let Some(status) = status.tables.get_mut(table.name()) {
                 status.bytes = (status.bytes + after).saturating_sub(before);
@@ -85,6 +85,11 @@ impl DailyBuilder<'_> {
                 return;
             }
         }
+    }
+
+    /// The size of a day's daily objects. For the size cap, its tallies belong to the rows.
+    fn stored_bytes(&self, key: (Table, Day)) -> u64 {
+        self.outlines.days[&key].head.daily.values().map(StoredDaily::bytes).sum()
     }
 
     fn daily_changes(

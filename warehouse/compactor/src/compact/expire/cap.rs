@@ -184,6 +184,10 @@ impl CapPlanner<'_> {
                     let totals = inventory.hours.entry(hour).or_default();
                     totals.objects += outline.head.hour(hour).listed.objects;
                     totals.bytes += sums.stored_bytes.saturating_sub(leaving);
+                    // A tally is deleted with the first of its hours.
+                    let tallies = outline.head.tallies.iter();
+                    let tallies = tallies.filter(|tally| tally.hours.first().is_some_and(|it| it.hour() == hour));
+                    totals.bytes += tallies.map(|tally| tally.size).sum::<u64>();
                     inventory.with_future_rows.extend((hour > now).then_some(table));
                 }
             }
