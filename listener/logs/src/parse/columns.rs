@@ -184,6 +184,8 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "timegenerated" => (Column::Time, 2),
         "t" | "date" | "DATE" | "datetime" | "timeMillis" => (Column::Time, AMBIGUOUS),
         "log.level" | "@l" | "level_name" | "levelname" | "PRIORITY" => (Column::Severity, 0),
+        // Beside it, Windows has a `Level` on a scale of its own.
+        "LevelDisplayName" => (Column::Severity, 0),
         "level" | "lvl" | "severity" | "Level" | "LogLevel" | "log_level" => (Column::Severity, 1),
         "level.name" | "level.label" | "level.levelStr" => (Column::Severity, 2),
         "log.syslog.severity.code" | "syslogseverity" | "LEVEL_NUM" => (Column::Severity, 2),

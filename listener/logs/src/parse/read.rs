@@ -400,7 +400,8 @@ impl Parser {
             let rest = after_time.filter(|at| json.is_none() && (severity.is_none() || is_structured(at)));
             let inner = rest.and_then(|at| self.unpack(Outer::Text(at), context).1);
             let stated = inner.or(severity.map(Severity::number)).or(inner_severity);
-            previous.severity = stated.or_else(|| implied().map(Severity::number));
+            previous.severity =
+                stated.or_else(|| severity::from_cisco_tag(first).or_else(implied).map(Severity::number));
         } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
             previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
             previous.in_stack_trace = true;

@@ -5,15 +5,16 @@ use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
 /// Names and abbreviations beyond [`Severity::NAMES`].
-const NAMES: [(Severity, &[&str]); 6] = [
-    (Severity::EMERGENCY, &["pnc"]),
+const NAMES: [(Severity, &[&str]); 7] = [
+    (Severity::EMERGENCY, &["pnc", "emer"]),
     (Severity::CRITICAL, &["ftl", "crt", "fata", "dpanic", "f", "c"]),
     (Severity::ERROR, &["erro", "eror", "fail", "exception", "e"]),
     (Severity::WARNING, &["wrn", "w"]),
+    (Severity::NOTICE, &["noti"]),
     (Severity::INFORMATIONAL, &["inf", "config", "i"]),
     (
         Severity::DEBUG,
-        &["dbg", "debu", "dbug", "trc", "trac", "trce", "vrb", "verbose", "silly", "finer", "finest", "d", "v"],
+        &["dbg", "debg", "debu", "dbug", "trc", "trac", "trce", "vrb", "verbose", "silly", "finer", "finest", "d", "v"],
     ),
 ];
 
@@ -51,9 +52,13 @@ fn of_name(text: &str) -> Option<Severity> {
 pub fn of_field(text: &str) -> Option<Severity> {
     read(text).or_else(|| match text.trim_end_matches(|c: char| c.is_ascii_digit()) {
         "LOG" | "http" | "SUCCESS" => Some(Severity::INFORMATIONAL),
-        // PostgreSQL and MongoDB number their levels for debugging.
-        "DEBUG" | "D" => Some(Severity::DEBUG),
-        _ => None,
+        // PostgreSQL, MongoDB and Apache number their levels for debugging.
+        "DEBUG" | "D" | "trace" => Some(Severity::DEBUG),
+        // The constants of C and of Protocol Buffers begin with their type.
+        name => match name.rsplit_once('_')? {
+            ("LOG" | "LEVEL" | "LOG_LEVEL" | "SEVERITY", name) => of_name(name),
+            _ => None,
+        },
     })
 }
 
@@ -62,9 +67,16 @@ pub fn from_word(text: &str) -> Option<Severity> {
     match text {
         "T" | "t" => Some(Severity::DEBUG),
         "N" | "n" => Some(Severity::NOTICE),
+        "Default" => Some(Severity::INFORMATIONAL),
         "http" | "config" | "exception" => None,
         _ => (text.len() <= "informational".len() && text.starts_with(char::is_alphabetic)).then(|| of_field(text))?,
     }
+}
+
+/// The label with which a message begins, as in `Error: no space`, perhaps after another such as `imap(ann): `.
+pub fn from_label(line: &str) -> Option<Severity> {
+    let mut labels = line.split(' ').take(2).map_while(|word| word.strip_suffix(':'));
+    labels.find(|label| matches!(*label, "Debug" | "Info" | "Notice" | "Warning" | "Error" | "Fatal")).and_then(read)
 }
 
 /// The number in `%LINK-3-UPDOWN:`, which network devices write near the start of a message.

@@ -116,6 +116,8 @@ impl Trace {
             State::NodeSource => return to(State::Thrown),
             _ if line.is_empty() => return Some(Trace { follows_blank: true, ..self }),
             _ if is_indented(line) => return to(self.after_indented(first, next)?),
+            // Elasticsearch gives each frame of a stack trace a line within its JSON.
+            _ if first.line.starts_with("{\"") && line.starts_with('"') => return to(self.state),
             _ => (),
         }
         if let Some(head) = next.head {
@@ -293,6 +295,8 @@ fn start(line: &str) -> Option<State> {
 /// A message of its own in JSON, syslog, logfmt or an access log.
 fn is_structured(line: &str, state: State) -> bool {
     match line.as_bytes() {
+        // A term of Erlang.
+        [b'{', b'a'..=b'z', ..] => false,
         // An exception may quote the body of a response.
         [b'{', .., b'}'] => {
             state != State::Thrown || ["\"msg\"", "\"level\"", "\"@t"].iter().any(|it| line.contains(it))

@@ -10,8 +10,9 @@ pub const COMMON: [&str; 13] = [
 /// Those that no logger is named after.
 pub const USUAL: [&str; 5] = ["debug", "info", "warn", "warning", "error"];
 /// Those that winston and .NET write before a colon.
-const LOWER_CASE: [&str; 12] =
-    ["silly", "verbose", "debug", "info", "warn", "warning", "error", "fatal", "trce", "dbug", "fail", "crit"];
+const LOWER_CASE: [&str; 13] = [
+    "silly", "verbose", "debug", "info", "notice", "warn", "warning", "error", "fatal", "trce", "dbug", "fail", "crit",
+];
 
 /// The severity after a column that is rather a logger with the name of one, as in `[alert] INFO`.
 pub fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity, &'t str)> {

@@ -55,6 +55,8 @@ pub struct Level<'t> {
     pub name: &'t str,
     /// It has a key, or punctuation on both sides, which a word of a sentence has not.
     pub is_enclosed: bool,
+    /// A colon or padding follows it.
+    pub is_label: bool,
 }
 
 /// Each time with a date in the first line of a text, and its place.
@@ -127,7 +129,7 @@ fn level(found: Column<'_>, is_before_time: bool, column: u8) -> Option<Level<'_
     let (name, severity) = last.into_iter().chain(first).find_map(|name| Some((name, severity::from_word(name)?)))?;
     let place = LevelPlace { is_before_time, column, is_letter: name.len() == 1 };
     let has_key = ["level=", "severity="].iter().any(|key| inside.starts_with(key));
-    Some(Level { place, severity, name, is_enclosed: found.is_enclosed || has_key })
+    Some(Level { place, severity, name, is_enclosed: found.is_enclosed || has_key, is_label: found.is_label })
 }
 
 pub fn count_columns(text: &str) -> usize {
@@ -137,6 +139,7 @@ pub fn count_columns(text: &str) -> usize {
 struct Column<'t> {
     text: &'t str,
     is_enclosed: bool,
+    is_label: bool,
 }
 
 /// The columns of the first line. A group in brackets is one, whatever it holds.
@@ -152,6 +155,7 @@ fn columns(mut rest: &str) -> impl Iterator<Item = Column<'_>> {
         rest = after;
         let is_delimited =
             after.starts_with(['|', '\t']) || (after.starts_with([',', ';']) && !after[1..].starts_with(' '));
-        Some(Column { text: column, is_enclosed: is_delimited || (group.is_some() && first != '(') })
+        let is_label = column.ends_with(':') || after.starts_with(" : ") || after.starts_with("  ");
+        Some(Column { text: column, is_label, is_enclosed: is_delimited || (group.is_some() && first != '(') })
     })
 }

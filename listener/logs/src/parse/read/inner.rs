@@ -61,7 +61,8 @@ impl Inner {
                 let is_evident = start == 0 || times.format.is_none();
                 let time = is_evident.then(|| self.read_request(line, &mut record.fields)).flatten();
                 let time = time.and_then(read_time);
-                return Found { time, severity: severity::from_cisco_tag(line).map(Severity::number), number: None };
+                let severity = severity::from_cisco_tag(line).or_else(|| severity::from_label(line));
+                return Found { time, severity: severity.map(Severity::number), number: None };
             };
             // After a time, the layouts have already judged a word such as `ALERT`.
             let severity = Shown::Prose.severity(&head).filter(|_| start == 0 || !head.is_bare());

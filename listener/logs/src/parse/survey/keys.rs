@@ -75,14 +75,16 @@ fn read_time(key: &str, value: &str, clock: Clock<'_>) -> Option<i64> {
     clock.read(value).filter(|time| value.parse::<f64>().is_err() || is_time(*time))
 }
 
-/// The key whose values are levels. Unless its name says so too, nearly all must be, and `info` among them.
+/// The key whose values are levels. Unless its name says so too, nearly all must be, and among them `info` or
+/// `warning`: `error` is also an outcome.
 fn for_severity(lines: &[&Keyed], all: usize) -> Option<String> {
     let levels = members(lines).filter_map(|(key, value)| Some((key, (value, severity::from_word(value.trim())?))));
     let candidates = grouped(levels).into_iter().filter_map(|(key, levels)| {
         let present = lines.iter().filter(|line| line.fields.get(key).is_some()).count();
-        let has_info = levels.iter().any(|(name, _)| Severity::find(name.trim()) == Some(Severity::INFORMATIONAL));
+        let mut named = levels.iter().filter_map(|(name, _)| Severity::find(name.trim()));
+        let is_telling = named.any(|it| [Severity::INFORMATIONAL, Severity::WARNING].contains(&it));
         let is_named = names::is_for_level(key) && levels.len() * 2 > present;
-        let is_evident = has_info && levels.len() * 10 >= present * 9 && levels.len() * 2 > all;
+        let is_evident = is_telling && levels.len() * 10 >= present * 9 && levels.len() * 2 > all;
         (is_named || is_evident).then_some((key, Reverse((is_named, levels.len()))))
     });
     candidates.min_by_key(|(_, rank)| *rank).map(|(key, _)| key.to_owned())

@@ -126,10 +126,16 @@ fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
 fn are_levels(levels: &[Level<'_>]) -> bool {
     let is_info = |it: &Level<'_>| it.name.starts_with(['i', 'I']) || it.name == "LOG";
     let is_in_capitals =
-        |it: &Level<'_>| !it.name.contains(char::is_lowercase) && (it.name.len() > 1 || "DWE".contains(it.name));
+        |it: &Level<'_>| !it.name.contains(char::is_lowercase) && (it.name.len() > 1 || "DNWEF".contains(it.name));
+    // Only the first word of a sentence has a capital.
+    let is_set_apart = |it: &Level<'_>| {
+        it.name.len() > 1 && (it.is_label || (it.place.column > 0 && it.name.starts_with(char::is_uppercase)))
+    };
     let is_usual = |it: &Level<'_>| [Severity::ERROR, Severity::WARNING].contains(&it.severity) || is_info(it);
     let kinds = grouped(levels.iter().map(|it| (it.severity, ()))).len();
     (levels.len() >= 2 && levels.iter().any(is_info))
-        || (kinds >= 2 && levels.iter().all(is_in_capitals))
+        || (levels.len() >= 2 && levels.iter().all(|it| matches!(it.name, "W" | "E") && it.place.column == 0))
+        || (kinds >= 2 && levels.iter().all(is_in_capitals) && levels.iter().any(|it| !"DNF".contains(it.name)))
+        || (kinds >= 2 && levels.iter().all(is_set_apart))
         || (levels.iter().all(|it| it.is_enclosed) && levels.iter().any(is_usual))
 }

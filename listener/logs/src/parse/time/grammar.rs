@@ -162,6 +162,12 @@ impl<'t> Scanner<'t> {
         let first = self.number(1..=8)?;
         match self.at - start {
             1 | 2 => self.after_short_number(first, self.at - start),
+            4 if self.literal("年").is_some() => {
+                let month = self.number(1..=2)?;
+                self.literal("月")?;
+                let day = self.number(1..=2)?;
+                self.literal("日").map(|()| (ordered(Some(first), month, day), Style::Full))
+            }
             4 if first >= 1400 || self.peek() != Some(b' ') => {
                 let separator = self.one_of(b"-/. _:")?;
                 let is_number = separator != b' ' && self.peek()?.is_ascii_digit();

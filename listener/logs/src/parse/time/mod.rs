@@ -294,6 +294,8 @@ fn zone_with_rest<'t>(zone: Option<WrittenZone<'t>>, rest: &'t str) -> Option<Wr
 
 /// Like [`since_1970`], unless the digits are rather a date: as a number, `202503040506` is in 1976.
 fn as_number(text: &str, now: i64) -> Option<i64> {
+    // This is how .NET and PowerShell write a time in JSON. An offset after the number does not change it.
+    let text = text.strip_prefix("/Date(").and_then(|rest| rest.split([')', '+', '-']).next()).unwrap_or(text);
     let likely = TEN_DIGITS_SINCE..=now.saturating_add(AHEAD_MICROSECONDS);
     since_1970(text).filter(|time| likely.contains(time) || !is_like_calendar(text))
 }
