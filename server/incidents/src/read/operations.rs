@@ -1,6 +1,6 @@
 //! Chooses the operations that are judged by themselves. The others of a service are judged together, which keeps the
 //! figures few even if every span has a name of its own.
-use super::cache::Digests;
+use super::spans::Digests;
 use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
 use crate::judge::figures::Micros;
 use crate::judge::memory::Memory;

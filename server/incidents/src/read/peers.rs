@@ -1,9 +1,9 @@
 //! What services call, according to their client and producer spans: databases, caches, queues and hosts.
 //!
 //! A host is another service if one answered there, which a few traces tell. All other peers are dependencies.
-use super::cache::Spans;
 use super::figures::{self, Counted};
 use super::operations::Chosen;
+use super::spans::Spans;
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, timestamp, within};
 use crate::judge::figures::Micros;
 use crate::judge::system::{Peer, Target};

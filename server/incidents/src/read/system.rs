@@ -2,9 +2,9 @@
 //!
 //! Each query is grouped by minute, and its range begins and ends at whole hours. So it is the same from one time to
 //! the next, and the engine's cache of aggregates leaves only new objects to be read.
-use super::cache::Spans;
 use super::figures::{self, Counted};
 use super::operations::{Census, Chosen};
+use super::spans::Spans;
 use super::warehouse::{Error, Row, Warehouse, condition, one_of, rows, select, within};
 use super::{histograms, peers, queues, timers};
 use crate::judge::activity::{Seen, Sender};

@@ -1,6 +1,6 @@
 //! Reads the traces that explain an onset: some with its bad spans, and some with the same operations before it.
-use super::cache::Spans;
 use super::peers::target_columns;
+use super::spans::Spans;
 use super::warehouse::{Error, Row, condition, one_of, rows, within};
 use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure};

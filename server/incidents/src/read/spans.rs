@@ -1,0 +1,94 @@
+//! Runs queries about spans, and uses the results of earlier judgements where they still hold.
+//!
+//! The engine's cache saves reading rows, but it would still merge the figures of every operation and minute each time.
+//! A judgement begins by counting the spans of each operation and hour anyway. A result is used again only while its
+//! hours have the same counts and times, so late and erased spans show at once.
+use super::cache::Cache;
+use super::warehouse::{Error, Warehouse, normalised, within};
+use crate::judge::figures::Micros;
+use arrow::array::{AsArray, RecordBatch, UInt32Array};
+use arrow::compute::take_record_batch;
+use arrow::datatypes::TimestampMicrosecondType;
+use metlog_model::time::HOUR;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// For each hour with spans, a hash of their counts and times.
+pub(super) type Digests = BTreeMap<Micros, u64>;
+
+/// The spans of a time, as one judgement reads them.
+pub(crate) struct Spans<'w> {
+    pub(super) warehouse: &'w dyn Warehouse,
+    pub(super) time: Range<Micros>,
+    /// `None` unless all spans of that time were counted. It then begins with an hour.
+    pub(super) digests: Option<Digests>,
+}
+
+impl Spans<'_> {
+    fn cache(&self) -> Option<(&Cache, &Digests)> {
+        self.warehouse.cache().zip(self.digests.as_ref())
+    }
+
+    /// Runs a query that reads nothing but the spans of this `time`.
+    pub(super) async fn query(&self, time: &Range<Micros>, sql: String) -> Result<Vec<RecordBatch>, Error> {
+        let is_counted = self.time.start <= time.start && time.end <= self.time.end;
+        let Some((cache, digests)) = self.cache().filter(|_| is_counted) else {
+            return self.warehouse.query(sql).await;
+        };
+        let hours = digests.range(..time.end).filter(|(hour, _)| **hour + HOUR > time.start);
+        let digest = hours.map(|(_, digest)| *digest).fold(0, u64::wrapping_add);
+        if let Some(batches) = cache.get(&sql, digest) {
+            return Ok(batches);
+        }
+        let batches = self.read(sql.clone()).await?;
+        if !self.warehouse.is_partial() {
+            let copies = batches.iter().map(|batch| copy(batch, |_| true)).collect::<Result<_, _>>()?;
+            cache.put(sql, digest, copies);
+        }
+        Ok(batches)
+    }
+
+    /// The rows of a query that is grouped by the minute `at`. `sql` writes it, given a condition on the time. It runs
+    /// only from the first hour that has changed, which is usually the last.
+    pub(super) async fn by_minute(
+        &self,
+        sql: impl Fn(&str) -> Result<String, Error>,
+    ) -> Result<Vec<RecordBatch>, Error> {
+        let end = self.time.end;
+        let Some((cache, digests)) = self.cache() else { return self.warehouse.query(sql(&within(&self.time))?).await };
+        let of_hour = |hour: Micros| sql(&within(&(hour..end.min(hour + HOUR))));
+        let mut all = Vec::new();
+        for (&start, &digest) in digests {
+            if let Some(batches) = cache.get(&of_hour(start)?, digest) {
+                all.extend(batches);
+                continue;
+            }
+            let rest = self.read(sql(&within(&(start..end)))?).await?;
+            if !self.warehouse.is_partial() {
+                for (&hour, &digest) in digests.range(start..) {
+                    let batches = rest.iter().map(|batch| in_hour(batch, hour)).collect::<Result<_, _>>()?;
+                    cache.put(of_hour(hour)?, digest, batches);
+                }
+            }
+            all.extend(rest);
+            break;
+        }
+        Ok(all)
+    }
+
+    async fn read(&self, sql: String) -> Result<Vec<RecordBatch>, Error> {
+        self.warehouse.query(sql).await?.iter().map(normalised).collect()
+    }
+}
+
+fn in_hour(batch: &RecordBatch, hour: Micros) -> Result<RecordBatch, Error> {
+    let minutes = batch.column_by_name("at").and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
+    let minutes = minutes.ok_or_else(|| Error::from_column("at"))?;
+    copy(batch, |row| (hour..hour + HOUR).contains(&minutes.value(row)))
+}
+
+/// A result's columns share the buffer in which it arrived. Those of a copy take only their own memory.
+fn copy(batch: &RecordBatch, is_wanted: impl Fn(usize) -> bool) -> Result<RecordBatch, Error> {
+    let rows = (0..batch.num_rows()).filter(|row| is_wanted(*row)).map(|row| row as u32);
+    take_record_batch(batch, &UInt32Array::from_iter_values(rows)).map_err(Error::new)
+}
