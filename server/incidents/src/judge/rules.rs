@@ -261,7 +261,8 @@ fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros, kn
         let is_calm = |first: usize| minute_of(tallies[now].at) - minute_of(tallies[first].at) >= CALM;
         if let Some((first, _)) = best.filter(|(first, surprise)| *surprise >= DIFFERS || is_calm(*first)) {
             episode.until = Some(tallies[first].at);
-            start = first;
+            // That minute may still have the episode's last bad requests, which must not help to begin another.
+            start = first + 1;
         }
     }
     // What was bad from the start has no better past to be compared with, and so is no change.
