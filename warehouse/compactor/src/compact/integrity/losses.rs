@@ -15,6 +15,8 @@ use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectMeta;
 use object_store::path::Path;
+use parquet::basic::ConvertedType;
+use parquet::file::metadata::ParquetMetaData;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An hour with up to this many originals may stay unmerged, so that no merge would notice their damage.
@@ -223,8 +225,17 @@ impl Surveyor<'_> {
             size: object.meta.size,
             rows: footer.file_metadata().num_rows().unsigned_abs(),
             is_indexed: self.context.may_stay(object) && !lacks_index(&footer),
-            times: catalog::time_range(&footer, object.path.table.definition().time),
+            times: times_in(&footer, object.path.table),
             tag,
         }))
     }
+}
+
+/// The first and the last time of an object's rows. `None` if they may be null or are not in µs, as another program
+/// may write them.
+fn times_in(footer: &ParquetMetaData, table: Table) -> Option<(i64, i64)> {
+    let time = table.definition().time;
+    let column = footer.file_metadata().schema_descr().columns().iter().find(|it| it.path().parts() == [time])?;
+    let is_plain = column.converted_type() == ConvertedType::TIMESTAMP_MICROS && column.max_def_level() == 0;
+    catalog::time_range(footer, time).filter(|_| is_plain)
 }
