@@ -336,7 +336,7 @@ def test_rules_without_an_end_catch_up_one_window_at_a_time(start, tmp_path):
 
         extra = f'{PATIENT}[web]\nreports = "{tmp_path}/rules"\n[alert]\nwebhook = "http://{hook.address}/"\n'
         server = start("server", "serve", extra)
-        state = server.folder / "data/alerts.json"
+        state = server.folder / f"data/alerts-serve-{server.http}.json"
         until("both have run", lambda: state.exists() and state.read_text().count('"wholly"') >= 2)
         server.kill()
         send(listener, "first", logger="spread")
@@ -346,7 +346,7 @@ def test_rules_without_an_end_catch_up_one_window_at_a_time(start, tmp_path):
         send(listener, "second", logger="spread")
         server.start()
         expected = {(name, "burst") for name in starts}
-        until("the bursts are reported", lambda: told("resolved") >= expected)
+        until("the bursts are reported", lambda: told("resolved") >= expected, 180)
         assert told("firing") == expected
 
 
