@@ -92,10 +92,9 @@ pub(crate) async fn read<'w>(
         let spans = rows(&spans, |row| Versioned::from_row(row, &census.requests))?;
         Ok::<_, Error>((census, traced, spans, peers))
     };
-    let (traced, mut messages, mut accesses, timers, histograms) = try_join!(
+    let (traced, mut messages, timers, histograms) = try_join!(
         traced,
         select(warehouse, of_messages(&in_time)?, |row| Versioned::from_row(row, &unnamed)),
-        select(warehouse, of_accesses(&in_time)?, |row| Counted::from_row(row, &unnamed)),
         timers::read(warehouse, &in_time),
         histograms::names(warehouse, &in_time),
     )?;
@@ -103,14 +102,14 @@ pub(crate) async fn read<'w>(
     // A sender's clock may be ahead.
     spans.retain(|row| row.counted.at < end);
     messages.retain(|row| row.counted.at < end);
-    accesses.retain(|row| row.at < end);
     for operations in peers.iter_mut().flat_map(|peer| peer.calls.values_mut()) {
         operations.values_mut().for_each(|minutes| minutes.retain(|at, _| *at < end));
     }
 
     let deploys_from = |from: Micros| deploys::between(&senders(&spans, from), &senders(&messages, from), from);
     let mut system = System { read_from: start, peers, deploys: deploys_from(start), ..System::default() };
-    add_rows(&mut system, &spans, &messages, &accesses);
+    add_rows(&mut system, &spans, &messages);
+    add_accesses(warehouse, &mut system, &in_time, end).await?;
     timers::add(warehouse, &mut system.services, &timers, end);
     let histogram_error = histograms::add(warehouse, &mut system, &histograms, end, end == now).await.err();
     system.observed = first_row(&system, &spans).min(end)..end;
@@ -135,7 +134,7 @@ async fn read_spans(warehouse: &dyn Warehouse, wanted: &str, chosen: &Chosen) ->
     select(warehouse, of_spans(wanted, chosen)?, |row| Versioned::from_row(row, chosen)).await
 }
 
-fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned], accesses: &[Counted]) {
+fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned]) {
     for row in spans {
         let sent = system.services.entry(row.counted.service.clone()).or_default();
         if row.is_request {
@@ -148,13 +147,23 @@ fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned], ac
         sent.messages.entry(row.counted.at).or_default().add(&row.counted.figures);
         row.add_to(&mut sent.messages_by_version);
     }
-    for row in accesses {
+}
+
+/// Gives each service without request spans the requests in its access log. They are in no stored tally, so they are
+/// looked for only if there is such a service.
+async fn add_accesses(warehouse: &dyn Warehouse, system: &mut System, time: &str, end: Micros) -> Result<(), Error> {
+    if system.services.values().all(|sent| sent.messages.is_empty() || !sent.requests.is_empty()) {
+        return Ok(());
+    }
+    let accesses = select(warehouse, of_accesses(time)?, |row| Counted::from_row(row, &Chosen::default())).await?;
+    for row in accesses.iter().filter(|row| row.at < end) {
         let sent = system.services.entry(row.service.clone()).or_default();
         if sent.requests.is_empty() || sent.source == Source::AccessLog {
             sent.source = Source::AccessLog;
             row.add_to(&mut sent.requests);
         }
     }
+    Ok(())
 }
 
 fn first_row(system: &System, spans: &[Versioned]) -> Micros {
@@ -201,7 +210,7 @@ async fn add_better_past(
         let mut past = read_spans(warehouse, &format!("{} and {services}", within(&(from..start))), chosen).await?;
         past.retain(|row| slowed.contains_key(&key(row)));
         system.deploys.extend(deploys::between(&senders(&past, from), &[], from));
-        add_rows(system, &past, &[], &[]);
+        add_rows(system, &past, &[]);
     }
     Ok(is_in_vain)
 }
@@ -230,7 +239,6 @@ fn of_messages(time: &str) -> Result<String, Error> {
     ))
 }
 
-/// Access logs have a query of their own, since their durations are in no stored tally.
 fn of_accesses(time: &str) -> Result<String, Error> {
     let rows = format!(
         "select {OF_MESSAGE} as service, '' as environment, '' as span_name, timestamp, 1.0 as weight, \

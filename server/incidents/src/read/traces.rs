@@ -19,7 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// The most spans in a sample.
+/// The most traces and spans in a sample.
+const TRACES_MAX: usize = 1_000;
 const SPANS_MAX: usize = 60_000;
 /// Further suspects are left out once their conditions take this much of a query's text.
 const TEXT_BYTES_MAX: usize = 32_000;
@@ -36,7 +37,7 @@ pub(crate) async fn samples(
     findings: &[Finding],
     onset: &Onset,
 ) -> Result<[Sample; 2], Error> {
-    let mut services = BTreeSet::new();
+    let mut wanted = Vec::new();
     let mut usual = Vec::new();
     let mut bad = Vec::new();
     for suspect in onset.suspects(findings) {
@@ -51,12 +52,17 @@ pub(crate) async fn samples(
                 .map(|it| format!("{own} and {}", is_bad(it))),
         );
         usual.push(own);
-        services.insert(&suspect.finding.service);
+        wanted.push(suspect);
     }
-    let services = one_of("service", services);
+    let services = one_of("service", BTreeSet::from_iter(wanted.iter().map(|it| &it.finding.service)));
+    if onset.is_silence {
+        let ids = last_requests(spans, &onset.before, &services, &wanted).await?;
+        let before = whole_traces(spans, system, &onset.before, &ids, true).await?;
+        return Ok([Sample::new(system, before, &Sample::default()), Sample::default()]);
+    }
     let (before, during) = try_join!(
-        whole_traces(spans, system, &onset.before, &services, &usual, onset.is_silence),
-        whole_traces(spans, system, &onset.during, &services, &bad, onset.is_silence),
+        traces_with(spans, system, &onset.before, &services, &usual),
+        traces_with(spans, system, &onset.during, &services, &bad),
     )?;
     let before = Sample::new(system, before, &Sample::default());
     let during = Sample::new(system, during, &before);
@@ -106,38 +112,68 @@ fn classified(wanted: &str, is_silence: bool) -> Result<String, Error> {
     ))
 }
 
+/// The IDs of up to four traces of each suspect, which are enough to tell who called it before it fell silent.
+async fn last_requests(
+    spans: &Spans<'_>,
+    time: &Range<Micros>,
+    services: &str,
+    suspects: &[Suspect<'_>],
+) -> Result<BTreeSet<String>, Error> {
+    let environments = BTreeSet::from_iter(suspects.iter().filter_map(|it| it.finding.environment.as_ref()));
+    let names = BTreeSet::from_iter(suspects.iter().filter_map(|it| it.operation));
+    let keys = [(ENVIRONMENT_OF_SPAN, environments), ("name", names)].map(|(key, values)| {
+        if values.is_empty() { String::new() } else { format!(", case when {} then {key} end", one_of(key, values)) }
+    });
+    let sql = format!(
+        "select min(trace_id) as id from spans where {} and {services} and {} \
+         group by service, ascii(right(trace_id, 1)) % 4{}",
+        within(time),
+        condition(Table::Spans, REQUESTS)?,
+        keys.concat()
+    );
+    Ok(BTreeSet::from_iter(rows(&spans.query(time, sql).await?, |row| row.text("id"))?))
+}
+
 /// For each condition, up to 16 traces with such a span: one for each last digit of their IDs.
-async fn whole_traces(
+async fn traces_with(
     spans: &Spans<'_>,
     system: &System,
     time: &Range<Micros>,
     services: &str,
     conditions: &[String],
-    is_silence: bool,
 ) -> Result<Vec<Span>, Error> {
     if conditions.is_empty() {
         return Ok(Vec::new());
     }
     let columns =
         conditions.iter().enumerate().map(|(at, own)| format!(", min(trace_id) filter (where {own}) as id{at}"));
-    // A few are enough to tell who called a service that fell silent.
-    let digit = if is_silence { "ascii(right(trace_id, 1)) % 4" } else { "right(trace_id, 1)" };
     let sql = format!(
-        "select {digit} as digit{} from ({}) group by 1",
+        "select right(trace_id, 1) as digit{} from ({}) group by 1",
         String::from_iter(columns),
-        classified(&format!("{} and {services}", within(time)), is_silence)?
+        classified(&format!("{} and {services}", within(time)), false)?
     );
     let batches = spans.query(time, sql).await?;
     let ids: Vec<Vec<String>> =
         rows(&batches, |row| (0..conditions.len()).map(|at| row.text(&format!("id{at}"))).collect())?;
     let ids = BTreeSet::from_iter(ids.into_iter().flatten().filter(|id| !id.is_empty()));
+    whole_traces(spans, system, time, &ids, false).await
+}
+
+/// The spans of some traces of that time.
+async fn whole_traces(
+    spans: &Spans<'_>,
+    system: &System,
+    time: &Range<Micros>,
+    ids: &BTreeSet<String>,
+    is_silence: bool,
+) -> Result<Vec<Span>, Error> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
     // A trace's other spans may begin a little earlier or later. `distinct` drops spans that were sent twice, and makes
     // this an aggregate that the engine caches.
     let around = time.start - MINUTE..time.end + MINUTE;
-    let wanted = format!("{} and {}", within(&around), one_of("trace_id", &ids));
+    let wanted = format!("{} and {}", within(&around), one_of("trace_id", ids.iter().take(TRACES_MAX)));
     let sql = format!(
         "select distinct * from ({}) order by trace_id, timestamp, span_id limit {SPANS_MAX}",
         classified(&wanted, is_silence)?
