@@ -26,7 +26,7 @@ fn random_message(start: i64, has_tokens: bool, random: &mut StdRng) -> Message 
     Message {
         r#type: one_of(&["log", "event"]),
         logger: one_of(&["shop", "bank"]),
-        hostname: one_of(&["1", "2"]),
+        hostname: one_of(&["h1", "h2"]),
         fields: vec![(one_of(&["service.name", "user"]), one_of(&["shop", "cart"]))],
         tokens: tokens.into_iter().filter(|token| has_tokens && !token.is_empty()).collect(),
         severity: [Severity::ERROR, Severity::INFORMATIONAL][random.random_range(0..2)],
@@ -89,7 +89,7 @@ const COUNTED: [&str; 11] = [
     "select type, logger, severity, hostname, count(*) from messages where ? group by 1, 2, 3, 4 limit 5000",
     "select token, count(*) from (select unnest(tokens) as token from messages where ? and type = 'log') group by 1",
     "select count(*) from (select unnest(tokens) from messages where ?)",
-    "select count(distinct logger) from messages where ? and cast(hostname as int) = 1",
+    "select count(distinct logger) from messages where ? and cast(substr(hostname, 2) as int) = 1",
     "select count(*) from messages where ? and logger = 'nobody'",
     "select (select count(*) from messages where ? and fields['service.name'] is null) as n",
 ];
