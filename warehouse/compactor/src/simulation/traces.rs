@@ -45,6 +45,8 @@ struct Fleet {
     /// What is stored, and has to stay.
     spans: RefCell<BTreeSet<Span>>,
     last_segments: RefCell<BTreeMap<&'static str, u64>>,
+    /// The entries of the objects that have been read, by entity tag.
+    decoded: RefCell<BTreeMap<String, Vec<Span>>>,
 }
 
 impl Fleet {
@@ -64,7 +66,12 @@ impl Fleet {
             split_reads: 0,
             deleted: BTreeSet::new(),
         };
-        Fleet { client: Client::new(world), spans: RefCell::default(), last_segments: RefCell::default() }
+        Fleet {
+            client: Client::new(world),
+            spans: RefCell::default(),
+            last_segments: RefCell::default(),
+            decoded: RefCell::default(),
+        }
     }
 
     fn store(&self) -> Store {
@@ -110,6 +117,26 @@ impl Fleet {
         }
     }
 
+    /// The entries of an object; `None` if it is gone or damaged.
+    fn read(&self, path: &IndexPath) -> Option<Vec<Span>> {
+        let (meta, object) = self.client.world().objects.get(&path.key())?.clone();
+        let tag = meta.e_tag.unwrap();
+        if let Some(entries) = self.decoded.borrow().get(&tag) {
+            return Some(entries.clone());
+        }
+        let mut entries = Vec::new();
+        let read = read_index(path, object, |it| {
+            let listener = it.listener.to_owned();
+            entries.push(Span { trace: it.trace.to_owned(), listener, segment: it.segment, hour: it.hour });
+        });
+        read.ok()?;
+        let shard = Shard::from_name(&path.listener).unwrap_or(Shard::ROOT);
+        assert!(entries.iter().map(|entry| &entry.trace).is_sorted(), "{path:?}");
+        assert!(entries.iter().all(|entry| shard.may_have(entry.trace.as_bytes())), "{path:?}");
+        self.decoded.borrow_mut().insert(tag, entries.clone());
+        Some(entries)
+    }
+
     /// Looks up all traces as the engine does, and checks the result. Returns the entries, unless it distrusts them.
     async fn look_up(&self) -> Option<BTreeSet<Span>> {
         let stored = self.spans.borrow().clone();
@@ -130,21 +157,7 @@ impl Fleet {
         }
         let mut found = BTreeSet::new();
         for path in current(listed, |path| path).0 {
-            let shard = Shard::from_name(&path.listener).unwrap_or(Shard::ROOT);
-            let object = self.client.world().objects.get(&path.key())?.1.clone();
-            let mut entries = Vec::new();
-            let read = read_index(&path, object, |it| {
-                entries.push(Span {
-                    trace: it.trace.into(),
-                    listener: it.listener.into(),
-                    segment: it.segment,
-                    hour: it.hour,
-                });
-            });
-            read.ok()?;
-            assert!(entries.iter().map(|entry| &entry.trace).is_sorted(), "{path:?}");
-            assert!(entries.iter().all(|entry| shard.may_have(entry.trace.as_bytes())), "{path:?}");
-            found.extend(entries);
+            found.extend(self.read(&path)?);
         }
         for span in stored.difference(&found) {
             assert!(found.contains(&Span { listener: REBUILT.into(), segment: 0, ..span.clone() }), "{span:?}");
@@ -163,8 +176,9 @@ impl Fleet {
                 }
                 Some(2) if round == 3 => {
                     let _ = Box::pin(self.compactor(Settings::default()).erase(Table::Spans, &Logger("secret"))).await;
+                    // It starts again only when it is killed.
                     loop {
-                        self.look_up().await;
+                        let _ = Storage::from(self.store()).head(FOLDER).await;
                     }
                 }
                 Some(_) => drop(self.look_up().await),
@@ -239,21 +253,21 @@ async fn simulate(seed: u64) {
     let stored = fleet.spans.borrow().clone();
     assert_eq!(fleet.settle(Settings::default()).await, stored);
 
-    // The catalog is lost, or an older one is restored along with what has been merged since. No entry is rebuilt.
-    fleet.client.world().objects.retain(|key, _| !key.starts_with("catalog/"));
-    if seed % 2 == 1 {
-        for (key, object) in backup {
+    // The catalog is lost; then an older one is restored, with objects that were merged since. No entry is rebuilt.
+    for restored in [BTreeMap::new(), backup] {
+        fleet.client.world().objects.retain(|key, _| !key.starts_with("catalog/"));
+        for (key, object) in restored {
             if !key.starts_with(FOLDER) || fleet.draw(2) == 0 {
                 fleet.client.world().objects.entry(key).or_insert(object);
             }
         }
+        fleet.look_up().await;
+        assert_eq!(fleet.settle(Settings::default()).await, stored);
     }
-    fleet.look_up().await;
-    assert_eq!(fleet.settle(Settings::default()).await, stored);
 
     // A quarter of the tree is lost or damaged.
-    for key in fleet.keys(&format!("trace_index/metlog.shard{}", fleet.draw(4))) {
-        fleet.client.world().write(&key.into(), (seed % 2 == 1).then(|| "damaged".into()));
+    for (nth, key) in fleet.keys(&format!("trace_index/metlog.shard{}", fleet.draw(4))).into_iter().enumerate() {
+        fleet.client.world().write(&key.into(), (nth % 2 == 1).then(|| "damaged".into()));
     }
     assert_eq!(fleet.look_up().await, None);
     assert!(fleet.verify(true).await > 0);
@@ -270,7 +284,7 @@ async fn simulate(seed: u64) {
 async fn no_lookup_misses_a_span() {
     // One run takes as long as hundreds of the other simulation's.
     let more = std::env::var("METLOG_SIMULATION_SEEDS").map_or(0, |seeds| seeds.parse::<u64>().unwrap() / 1_000);
-    for seed in 0..2 + more {
+    for seed in 0..=more {
         println!("seed {seed}");
         Box::pin(simulate(seed)).await;
     }
