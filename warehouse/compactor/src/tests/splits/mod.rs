@@ -179,6 +179,8 @@ async fn catalog_agrees_with_the_objects_through_late_rows_erasures_and_damage()
                 }
                 fleet.check().await;
             }
+            // A listener's last segment may stay unmerged, which keeps its hour from being sealed.
+            fleet.warehouse.store(0, "app", &["later"]).await;
             fleet.compact(Mode::Complete).await;
             let totals = fleet.check().await.unwrap();
             assert!(totals.rows.is_some() && totals.times.is_some(), "{totals:?}");
