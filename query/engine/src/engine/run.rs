@@ -1,13 +1,14 @@
 //! Plans and runs one query. Until it has returned a row, it starts again if another attempt can do better:
 //!
 //! - An object is gone, since merging and retention delete some all the time, or a rollup or summary is unreadable.
+//! - DataFusion has failed to optimise it. The second plan is [more cautious](corrections::after_failed_planning).
 //! - Its rows are too long for the [size of its batches](BatchSize).
 //! - It has run out of memory. The second plan is slower, but [can spill](spilling).
 //! - A join without an equality cannot hold the side that seemed smaller.
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement, task_context};
 use crate::error::message::root_of;
-use crate::error::{Error, too_late};
+use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::batches::BatchSize;
 use crate::memory::pool::QueryMemory;
 use crate::memory::spill::SpillSpace;
@@ -27,6 +28,7 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::session_state::SessionState;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -119,16 +121,29 @@ impl Run {
     }
 
     async fn start(&self) -> Result<SendableRecordBatchStream, Error> {
-        let Run { engine, statement, permissions, gaps, until, .. } = self;
-        let store = engine.store.for_query(engine.config.store_wait, engine.config.memory_bytes, gaps.clone());
-        let sources = Sources::new(store, engine.source.clone(), engine.peers.clone(), permissions, engine.view_number);
-        let sql = match statement {
-            Statement::Sql(sql) => sql,
-            Statement::Spans(scan) => {
-                let plan = spans::plan(scan, &engine.state, &sources).await?;
-                return self.execute(plan, self.context(&engine.state)?);
+        let Run { engine, statement, permissions, gaps, .. } = self;
+        let mut is_cautious = false;
+        loop {
+            let store = engine.store.for_query(engine.config.store_wait, engine.config.memory_bytes, gaps.clone());
+            let sources =
+                Sources::new(store, engine.source.clone(), engine.peers.clone(), permissions, engine.view_number);
+            let (state, logical) = match statement {
+                Statement::Sql(sql) => self.plan_text(sql, &sources).await?,
+                Statement::Spans(scan) => {
+                    let plan = spans::plan(scan, &engine.state, &sources).await?;
+                    return self.execute(plan, self.context(&engine.state)?);
+                }
+            };
+            match self.start_plan(logical, state, &sources, is_cautious).await {
+                Err(Error { kind: ErrorKind::Sql | ErrorKind::Internal, .. }) if !is_cautious => is_cautious = true,
+                started => return started,
             }
-        };
+        }
+    }
+
+    /// The session of one attempt, and the plan as it was written.
+    async fn plan_text(&self, sql: &str, sources: &Arc<Sources>) -> Result<(SessionState, LogicalPlan), Error> {
+        let Run { engine, permissions, .. } = self;
         let mut state = match self.prefers_spilling {
             true => self.spilling_state(),
             false => SessionState::clone(&engine.state),
@@ -138,7 +153,7 @@ impl Run {
         if let Some(external) = &engine.external {
             state.config_mut().set_extension(Arc::clone(external));
         }
-        state.register_catalog_list(Snapshot::catalogs(&sources)?);
+        state.register_catalog_list(Snapshot::catalogs(sources)?);
         // Files and their statistics cover other users' rows too.
         state.config_mut().options_mut().explain.logical_plan_only = permissions.is_restricted();
         state.mark_start_execution();
@@ -151,16 +166,30 @@ impl Run {
             None => logical,
         };
         explain::check(&logical, permissions)?;
+        Ok((state, logical))
+    }
+
+    async fn start_plan(
+        &self,
+        logical: LogicalPlan,
+        mut state: SessionState,
+        sources: &Arc<Sources>,
+        is_cautious: bool,
+    ) -> Result<SendableRecordBatchStream, Error> {
+        let Run { engine, permissions, gaps, until, .. } = self;
         corrections::before_optimizing(&logical, state.config_mut().options_mut());
-        // A restricted reader's tables take other filters, and the plan that spills has other rules.
-        let optimized = match permissions.is_restricted() || self.prefers_spilling {
+        if is_cautious {
+            corrections::after_failed_planning(state.config_mut().options_mut());
+        }
+        // A restricted reader's tables take other filters, and the later attempts have other rules.
+        let optimized = match permissions.is_restricted() || self.prefers_spilling || is_cautious {
             true => state.optimize(&logical)?,
             false => engine.plans.optimize(&logical, &state)?,
         };
         corrections::check_optimized(&optimized)?;
         sources.narrow_to(&optimized, &state)?;
-        let optimized = rollups::apply(optimized, &state, &sources, permissions)?;
-        let optimized = rollups::counts::apply(optimized, &state, &sources).await?;
+        let optimized = rollups::apply(optimized, &state, sources, permissions)?;
+        let optimized = rollups::counts::apply(optimized, &state, sources).await?;
         let optimized = guards::apply(optimized, &mut state)?;
         corrections::after_optimizing(&optimized, state.config_mut().options_mut());
         if spilling::has_join(&optimized) {
@@ -169,7 +198,7 @@ impl Run {
         if spilling::has_sets(&optimized) {
             self.memory.expect_sets();
         }
-        let optimized = newest_first::apply(optimized, &state, &sources)?;
+        let optimized = newest_first::apply(optimized, &state, sources)?;
         let plan = state.query_planner().create_physical_plan(&optimized, &state).await?;
         let plan = self.batch.limit_filters(plan)?;
         let plan = corrections::physical::joins::without_second_execution(plan)?;

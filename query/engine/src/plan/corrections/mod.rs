@@ -129,6 +129,14 @@ pub(crate) fn before_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions)
     });
 }
 
+/// Turns off what makes DataFusion reject some valid plans. No pattern tells those plans beforehand.
+pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
+    // Moving `fields['key']` through joins and aliases can lose its column, or give it two names.
+    options.optimizer.enable_leaf_expression_pushdown = false;
+    // The physical plan cannot always tell that a value is never null, such as the count of a correlated subquery.
+    options.execution.skip_physical_aggregate_schema_check = true;
+}
+
 /// Refuses what the optimiser has left in a form that cannot be executed, or not rightly.
 ///
 /// # Errors
