@@ -1,7 +1,7 @@
 //! A message made from a log. A parser reuses one, so that most lines need no allocation.
 use metlog_model::colours::without_colours;
 use metlog_model::wire::message::ENV_VERSION_WIRE;
-use metlog_model::wire::{Message, Severity};
+use metlog_model::wire::{Message, Severity, short};
 use serde::{Deserialize, Serialize};
 use std::fmt::{Display, Write};
 use std::sync::Arc;
@@ -106,8 +106,8 @@ impl Fields {
             self.copy_shared();
         }
         let start = self.text.len();
-        self.text.push_str(key);
-        self.text.push_str(value);
+        append(&mut self.text, key);
+        append(&mut self.text, value);
         self.spans.push([start, start + key.len(), self.text.len()]);
     }
 
@@ -145,7 +145,7 @@ impl Fields {
         self.spans.iter().map(|span| self.pair(*span))
     }
 
-    #[inline]
+    #[inline(always)]
     fn pair(&self, [key, value, end]: [usize; 3]) -> (&str, &str) {
         (&self.text[key..value], &self.text[value..end])
     }
@@ -165,7 +165,7 @@ impl Fields {
     }
 
     /// The field at an index below [`Fields::len`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn at(&self, at: usize) -> (&str, &str) {
         match &self.shared {
             Some(shared) if at >= self.spans.len() => shared.pair(shared.spans[at - self.spans.len()]),
@@ -183,11 +183,21 @@ impl Fields {
     fn get_own(&self, key: &str) -> Option<&str> {
         // Every line is searched for several keys, and slicing text would check each boundary.
         let text = self.text.as_bytes();
-        let found = self
-            .spans
-            .iter()
-            .find(|&&[start, value, _]| value - start == key.len() && text[start..value] == *key.as_bytes());
+        let found = self.spans.iter().find(|&&[start, value, _]| {
+            value - start == key.len() && short::equal(&text[start..value], key.as_bytes())
+        });
         found.map(|&[_, value, end]| &self.text[value..end])
+    }
+
+    /// True if both have the same keys in the same order, and share none with other records.
+    pub(crate) fn has_same_keys(&self, other: &Fields) -> bool {
+        let is_same = |(own, theirs): (&[usize; 3], &[usize; 3])| {
+            short::equal(&self.text.as_bytes()[own[0]..own[1]], &other.text.as_bytes()[theirs[0]..theirs[1]])
+        };
+        self.shared.is_none()
+            && other.shared.is_none()
+            && self.spans.len() == other.spans.len()
+            && self.spans.iter().zip(&other.spans).all(is_same)
     }
 
     /// True if a key is in both.
@@ -235,6 +245,14 @@ impl Fields {
         self.spans.clear();
         self.shared = None;
     }
+}
+
+/// Like `push_str`, without a call of `memcpy` for the few bytes of a key or a value.
+#[inline(always)]
+#[allow(unsafe_code, reason = "a `String` has no safe access to its buffer")]
+pub(crate) fn append(to: &mut String, text: &str) {
+    // SAFETY: valid UTF-8 stays valid when a whole `str` is appended to it.
+    short::append(unsafe { to.as_mut_vec() }, text.as_bytes());
 }
 
 /// An upper bound of a text's size on the wire.

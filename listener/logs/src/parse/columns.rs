@@ -103,6 +103,11 @@ impl Line {
         })
     }
 
+    /// True for the keys beside which [`column_of`] looks at values. Otherwise, lines with the same keys agree.
+    pub fn makes_values_matter(key: &str) -> bool {
+        matches!(key, "record.message" | "v" | "facility")
+    }
+
     /// Like the function [`column_of`], but also by the key's place in the line.
     pub fn column_of(self, key: &str, fields: &Fields) -> Option<(Column, u8)> {
         let (column, rank) = column_of(key, fields)?;
@@ -256,12 +261,12 @@ pub struct ColumnValues {
 }
 
 /// Moves fields of the record into its columns. A value that cannot be read stays a field.
-/// `column_of` is like [`Line::column_of`].
+/// `column_of` is like [`Line::column_of`], and also gets the field's index.
 pub fn extract(
     record: &mut Record,
     line: Line,
-    column_of: impl Fn(&str, &Fields) -> Option<(Column, u8)>,
-    read_time: impl Fn(&str) -> Option<Stamp>,
+    column_of: impl Fn(usize, &str, &Fields) -> Option<(Column, u8)>,
+    mut read_time: impl FnMut(&str) -> Option<Stamp>,
     scratch: &mut String,
     counts: &mut Counts,
 ) -> ColumnValues {
@@ -271,7 +276,7 @@ pub fn extract(
     let mut taken = [usize::MAX; COLUMNS];
     let mut is_expected = [false; COLUMNS];
     for (at, (key, value)) in record.fields.iter().enumerate() {
-        let Some((column, rank)) = column_of(key, &record.fields) else { continue };
+        let Some((column, rank)) = column_of(at, key, &record.fields) else { continue };
         // pino writes its text last, after any field of the application that has the same key.
         let is_later_text =
             || line.is_of_pino && column == Column::Message && record.fields.at(taken[column as usize]).0 == key;

@@ -1,7 +1,8 @@
 //! Flattens a JSON object into fields, with the keys that Metlog JSON would give them: `a.b`, `list[0]`.
-use crate::record::Fields;
+use crate::record::{Fields, append};
 use jiter::{Jiter, Peek};
 use metlog_formats::metlog_json::{DEPTH_MAX, FIELDS_MAX, PATH_BYTES_MAX, without_lone_surrogates};
+use metlog_model::wire::short;
 use std::cell::Cell;
 use std::fmt::Write;
 
@@ -12,7 +13,53 @@ thread_local! {
 
 /// Replaces `fields` with the members of an object; `None` if the text is anything else. `path` is scratch space.
 pub fn flatten(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
-    flatten_valid(text, path, fields).or_else(|| flatten_valid(&without_lone_surrogates(text)?, path, fields))
+    read_simple(text, fields)
+        .or_else(|| flatten_valid(text, path, fields))
+        .or_else(|| flatten_valid(&without_lone_surrogates(text)?, path, fields))
+}
+
+/// Most lines have only strings without escapes, decimal numbers and booleans, which need no more than slicing.
+/// `None` for any other text.
+fn read_simple(text: &str, fields: &mut Fields) -> Option<()> {
+    fields.clear();
+    let mut rest = text.strip_prefix("{")?;
+    while fields.len() < FIELDS_MAX {
+        let (key, after) = simple_string(after_space(rest))?;
+        let start = after_space(after.strip_prefix(":")?);
+        let (value, after) = simple_string(start).or_else(|| simple_word(start))?;
+        fields.push(key, value);
+        if after == "}" {
+            return Some(());
+        }
+        rest = after.strip_prefix(",")?;
+    }
+    None
+}
+
+#[inline(always)]
+fn after_space(text: &str) -> &str {
+    text.strip_prefix(" ").unwrap_or(text)
+}
+
+/// The content of the string with which a text begins, and what follows it.
+#[inline(always)]
+fn simple_string(text: &str) -> Option<(&str, &str)> {
+    let text = text.strip_prefix("\"")?;
+    let is_special = |word| short::is_byte(word, b'"') | short::is_byte(word, b'\\') | short::is_below(word, b' ');
+    let (content, rest) = text.split_at_checked(short::find(text.as_bytes(), is_special)?)?;
+    Some((content, rest.strip_prefix("\"")?))
+}
+
+/// The number or boolean with which a text begins, and what follows it.
+fn simple_word(text: &str) -> Option<(&str, &str)> {
+    let digits_at = |at: usize| text.as_bytes()[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let length = match digits_at(0) {
+        0 => ["true", "false"].into_iter().find(|word| text.starts_with(word))?.len(),
+        2.. if text.starts_with('0') => return None,
+        whole if text[whole..].starts_with('.') && digits_at(whole + 1) > 0 => whole + 1 + digits_at(whole + 1),
+        whole => whole,
+    };
+    Some(text.split_at(length))
 }
 
 fn flatten_valid(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
@@ -48,7 +95,7 @@ impl Reading<'_, '_> {
             let peek = self.jiter.peek().ok()?;
             self.value(peek, depth)?;
             self.path.truncate(key_at);
-            has_more = self.jiter.next_key().ok()?.map(|key| self.path.push_str(key)).is_some();
+            has_more = self.jiter.next_key().ok()?.map(|key| append(self.path, key)).is_some();
         }
         Some(())
     }
@@ -112,4 +159,26 @@ pub fn write_object(fields: &Fields, text: &mut String) {
 /// Where an object seems to begin after other text.
 pub fn start_in(line: &str) -> Option<usize> {
     line.find("{\"").filter(|at| line[..*at].ends_with([' ', '\t', '|', ':']))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn simple_lines_are_read_as_the_parser_reads_them() {
+        let line = r#"{"a": "é, b", "long key":10.5,"":0,"c":true,"c":false}"#;
+        let mut simple = Fields::default();
+        let mut parsed = Fields::default();
+        assert_eq!(read_simple(line, &mut simple), Some(()));
+        for (at, old) in line.char_indices() {
+            for new in ["", "\"", "\\", "\t", " ", "0", ".", "e", "-", ",", ":", "{", "}", "[", "é"] {
+                let changed = [&line[..at], new, &line[at + old.len_utf8()..]].concat();
+                if read_simple(&changed, &mut simple).is_some() {
+                    assert_eq!(flatten_valid(&changed, &mut String::new(), &mut parsed), Some(()), "{changed}");
+                    assert_eq!(simple, parsed, "{changed}");
+                }
+            }
+        }
+    }
 }

@@ -35,7 +35,7 @@ impl Keys {
     }
 
     /// The column of a key, and its rank. A line that has a named key has no `usual` one for that column.
-    #[inline]
+    #[inline(always)]
     pub(super) fn choose(&self, key: &str, fields: &Fields, usual: Option<(Column, u8)>) -> Option<(Column, u8)> {
         if self.time.is_none() && self.severity.is_none() && self.message.is_none() {
             return usual;

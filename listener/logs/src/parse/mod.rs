@@ -235,6 +235,8 @@ pub struct Parser {
     keys: Keys,
     pub(crate) times: TimeReader,
     inner: read::Inner,
+    last_keys: read::LastKeys,
+    last_time: read::LastTime,
     metlog: metlog::Reader,
     pub(crate) record: Record,
     /// The last line that was not Metlog JSON stated a time without a zone.
@@ -278,6 +280,8 @@ impl Parser {
             keys: Keys::default(),
             times: TimeReader::new(time_format.as_deref(), zone),
             inner: read::Inner::default(),
+            last_keys: read::LastKeys::default(),
+            last_time: read::LastTime::default(),
             metlog: metlog::Reader::new(),
             record: Record::default(),
             is_local: false,

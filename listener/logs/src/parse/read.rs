@@ -2,10 +2,12 @@
 mod inner;
 mod keyed;
 mod observed;
+mod repeated;
 pub mod unpacked;
 
 pub use inner::Inner;
 pub use observed::{Keyed, Observed};
+pub use repeated::{LastKeys, LastTime};
 
 use super::access::{self, combined, patterns};
 use super::head::{Head, Shown, without_colours};
@@ -304,7 +306,7 @@ impl Parser {
         if let Some(stated) = format.allows(Format::Json).then(|| self.read_json(lines, context)).flatten() {
             return Some((Format::Json, stated));
         }
-        let Parser { record, scratch, times, counts, keys, groups, format_name, .. } = self;
+        let Parser { record, scratch, times, counts, keys, groups, format_name, last_time, .. } = self;
         let read_time = |text: &str| times.stamp(text, context.moment());
         let (first, rest) = split_first(lines);
         record.fields.clear();
@@ -312,7 +314,7 @@ impl Parser {
             && !context.has_layout
             && let Some(time) = combined::read(first, scratch, record)
         {
-            let time = read_time(time);
+            let time = last_time.read(time, times, context.moment());
             counts.without_time += u64::from(time.is_none());
             record.payload.push_str(rest);
             *format_name = "combined";

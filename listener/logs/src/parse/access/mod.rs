@@ -50,6 +50,11 @@ const KEYED: [Keyed; 8] = [
     Keyed { duration: "time-taken",          unit: Unit::W3c,          status: "sc-status",          mark: None },
 ];
 
+/// Without such a key, [`complete`] does nothing.
+pub fn is_key_of_duration(key: &str) -> bool {
+    KEYED.iter().any(|log| log.duration == key)
+}
+
 /// Adds the two fields to those of a structured line, if it is of a known access log and lacks them.
 pub fn complete(fields: &mut Fields) {
     let find = |(key, value): (&str, &str)| {

@@ -79,8 +79,9 @@ impl Inner {
             Column::Hostname | Column::Pid => false,
             _ => true,
         };
-        let column_of =
-            |key: &str, fields: &Fields| keys.choose(key, fields, facts.column_of(key, fields)).filter(is_inner);
+        let column_of = |_: usize, key: &str, fields: &Fields| {
+            keys.choose(key, fields, facts.column_of(key, fields)).filter(is_inner)
+        };
         let Inner { record: own, scratch } = self;
         let found = columns::extract(own, facts, column_of, read_time, scratch, &mut Counts::default());
         access::complete(&mut own.fields);

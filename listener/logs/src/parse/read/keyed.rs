@@ -11,7 +11,7 @@ use metlog_model::wire::Severity;
 impl Parser {
     /// Moves the record's fields into its columns. `rest` has the further lines of its text.
     pub(super) fn extract(&mut self, table: Option<&Table>, rest: &str, context: Context<'_>) -> ColumnValues {
-        let Parser { record, times, counts, keys, more, scratch, observed, .. } = self;
+        let Parser { record, times, counts, keys, more, scratch, observed, last_keys, last_time, .. } = self;
         let plan = context.plan;
         let moment = Moment { is_utc: table.is_some_and(|table| table.is_w3c), ..context.moment() };
         let line = columns::Line {
@@ -20,16 +20,20 @@ impl Parser {
             is_row: table.is_some(),
             ..columns::Line::new(&record.fields, keys.severity_scale, plan.scale.map(|it| it.value))
         };
-        let column_of = |key: &str, fields: &Fields| {
-            let usual = table.and_then(|table| table.column_of(key)).or_else(|| line.column_of(key, fields));
+        last_keys.update(line, &record.fields);
+        let column_of = |at: usize, key: &str, fields: &Fields| {
+            let usual = table.and_then(|table| table.column_of(key)).or(last_keys.columns[at]);
             keys.choose(key, fields, usual)
         };
         more.keyless += u64::from(keys.named().any(|(key, _)| record.fields.get(key).is_none()));
         let observed = observed.as_mut().and_then(|all| all.last_mut()).map(|last| (last, record.fields.clone()));
         let invalid_times = counts.without_time;
         let unknown_severities = counts.without_severity;
-        let mut found = columns::extract(record, line, column_of, |text| times.stamp(text, moment), scratch, counts);
-        access::complete(&mut record.fields);
+        let read_time = |text: &str| last_time.read(text, times, moment);
+        let mut found = columns::extract(record, line, column_of, read_time, scratch, counts);
+        if last_keys.has_duration {
+            access::complete(&mut record.fields);
+        }
         record.payload.push_str(rest);
 
         // These stay fields too, so that nothing is lost if the plan is wrong.

@@ -144,3 +144,18 @@ fn a_number_that_may_be_an_offset_is_reported_unless_the_zone_agrees() {
         assert_eq!(found("utc", rest), (7, String::new()), "{rest}");
     }
 }
+
+#[test]
+fn a_line_is_read_alike_whatever_keys_the_line_before_had() {
+    let lines = [
+        r#"{"time":1741064767,"name":"shop","v":0}"#,
+        r#"{"time":1741064767,"name":"shop","v":1}"#,
+        r#"{"time":1741064767,"host":"web1","facility":"cron"}"#,
+        r#"{"time":1741064767,"host":"web1","facility":"gym"}"#,
+        r#"{"time":1741064767,"msg":"record","record":{"message":"a"}}"#,
+        r#"{"time":1741064767,"msg":"other","record":{"message":"a"}}"#,
+        r#"{"time":1741064767,"status":200,"request_time":0.1}"#,
+        r#"{"time":1741064767,"status":200,"request_size":0.1}"#,
+    ];
+    assert_eq!(auto_at("a", lines.join("\n")), lines.map(|line| auto_at("a", line)).concat());
+}
