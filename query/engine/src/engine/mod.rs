@@ -29,7 +29,6 @@ use crate::scan::store::{Gaps, SharedStore, Stage};
 use crate::trace::find::{SpanScan, SpanSource};
 use as_of::AsOf;
 use datafusion::error::DataFusionError;
-use datafusion::execution::TaskContext;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
@@ -41,7 +40,6 @@ use object_store::ObjectStore;
 use object_store::path::Path;
 use result::ResultRows;
 use run::Run;
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -302,16 +300,6 @@ impl SpanSource for Engine {
     fn scan(&self, scan: SpanScan, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
         self.whole_result(Statement::Spans(scan), permissions).boxed()
     }
-}
-
-/// What a plan runs with. It has its functions already, so the session's lists of them are not copied.
-fn task_context(state: &SessionState, runtime: RuntimeEnv) -> Arc<TaskContext> {
-    let scalar = HashMap::new();
-    let higher = HashMap::new();
-    let aggregate = HashMap::new();
-    let window = HashMap::new();
-    let config = state.config().clone();
-    Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, Arc::new(runtime)))
 }
 
 /// What all queries share. No file formats and no table factories: there is nothing to create or to copy.

@@ -6,7 +6,7 @@
 //! - It has run out of memory. The second plan is slower, but [can spill](spilling).
 //! - A join without an equality cannot hold the side that seemed smaller.
 use super::result::{Bounds, CurrentPlan, ResultRows};
-use super::{Engine, RESTARTS_MAX, Statement, task_context};
+use super::{Engine, RESTARTS_MAX, Statement};
 use crate::error::message::root_of;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::batches::BatchSize;
@@ -237,7 +237,7 @@ impl Run {
             let disk = DiskManagerBuilder::default().with_temp_file_factory(Arc::new(space));
             runtime.disk_manager = Arc::new(disk.build()?);
         }
-        Ok(task_context(state, runtime))
+        Ok(Arc::new(TaskContext::from(state).with_runtime(Arc::new(runtime))))
     }
 
     /// The next batch.

@@ -1,5 +1,5 @@
 //! Runs scans of series, for an evaluator that gathers all their rows before it uses any.
-use super::{Engine, RESTARTS_MAX, task_context};
+use super::{Engine, RESTARTS_MAX};
 use crate::error::{Error, too_late};
 use crate::output::MaybePartial;
 use crate::permissions::Permissions;
@@ -8,11 +8,13 @@ use crate::scan::snapshot::Sources;
 use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use datafusion::error::DataFusionError;
+use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::GreedyMemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use futures::future::{BoxFuture, try_join_all};
 use futures::stream::{BoxStream, TryStreamExt, select_all};
 use metlog_model::table::Table;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -86,8 +88,15 @@ impl Engine {
         let sources = Sources::new(store, self.source.clone(), self.peers.clone(), permissions, self.view_number);
         sources.end_at(scans.iter().map(|scan| scan.times.1).max().unwrap_or(i64::MIN));
         let memory_pool = Arc::new(GreedyMemoryPool::new(self.config.memory_bytes));
+        let runtime = Arc::new(RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() });
+        // These plans call no function, so the session's lists of them are not copied.
+        let scalar = HashMap::new();
+        let higher = HashMap::new();
+        let aggregate = HashMap::new();
+        let window = HashMap::new();
+        let config = self.state.config().clone();
         let context =
-            task_context(&self.state, RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() });
+            Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, runtime));
         let started = scans.iter().map(|scan| scan.rows(self.state.as_ref(), &sources, permissions, &context));
         let tables: Vec<Table> = scans.iter().map(|scan| scan.table).collect();
         let streams = try_join_all(started).await?.into_iter().zip(tables);
