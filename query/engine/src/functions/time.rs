@@ -5,9 +5,11 @@
 pub(crate) mod calendar;
 
 use super::documents;
-use arrow::array::{Array, AsArray, TimestampMicrosecondArray};
+use arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray};
 use arrow::compute::{max, min};
-use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit, TimestampMicrosecondType};
+use arrow::datatypes::{
+    ArrowTimestampType, DataType, Field, FieldRef, TimeUnit, TimestampMicrosecondType, TimestampNanosecondType,
+};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::functions::datetime::date_bin;
@@ -69,15 +71,22 @@ impl ScalarUDFImpl for TimeBucket {
 /// The bucket of a whole batch, if its first and last moment share one. Rows are stored by time, so they usually do.
 fn shared_bucket(function: &TimeBucket, call: &ScalarFunctionArgs) -> Result<Option<ColumnarValue>> {
     let [ColumnarValue::Scalar(_), ColumnarValue::Array(times)] = call.args.as_slice() else { return Ok(None) };
-    let times = times.as_primitive_opt::<TimestampMicrosecondType>();
-    let Some(times) = times.filter(|times| times.len() > 2 && times.null_count() == 0) else { return Ok(None) };
-    let ends = TimestampMicrosecondArray::from(vec![min(times), max(times)]).with_data_type(times.data_type().clone());
-    let args = vec![call.args[0].clone(), ColumnarValue::Array(Arc::new(ends))];
+    // The times of `calendar_bucket` arrive in nanoseconds.
+    let found = ends::<TimestampMicrosecondType>(times).or_else(|| ends::<TimestampNanosecondType>(times));
+    let Some(found) = found else { return Ok(None) };
+    let args = vec![call.args[0].clone(), ColumnarValue::Array(found)];
     let starts =
         function.invoke_with_args(ScalarFunctionArgs { args, number_rows: 2, ..call.clone() })?.into_array(2)?;
     let first = ScalarValue::try_from_array(&starts, 0)?;
     let is_shared = !first.is_null() && first == ScalarValue::try_from_array(&starts, 1)?;
     is_shared.then(|| first.to_array_of_size(times.len()).map(ColumnarValue::Array)).transpose()
+}
+
+/// The earliest and the latest of more than two times, if they have this type and none is null.
+fn ends<T: ArrowTimestampType>(times: &ArrayRef) -> Option<ArrayRef> {
+    let times = times.as_primitive_opt::<T>().filter(|times| times.len() > 2 && times.null_count() == 0)?;
+    let ends = PrimitiveArray::<T>::from_iter_values([min(times)?, max(times)?]);
+    Some(Arc::new(ends.with_data_type(times.data_type().clone())))
 }
 
 fn has_months(interval: &ColumnarValue) -> bool {

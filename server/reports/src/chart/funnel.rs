@@ -61,8 +61,8 @@ impl Funnel {
         format!(
             "with events as (\n  select {who} as who, cast(timestamp as bigint) * 256{bits} as event\n  \
              from {rows} and ({any})),\n\
-             users as (\n  select funnel_steps(array_agg(event), {within}) as steps \
-             from events where who != '' group by who)\n\
+             users as (\n  select funnel_steps(array_agg(event) filter (where who != ''), {within}) as steps \
+             from events group by who)\n\
              select {counts}100.0 * {last} / nullif({first}, 0) as percent\nfrom users",
             who = self.user.text(),
             bits = String::from_iter(bits),
