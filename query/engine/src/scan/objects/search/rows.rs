@@ -142,14 +142,16 @@ impl Reader {
         Ok(row_ranges)
     }
 
-    /// False if DataFusion has conditions by which it may skip most pages.
+    /// False if DataFusion has conditions by which it may skip most pages. One on tokens rarely lets it: they have no
+    /// bounds, and rows are not sorted by them.
     pub(super) fn may_read_pages(&self, is_chosen_by_time: bool) -> bool {
         let time = self.partition.scan.reading.times.map(|times| times.column);
         let left = self.search.conditions.iter().filter(|it| !(is_chosen_by_time && it.is_settled_by_time));
         left.filter(|it| it.is_pushed_to_parquet && it.test.is_none() && !it.is_sort_by_field).all(|condition| {
             let Ok(current) = snapshot_physical_expr(Arc::clone(&condition.expr)) else { return false };
             let is_fixed = super::depends_only_on_row(&condition.expr);
-            collect_columns(&current).iter().all(|column| is_fixed && Some(column.name()) == time)
+            let skips_little = |column: &str| Some(column) == time || column == "tokens";
+            collect_columns(&current).iter().all(|column| is_fixed && skips_little(column.name()))
         })
     }
 
