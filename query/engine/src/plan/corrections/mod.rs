@@ -135,6 +135,8 @@ pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
     options.optimizer.enable_leaf_expression_pushdown = false;
     // The physical plan cannot always tell that a value is never null, such as the count of a correlated subquery.
     options.execution.skip_physical_aggregate_schema_check = true;
+    // A union that keeps its inputs' partitions fails if a later step changes those of one input.
+    options.optimizer.prefer_existing_union = true;
 }
 
 /// Refuses what the optimiser has left in a form that cannot be executed, or not rightly.
