@@ -30,7 +30,8 @@ fn main() -> ExitCode {
     }
     if let Command::QueryWorker = arguments.command {
         footprint::allow_huge_pages(true);
-        // Runs before anything else is set up; the worker's output goes to its server.
+        // Its server has checked the filter, and logs the end of this output if a query fails unexpectedly.
+        let _ = logs::start(&arguments.logs);
         return commands::query_worker::run();
     }
     // Connections use a share of the file descriptors; some must always remain for the journal.
