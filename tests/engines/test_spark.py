@@ -2,7 +2,6 @@
 
 import datetime
 import json
-import os
 import re
 import subprocess
 import sys
@@ -14,16 +13,26 @@ import pyspark
 import pytest
 from s3_server import CREDENTIALS, create_bucket
 from sample_warehouse import OLD_DAY, REPOSITORY, SKETCH_JAR, TABLES, TODAY
+from stub_store import RemoteMetlog
 
 END = TODAY + datetime.timedelta(2)
+HOME = Path(pyspark.__file__).parent
 CLUSTER = "local-cluster[2,1,512]"
 SMALL = {"spark.ui.enabled": "false", "spark.sql.shuffle.partitions": "2", "spark.log.level": "ERROR"}
 
 
-def test_reads_the_export_and_merges_sketches(exported, jars, monkeypatch):
-    monkeypatch.chdir(exported.directory)
-    settings = {
-        "spark.driver.extraClassPath": f"{next(jars('spark').glob('iceberg-*'))}:{SKETCH_JAR}",
+@pytest.fixture
+def class_path(jars, tmp_path, monkeypatch):
+    """All sessions share the JVM that the first one starts, so each needs the same environment and class path."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SPARK_HOME", str(HOME))
+    monkeypatch.setenv("SPARK_SCALA_VERSION", "2.13")
+    monkeypatch.setenv("PYSPARK_PYTHON", sys.executable)
+    return {f"spark.{role}.extraClassPath": f"{jars('spark')}/*:{SKETCH_JAR}" for role in ("driver", "executor")}
+
+
+def test_reads_the_export_and_merges_sketches(exported, class_path):
+    settings = class_path | {
         "spark.sql.session.timeZone": "UTC",
         # Otherwise a subscript fails on an empty list.
         "spark.sql.ansi.enabled": "false",
@@ -49,27 +58,50 @@ def test_reads_the_export_and_merges_sketches(exported, jars, monkeypatch):
         exported.check_snapshots(execute)
 
 
-def test_two_executors_follow_the_catalog(exported, catalog, jars, monkeypatch):
-    monkeypatch.chdir(exported.directory)
-    monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))
-    monkeypatch.setenv("SPARK_SCALA_VERSION", "2.13")
-    runtime = str(next(jars("spark").glob("iceberg-*")))
-    settings = {
-        "spark.driver.extraClassPath": f"{runtime}:{SKETCH_JAR}",
-        "spark.executor.extraClassPath": runtime,
-        "spark.sql.catalog.metlog": "org.apache.iceberg.spark.SparkCatalog",
-        "spark.sql.catalog.metlog.type": "rest",
-        "spark.sql.catalog.metlog.uri": catalog,
-        "spark.sql.catalog.metlog.token": "analyst",
-        "spark.sql.catalog.metlog.cache-enabled": "false",
-    }
+def test_two_executors_follow_the_catalog(exported, catalog, class_path):
     events = exported.directory / "events"
-    builder = pyspark.sql.SparkSession.builder.master(CLUSTER).config(map=two_executors(events) | settings)
-    with builder.getOrCreate() as spark:
+    settings = class_path | two_executors(events) | attach("metlog", catalog, {"token": "analyst"})
+    with pyspark.sql.SparkSession.builder.master(CLUSTER).config(map=settings).getOrCreate() as spark:
         spark.sql("USE metlog.warehouse")
         assert {row.tableName for row in spark.sql("SHOW TABLES").collect()} == set(TABLES)
+        # At this cost each object is a task of its own, so that both executors read some.
+        assert len(spark.read.option("file-open-cost", 2**30).table("messages").select("payload").collect()) == 552
         exported.check_snapshots(lambda sql: spark.sql(sql).collect())
     assert len(executors_with_tasks(events)) == 2
+
+
+def test_attaches_the_catalog_of_a_bucket(warehouse, class_path, seaweedfs, tmp_path_factory):
+    settings = SMALL | class_path | move_to_bucket(warehouse, seaweedfs)
+    store = warehouse.url, tomllib.loads(warehouse.store_options)["options"]
+    with RemoteMetlog(warehouse.binary, tmp_path_factory.mktemp("server"), *store, command="serve") as server:
+        settings |= attach("bucket", f"http://127.0.0.1:{server.http}/iceberg", {})
+        with pyspark.sql.SparkSession.builder.master("local[1]").config(map=settings).getOrCreate() as spark:
+            rows = spark.sql("select payload from bucket.warehouse.messages").collect()
+    assert sorted(map(tuple, rows)) == sorted(warehouse.query("select payload from messages"))
+
+
+def attach(name, uri, more):
+    """The manual's settings for a catalog."""
+    keys = {"type": "rest", "uri": uri, "cache-enabled": "false", "io-impl": "org.apache.iceberg.hadoop.HadoopFileIO"}
+    settings = {f"spark.sql.catalog.{name}.{key}": value for key, value in (keys | more).items()}
+    return settings | {f"spark.sql.catalog.{name}": "org.apache.iceberg.spark.SparkCatalog"}
+
+
+def move_to_bucket(warehouse, endpoint):
+    """Copies the warehouse to S3 and exports it there. Returns the settings with which Spark reads it."""
+    files, warehouse.store_options = create_bucket(endpoint, "logs")
+    pyarrow.fs.copy_files(str(warehouse.root), "logs/metlog", destination_filesystem=files)
+    warehouse.url = "s3://logs/metlog"
+    warehouse.run("compact")
+    return {
+        "spark.hadoop.fs.s3.impl": "org.apache.hadoop.fs.s3a.S3AFileSystem",
+        "spark.hadoop.fs.s3a.endpoint": endpoint,
+        "spark.hadoop.fs.s3a.endpoint.region": "local",
+        "spark.hadoop.fs.s3a.path.style.access": "true",
+        "spark.hadoop.fs.s3a.aws.credentials.provider": "org.apache.hadoop.fs.s3a.SimpleAWSCredentialsProvider",
+        "spark.hadoop.fs.s3a.access.key": CREDENTIALS["AWS_ACCESS_KEY_ID"],
+        "spark.hadoop.fs.s3a.secret.key": CREDENTIALS["AWS_SECRET_ACCESS_KEY"],
+    }
 
 
 def two_executors(events):
@@ -104,7 +136,7 @@ def built_in_report(warehouse, name, /, **given):
     return warehouse.query(re.sub(r":(\w+)", lambda match: values[match[1]], report["sql"]))
 
 
-def test_example_on_several_executors_and_s3_equals_the_built_in_reports(warehouse, jars, seaweedfs):
+def test_example_on_several_executors_and_s3_equals_the_built_in_reports(warehouse, class_path, seaweedfs):
     expected = {
         "unique-users": built_in_report(warehouse, "unique-users"),
         "request-time": built_in_report(warehouse, "request-time", name="'request'", step="interval '1 hour'"),
@@ -112,32 +144,13 @@ def test_example_on_several_executors_and_s3_equals_the_built_in_reports(warehou
     # The example does not repeat the timer's name.
     expected["request-time"] = [(time, *numbers) for time, _, *numbers in expected["request-time"]]
     assert len(expected["unique-users"]) == 2 and sum(row[-1] for row in expected["request-time"]) == 80
-    files, warehouse.store_options = create_bucket(seaweedfs, "logs")
-    pyarrow.fs.copy_files(str(warehouse.root), "logs/metlog", destination_filesystem=files)
-    warehouse.url = "s3://logs/metlog"
-    warehouse.run("compact")
 
     events = warehouse.directory / "events"
-    class_path = f"{jars('spark')}/*:{SKETCH_JAR}"
-    settings = two_executors(events) | {
-        "spark.driver.extraClassPath": class_path,
-        "spark.executor.extraClassPath": class_path,
-        "spark.hadoop.fs.s3.impl": "org.apache.hadoop.fs.s3a.S3AFileSystem",
-        "spark.hadoop.fs.s3a.endpoint": seaweedfs,
-        "spark.hadoop.fs.s3a.endpoint.region": "local",
-        "spark.hadoop.fs.s3a.path.style.access": "true",
-        "spark.hadoop.fs.s3a.aws.credentials.provider": "org.apache.hadoop.fs.s3a.SimpleAWSCredentialsProvider",
-        "spark.hadoop.fs.s3a.access.key": CREDENTIALS["AWS_ACCESS_KEY_ID"],
-        "spark.hadoop.fs.s3a.secret.key": CREDENTIALS["AWS_SECRET_ACCESS_KEY"],
-    }
-    home = Path(pyspark.__file__).parent
-    command = [home / "bin/spark-submit", "--master", CLUSTER]
+    settings = class_path | two_executors(events) | move_to_bucket(warehouse, seaweedfs)
+    command = [HOME / "bin/spark-submit", "--master", CLUSTER]
     command += [f"--conf={key}={value}" for key, value in settings.items()]
     command += [REPOSITORY / "docs/examples/spark_reports.py", "s3a://logs/metlog", str(OLD_DAY), str(END)]
-    variables = {"SPARK_HOME": str(home), "PYSPARK_PYTHON": sys.executable, "SPARK_SCALA_VERSION": "2.13"}
-    done = subprocess.run(
-        [*command, "--timer", "request"], env=os.environ | variables, cwd=events.parent, capture_output=True, text=True
-    )
+    done = subprocess.run([*command, "--timer", "request"], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr[-5000:]
 
     for name, rows in json.loads(done.stdout).items():

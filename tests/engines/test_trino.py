@@ -8,6 +8,7 @@ import subprocess
 import pytest
 import trino
 from metlog_process import free_port, until
+from sample_warehouse import TABLES
 
 
 def write_properties(path, *lines):
@@ -104,6 +105,7 @@ def test_follows_the_catalog(exported, catalog, conda_program, tmp_path_factory)
     directory = tmp_path_factory.mktemp("trino")
     with run_trino(conda_program("trino", "java"), directory, {"iceberg": "\n".join(settings)}) as port:
         execute = connect(port, "iceberg", "warehouse")
+        assert {name for (name,) in execute("show tables")} == set(TABLES)
         exported.check_tables(execute, first_index=1)
         exported.check_snapshots(execute)
 
