@@ -26,6 +26,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
     ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
     ("scale", NOTEBOOK, "benches/fleet/bench_scale.py", &[]),
+    ("shards", NOTEBOOK, "benches/fleet/bench_shards.py", &[]),
     ("host", NOTEBOOK, "benches/pipeline/bench_host.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
