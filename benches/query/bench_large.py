@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Queries that hold much, beside DuckDB on the same merged objects and with the same memory.
 
-    python3 bench_large.py --binary target/release/metlog [--messages N] [--memory 512MiB] [--only recipes]
+    python3 bench_large.py --binary target/release/metlog [--million 3] [--memory 512MiB] [--only recipes]
 
 The data are the logs of a shop: five messages for each order, which is one trace with one span. Each query runs once,
 so no cache helps. Both engines write all rows as JSON lines, and must agree on their number.
@@ -143,14 +143,15 @@ def measure(options: argparse.Namespace, bodies: Iterable[tuple[str, str]], quer
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", required=True, type=os.path.abspath)
-    parser.add_argument("--messages", type=int, default=3_000_000)
+    parser.add_argument("--million", type=float, default=3)
     parser.add_argument("--memory", default="512MiB")
     parser.add_argument("--only", choices=["orders", "recipes"])
     options = parser.parse_args()
+    messages = int(options.million * 1e6)
     if options.only != "recipes":
-        measure(options, requests(options.messages // len(STEPS)), QUERIES)
+        measure(options, requests(messages // len(STEPS)), QUERIES)
     if options.only != "orders":
-        measure(options, visits(options.messages), recipes.RECIPES)
+        measure(options, visits(messages), recipes.RECIPES)
 
 
 if __name__ == "__main__":
