@@ -1,6 +1,6 @@
 """What queries cost in the warehouse of a large fleet, in CPU time, memory and requests to a mock of S3 on loopback.
 
-Each figure is of a new `metlog serve` with empty caches, after a compactor has brought the catalog up to date.
+Each figure is of a new `metlog serve` with empty caches. Days and months are measured after a compactor's pass.
 """
 
 import argparse
@@ -182,7 +182,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=os.path.abspath)
     parser.add_argument("--hosts", type=int, default=1_000, help="of the open hour; a multiple of 10")
-    parser.add_argument("--objects", type=int, default=2_100, help="of each sealed hour")
+    parser.add_argument("--objects", type=int, default=210, help="of each sealed hour; a busy host leaves about six")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
     options = parser.parse_args()
     print("| | CPU s | MiB | LIST | GET |\n|---|---|---|---|---|")
