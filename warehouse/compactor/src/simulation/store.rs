@@ -278,7 +278,8 @@ impl ObjectStore for Client {
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let (meta, bytes) = self.request(|world| world.get(path)).await?;
         self.world().split_reads += u64::from(path.extension() == Some("split"));
-        let range = options.range.and_then(|range| range.as_range(meta.size).ok()).unwrap_or(0..meta.size);
+        let size = bytes.len() as u64;
+        let range = options.range.and_then(|range| range.as_range(size).ok()).unwrap_or(0..size);
         let bytes = bytes.slice(range.start as usize..range.end as usize);
         let payload = GetResultPayload::Stream(stream::iter([Ok(bytes)]).boxed());
         Ok(GetResult { payload, range, meta, attributes: Default::default() })
