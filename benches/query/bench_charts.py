@@ -76,7 +76,7 @@ def main() -> None:
         folder.mkdir(exist_ok=True)
         port = free_port()
         # The compactor's time would count for whichever chart it coincides with.
-        extra = '[warehouse]\ncompactor = "none"\n'
+        extra = 'time_max = "5m"\n[warehouse]\ncompactor = "none"\n'
         metlog = Metlog(options.binary, folder, listener=f'http = "127.0.0.1:{port}"\n', roll="5s", extra=extra)
         try:
             if metlog.one("select count(*) from messages") == 0:
