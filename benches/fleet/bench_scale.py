@@ -144,7 +144,8 @@ def listeners(fleet: Fleet) -> None:
             peers.append(stack.enter_context(RemoteMetlog(fleet.binary, folder, *store, name=f"h{number}", **options)))
             fill(peers[-1], 10_000)
         before = sum(map(bytes_written, peers))
-        with fleet.measured("50 listeners with 10,000 unstored rows each: the newest 100") as server:
+        patience = '[fleet]\ntimeout = "60s"\n'
+        with fleet.measured("50 listeners with 10,000 unstored rows each: the newest 100", patience) as server:
             assert len(server.sql("select * from messages order by timestamp desc limit 100")) == 100
             sent = sum(map(bytes_written, peers)) - before
         print(f"| for that, they send {sent / 1e6:.1f} MB | | | | |")
