@@ -6,6 +6,7 @@ mod context;
 mod facets;
 mod fields;
 mod histogram;
+mod lookup;
 mod message;
 pub(super) mod of_trace;
 mod patterns;

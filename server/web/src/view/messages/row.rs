@@ -1,19 +1,15 @@
 //! One message: its full contents, a filter for each value, its trace, and the surrounding messages.
-use super::message::{self, Message, WHOLE};
+use super::lookup::find;
+use super::message::{self, Message};
 use super::{PATH, context, rows};
 use crate::cell::time;
 use crate::part::block;
 use crate::part::search::Search;
-use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{self, visible};
 use crate::view::page::Page;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};
-use metlog_reports::range::timestamp;
-
-/// Maximum messages with the same timestamp to search.
-const SAME_TIME_MAX: usize = 1_000;
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Message");
@@ -40,22 +36,6 @@ pub(super) async fn alone(request: RequestContext) -> Response {
         }
     };
     Html(block::with_partial_banner(shown).await.into_string()).into_response()
-}
-
-async fn find(request: &RequestContext) -> Result<Message, ViewError> {
-    let at: i64 = request
-        .get("at")
-        .and_then(|at| at.parse().ok())
-        .ok_or_else(|| ViewError::new("`at` must be a message timestamp in µs"))?;
-    let sql = format!("select {WHOLE} from messages where timestamp = {} limit {SAME_TIME_MAX}", timestamp(at));
-    let messages = message::of(&request.query(&sql).await?)?;
-    let id = request.get("id").unwrap_or_default();
-    let gone = || {
-        ViewError::new(
-            "message not found: it may have been deleted from the warehouse, or belong to a logger you cannot access",
-        )
-    };
-    messages.into_iter().find(|message| message.id() == id).ok_or_else(gone)
 }
 
 fn fields(request: &RequestContext, search: &Search, message: &Message) -> Markup {
