@@ -8,20 +8,20 @@ use metlog_engine::Bound;
 
 pub(crate) fn bound(expression: &Expression) -> Bound {
     match expression {
-        Expression::Scalar(scalar) => of_scalar(scalar),
-        Expression::Vector(vector) => of_vector(vector),
-        Expression::Range(range) => of_range(range),
+        Expression::Scalar(scalar) => scalar_bound(scalar),
+        Expression::Vector(vector) => vector_bound(vector),
+        Expression::Range(range) => range_bound(range),
         Expression::Text(_) => Bound::Exact,
     }
 }
 
-fn of_scalar(scalar: &Scalar) -> Bound {
+fn scalar_bound(scalar: &Scalar) -> Bound {
     match scalar {
         Scalar::Number(_) => Bound::Exact,
         // The clock runs on while samples stop, so an age such as `time() - last_success` seems too high.
         Scalar::Time => Bound::Upper,
         Scalar::Only(_) => Bound::Unknown,
-        Scalar::Binary(_, left, right) => of_scalar(left).and(of_scalar(right)).either_way(),
+        Scalar::Binary(_, left, right) => scalar_bound(left).and(scalar_bound(right)).either_way(),
     }
 }
 
@@ -33,36 +33,38 @@ fn constant(scalar: &Scalar) -> Option<f64> {
     }
 }
 
-fn of_range(range: &Range) -> Bound {
+fn range_bound(range: &Range) -> Bound {
     match &range.samples {
         Samples::Stored(_) => Bound::Exact,
-        Samples::Subquery(inner, _) => of_vector(inner),
+        Samples::Subquery(inner, _) => vector_bound(inner),
     }
 }
 
-fn of_vector(vector: &Vector) -> Bound {
+fn vector_bound(vector: &Vector) -> Bound {
     match vector {
         Vector::Select(..) | Vector::Constant(Scalar::Time) => Bound::Exact,
-        Vector::Constant(scalar) => of_scalar(scalar),
+        Vector::Constant(scalar) => scalar_bound(scalar),
         Vector::Absent(..) | Vector::Aggregate(Aggregation::CountValues(_), ..) => Bound::Doubtful,
-        Vector::Relabel(inner, ..) | Vector::Sort(inner, _) => of_vector(inner),
-        Vector::Timestamp(inner) => of_vector(inner).and(Bound::Lower),
-        Vector::Map(_, inner, scalars) => scalars.iter().map(of_scalar).fold(of_vector(inner), Bound::and).either_way(),
-        Vector::Histogram(_, inner) | Vector::OfNativeHistograms(_, _, inner) => of_vector(inner).either_way(),
-        Vector::OverRange(function, range, _) => over_time(function.name, of_range(range)),
-        Vector::Aggregate(aggregation, _, inner) => across_series(aggregation, of_vector(inner)),
-        Vector::Set { operator, left, right, .. } => of_set(*operator, left, right),
+        Vector::Relabel(inner, ..) | Vector::Sort(inner, _) => vector_bound(inner),
+        Vector::Timestamp(inner) => vector_bound(inner).and(Bound::Lower),
+        Vector::Map(_, inner, scalars) => {
+            scalars.iter().map(scalar_bound).fold(vector_bound(inner), Bound::and).either_way()
+        }
+        Vector::Histogram(_, inner) | Vector::OfNativeHistograms(_, _, inner) => vector_bound(inner).either_way(),
+        Vector::OverRange(function, range, _) => over_time(function.name, range_bound(range)),
+        Vector::Aggregate(aggregation, _, inner) => across_series(aggregation, vector_bound(inner)),
+        Vector::Set { operator, left, right, .. } => set_bound(*operator, left, right),
         Vector::WithScalar { operation, vector, scalar, is_scalar_left } => {
-            let own = of_vector(vector);
-            let sides = if *is_scalar_left { [of_scalar(scalar), own] } else { [own, of_scalar(scalar)] };
-            let bound = of_operation(*operation, sides, own);
+            let own = vector_bound(vector);
+            let sides = if *is_scalar_left { [scalar_bound(scalar), own] } else { [own, scalar_bound(scalar)] };
+            let bound = operation_bound(*operation, sides, own);
             let scales = matches!(operation.operator, Operator::Multiply | Operator::Divide);
             if scales && constant(scalar).is_some_and(|factor| factor < 0.0) { bound.reversed() } else { bound }
         }
         Vector::Join(join) => {
             let sides =
-                if join.is_many_left { [&join.many, &join.one] } else { [&join.one, &join.many] }.map(of_vector);
-            of_operation(join.operation, sides, sides[0])
+                if join.is_many_left { [&join.many, &join.one] } else { [&join.one, &join.many] }.map(vector_bound);
+            operation_bound(join.operation, sides, sides[0])
         }
     }
 }
@@ -90,20 +92,20 @@ fn across_series(aggregation: &Aggregation, series: Bound) -> Bound {
     }
 }
 
-fn of_set(operator: SetOperator, left: &Vector, right: &Vector) -> Bound {
+fn set_bound(operator: SetOperator, left: &Vector, right: &Vector) -> Bound {
     match (operator, right) {
-        (SetOperator::And, _) if of_vector(right) != Bound::Doubtful => of_vector(left),
+        (SetOperator::And, _) if vector_bound(right) != Bound::Doubtful => vector_bound(left),
         (SetOperator::And | SetOperator::Unless, _) => Bound::Doubtful,
         // A default stands in for the very series that may be missing.
         (SetOperator::Or, Vector::Constant(default)) => {
-            of_vector(left).and(if constant(default) == Some(0.0) { Bound::Lower } else { Bound::Unknown })
+            vector_bound(left).and(if constant(default) == Some(0.0) { Bound::Lower } else { Bound::Unknown })
         }
-        (SetOperator::Or, _) => of_vector(left).and(of_vector(right)),
+        (SetOperator::Or, _) => vector_bound(left).and(vector_bound(right)),
     }
 }
 
 /// `kept` is the bound of the values that a filter passes on.
-fn of_operation(operation: Operation, [left, right]: [Bound; 2], kept: Bound) -> Bound {
+fn operation_bound(operation: Operation, [left, right]: [Bound; 2], kept: Bound) -> Bound {
     let result = match operation.operator {
         Operator::Add | Operator::Multiply => left.and(right),
         Operator::Subtract | Operator::Divide | Operator::Greater | Operator::AtLeast => left.and(right.reversed()),

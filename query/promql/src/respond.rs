@@ -26,7 +26,7 @@ pub(crate) fn respond(
     let body = match request {
         Request::Rows(evaluation) => {
             let (result, bound) = evaluate(evaluation, storage, &limits)?;
-            return rows::of_result(&result, bound, config);
+            return rows::from_result(&result, bound, config);
         }
         Request::Query(evaluation) => {
             let (mut result, _) = evaluate(evaluation, storage, &limits)?;

@@ -11,7 +11,7 @@ const VALUE: &str = "value";
 
 /// # Errors
 /// If the table would exceed the limits of a query.
-pub(crate) fn of_result(outcome: &QueryResult, bound: Bound, limits: &Config) -> Result<RecordBatch, Error> {
+pub(crate) fn from_result(outcome: &QueryResult, bound: Bound, limits: &Config) -> Result<RecordBatch, Error> {
     let values: ArrayRef = match &outcome.shape {
         Shape::Text(text) => Arc::new(StringArray::from(vec![text.as_str()])),
         _ => Arc::new(Float64Array::from_iter_values(outcome.series.iter().flat_map(|series| &series.values).copied())),
