@@ -266,3 +266,17 @@ async fn repair_indexes_a_trace_that_has_lost_one_of_its_entries_for_an_hour() {
     assert_eq!(listeners, ["metlog.rebuilt", "web"]);
     assert!(warehouse.has_whole_index().await);
 }
+
+#[tokio::test]
+async fn first_pass_also_makes_up_for_the_entries_of_spans_without_an_hour() {
+    let warehouse = Warehouse::remote();
+    let rows: Vec<_> = (1..=70).map(|age| spans(warehouse.hours_ago(age), &[(age as u128, "pay")])).collect();
+    warehouse.store_rows(Table::Spans, concat_batches(&rows[0].schema(), &rows).unwrap()).await;
+    warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(0), &[(71, "pay")])).await;
+    warehouse.delete(&warehouse.keys("trace_index").await[0]).await;
+    let mut compactor = warehouse.compactor(&Settings::default());
+    compactor.begins_moves = false;
+    Box::pin(compactor.run(Mode::Complete)).await.unwrap();
+    assert_eq!(warehouse.keys(&unknown(Table::Spans)).await.len(), 1);
+    assert_eq!(warehouse.glob("trace_index", "trace_id").await, warehouse.glob("spans", "trace_id").await);
+}

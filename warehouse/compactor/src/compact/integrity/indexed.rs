@@ -25,7 +25,7 @@ pub(in crate::compact) const OWN_PREFIX: &str = "metlog.";
 const HISTORY_KEY: &str = "history/trace_index.json";
 
 fn segments_of(state: &HourState) -> Cover {
-    state.merged.iter().fold(state.unmerged.clone(), |all, merged| all.union(&merged.cover))
+    state.covered().union(&state.unmerged)
 }
 
 /// What the last survey of the trace index found.
@@ -58,7 +58,7 @@ pub(in crate::compact) async fn span_partitions(
 ) -> Result<Vec<Partition>> {
     let versions = Versions::list(storage, Table::Spans).await?;
     let mut partitions = Vec::new();
-    for day in versions.days() {
+    for day in versions.days().chain([Day::UNPARTITIONED]) {
         let manifest = catalog::load(storage, versions.newest(day)).await?;
         if day == Day::UNPARTITIONED {
             partitions.extend(is_wanted(&segments_of(manifest.unpartitioned())).then_some(Partition::Unknown));
