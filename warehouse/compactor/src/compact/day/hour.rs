@@ -9,6 +9,7 @@
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, State, Versions};
 use crate::compact::action::{Action, HourOutcome};
+use crate::compact::expire::notice::Notices;
 use crate::compact::moves::has_unfinished_piece;
 use crate::compact::plan::Listing;
 use crate::compact::plan::rules::leftovers;
@@ -141,7 +142,12 @@ impl DayJob<'_> {
                 self.expired.objects += listing.len() as u64;
                 self.expired.bytes += state.listed.bytes;
             }
-            Action::Erase(listing) => self.expirer().remove_matching_rows(&listing).await?,
+            Action::Erase(listing) => {
+                let mut notices = Notices::default();
+                let outcome = Box::pin(self.expirer().remove_matching_rows(&listing, &mut notices)).await;
+                self.markers.entry(hour).or_default().extend(notices.written);
+                outcome?;
+            }
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ mod preview;
 use super::Compactor;
 use super::action::{Action, HourOutcome};
 use super::crashes::Step;
+use super::expire::notice::is_in_force;
 use super::garbage::{Collect, tidy};
 use super::merge::UncommittedCopy;
 use super::report::Report;
@@ -44,7 +45,7 @@ pub(super) struct DayJob<'j> {
     table: Table,
     day: Day,
     report: &'j mut Report,
-    /// The markers of late objects, which were listed before any hour was.
+    /// The markers to delete once their hours are finished: those that were listed before any hour was, and its own.
     markers: BTreeMap<Hour, Vec<Path>>,
     /// What this job has deleted for its age, and not yet added to the manifest.
     expired: Expired,
@@ -67,9 +68,13 @@ impl<'j> DayJob<'j> {
         task: &'j Task<'j>,
         table: Table,
         day: Day,
-        markers: BTreeMap<Hour, Vec<Path>>,
+        mut markers: BTreeMap<Hour, Vec<Path>>,
         report: &'j mut Report,
     ) -> DayJob<'j> {
+        let now = compactor.context.store_time();
+        for of_hour in markers.values_mut() {
+            of_hour.retain(|marker| !is_in_force(marker, now));
+        }
         DayJob {
             started_at: compactor.context.now(),
             may_describe: task.mode != Mode::Background || compactor.pace.described < describe::FOOTERS_MAX,

@@ -4,6 +4,7 @@
 //! expire rows. This module puts the steps in order, and its [`Eraser`] sees to the rows without an hour.
 use super::Compactor;
 use super::context::Context;
+use super::expire::notice::Notices;
 use super::expire::rewrite::rewrite_objects;
 use super::export::Refresh;
 use super::integrity::history::note_erased;
@@ -120,7 +121,8 @@ impl Eraser<'_> {
             note_erased(&context.storage, table, Partition::Unknown, recording.hashes.into_inner()).await?;
         }
         note_traces(context, table, Partition::Unknown, metas, filter, report).await?;
-        rewrite_objects(context, &unpartitioned, filter, false, Mode::Complete, report).await?;
+        rewrite_objects(context, &unpartitioned, filter, false, Mode::Complete, &mut Notices::default(), report)
+            .await?;
 
         let mut after = load_unpartitioned(&context.storage, table).await?;
         if before.moves.current.is_some() || after.moves.epoch != before.moves.epoch {

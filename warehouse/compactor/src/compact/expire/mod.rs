@@ -4,6 +4,7 @@
 //! with the rest of it. Either way, the hour's copies and side objects leave the manifest first, since they have the
 //! same rows. `cap` decides which hours expire early for lack of room, and `sweep` expires what belongs to no hour.
 pub(super) mod cap;
+pub(super) mod notice;
 pub(super) mod rewrite;
 pub(super) mod sweep;
 
@@ -24,6 +25,7 @@ use crate::read::Resolver;
 use crate::storage::Listed;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
+use notice::Notices;
 use rewrite::rewrite_objects;
 
 /// Removes rows from the hours of one day of a table.
@@ -110,8 +112,8 @@ impl Expirer<'_> {
     }
 
     /// Carries out [`Action::Erase`].
-    pub(super) async fn remove_matching_rows(&mut self, listing: &[Listed]) -> Result<()> {
+    pub(super) async fn remove_matching_rows(&mut self, listing: &[Listed], notices: &mut Notices) -> Result<()> {
         let filter = self.task.erase.unwrap_or(&self.task.cutoffs);
-        rewrite_objects(self.context, listing, filter, false, self.task.mode, self.report).await.map(drop)
+        rewrite_objects(self.context, listing, filter, false, self.task.mode, notices, self.report).await.map(drop)
     }
 }

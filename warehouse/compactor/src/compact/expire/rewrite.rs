@@ -1,4 +1,5 @@
 //! Removes rows from single objects, for an erasure or for retention.
+use super::notice::Notices;
 use crate::codec::{Rewritten, RowFilter};
 use crate::compact::context::{Context, download};
 use crate::compact::report::Report;
@@ -39,6 +40,7 @@ pub(in crate::compact) async fn rewrite_objects<'o>(
     filter: &dyn RowFilter,
     skips_empty: bool,
     mode: Mode,
+    notices: &mut Notices,
     report: &mut Report,
 ) -> Result<Vec<&'o Listed>> {
     let mut emptied = Vec::new();
@@ -53,6 +55,7 @@ pub(in crate::compact) async fn rewrite_objects<'o>(
                 context.storage.delete(vec![context.storage.path(&trace_summary::key(&listed.path))]).await?;
             }
             if !is_emptied {
+                notices.announce(context, &listed.path).await?;
                 context.storage.update(&meta, rest.object).await?;
             }
         }

@@ -1,4 +1,5 @@
 //! Expires what belongs to no hour: objects of the unknown partition, and entries of the trace index.
+use super::notice::Notices;
 use super::rewrite::rewrite_objects;
 use crate::catalog::{Cover, covered_segments};
 use crate::codec::prune_index;
@@ -69,7 +70,8 @@ impl Sweeper<'_> {
             if writes && self.context.storage.days(table.name()).await?.is_empty() {
                 self.context.keep_columns(table).await?;
             }
-            let emptied = rewrite_objects(self.context, &objects, cutoffs, true, mode, report).await?;
+            let emptied =
+                rewrite_objects(self.context, &objects, cutoffs, true, mode, &mut Notices::default(), report).await?;
             if writes && !emptied.is_empty() {
                 let released = emptied.iter().map(|object| &object.path).collect();
                 self.unpartitioned().update(table, &Cover::default(), |state| state.release(&released)).await?;
