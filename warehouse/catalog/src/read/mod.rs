@@ -5,6 +5,7 @@
 //! in between invalidates the listing. Neither depends on timing: a slow reader can fail, but not be wrong.
 mod daily;
 mod locate;
+mod presence;
 mod resolve;
 mod tallies;
 mod unpartitioned;
@@ -28,6 +29,7 @@ use metlog_model::table::{Table, TableMap};
 use metlog_model::time::Hour;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
+use presence::Presence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -46,6 +48,7 @@ pub struct Catalog {
     prefix: Path,
     directory: Option<PathBuf>,
     manifests: Arc<ManifestCache>,
+    presence: Arc<Presence>,
     invalidated_at: Mutex<Option<Instant>>,
     /// The epoch of each table's moves, as last seen.
     epochs: Mutex<TableMap<u64>>,
@@ -59,6 +62,7 @@ impl Catalog {
             prefix,
             directory,
             manifests: Arc::default(),
+            presence: Arc::default(),
             invalidated_at: Mutex::default(),
             epochs: Mutex::default(),
         }
@@ -113,6 +117,7 @@ impl Catalog {
             let manifests = Arc::clone(&self.manifests);
             return Ok(TableView {
                 manifests,
+                presence: Arc::clone(&self.presence),
                 storage,
                 table,
                 hot,
@@ -131,6 +136,7 @@ impl Catalog {
 #[derive(Debug)]
 pub struct TableView {
     manifests: Arc<ManifestCache>,
+    presence: Arc<Presence>,
     storage: Storage,
     table: Table,
     hot: Option<Hot>,
@@ -227,6 +233,7 @@ impl TableView {
             && !doubts_versions
             && (state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + TRUST_MICROS).contains(&self.now)
             && !self.late.contains(&hour)
+            && !self.presence.refutes(self.table, hour, state.listed_at)
             && !outline.is_modified(&self.storage, self.table, hour)
     }
 

@@ -124,6 +124,11 @@ impl QueryStore {
         Err(crate::error::Error::new(ErrorKind::Limit, message))
     }
 
+    /// How many objects the query may list only to check them: half of what [`QueryStore::check_listed`] still allows.
+    pub(crate) fn spare_listed(&self) -> u64 {
+        self.listed_max.saturating_sub(self.listed.load(Ordering::Relaxed)) as u64 / 2
+    }
+
     /// Fails if the query's memory cannot hold a list of so many merged objects.
     pub(crate) fn check_planned(&self, objects: u64) -> Result<(), crate::error::Error> {
         if objects <= self.listed_max as u64 {

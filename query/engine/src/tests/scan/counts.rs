@@ -187,10 +187,14 @@ async fn an_unreadable_tally_gives_way_to_the_rows() {
 async fn a_lost_object_makes_counts_partial() {
     let (store, _) = busy_hours().await;
     store.inner.delete(&keys(&store, "messages").await[30].as_str().into()).await.unwrap();
-    compact(&store, 0, None).await;
-    for sql in [OF_BANK, "select count(*) from messages"] {
-        let (_, partial) = lenient(&store.engine(Config::default(), None), sql).await.unwrap();
-        assert!(partial.is_some(), "{sql}");
+    for moment in ["before a pass", "after it"] {
+        for sql in [OF_BANK, "select count(*) from messages"] {
+            let (counted, partial) = lenient(&store.engine(Config::default(), None), sql).await.unwrap();
+            assert!(partial.is_some(), "{sql}, {moment}");
+            let (read, _) = lenient(&store.engine(Config::default(), None), &from_rows(sql)).await.unwrap();
+            assert_eq!(counted, read, "{sql}, {moment}");
+        }
+        compact(&store, 0, None).await;
     }
 }
 
