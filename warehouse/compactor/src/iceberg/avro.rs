@@ -55,12 +55,14 @@ pub(super) fn source<T: DeserializeOwned>(file: &[u8]) -> Option<T> {
 
 /// The `records` that a file was encoded with.
 pub(super) fn records<T: DeserializeOwned>(file: &[u8]) -> Option<Vec<T>> {
-    let mut writer = arrow::json::ArrayWriter::new(Vec::new());
+    let mut records = Vec::new();
     for batch in arrow_avro::reader::ReaderBuilder::new().build(file).ok()? {
+        let mut writer = arrow::json::ArrayWriter::new(Vec::new());
         writer.write(&batch.ok()?).ok()?;
+        writer.finish().ok()?;
+        records.extend(serde_json::from_slice::<Vec<T>>(&writer.into_inner()).ok()?);
     }
-    writer.finish().ok()?;
-    serde_json::from_slice(&writer.into_inner()).ok()
+    Some(records)
 }
 
 /// Like the library's container format, but its header is the schema's whole metadata.
