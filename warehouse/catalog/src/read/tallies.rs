@@ -38,12 +38,13 @@ impl TableView {
     pub async fn busy_hours(&self, day: Day) -> Result<BusyHours> {
         let outline = self.outline(day).await?;
         // In a directory, checking a seal costs system calls, which a small warehouse is spared.
-        if day.hours().filter_map(|hour| outline.totals(hour)).all(|hour| hour.objects < BUSY_OBJECTS_MIN) {
+        let is_quiet = day.hours().filter_map(|hour| outline.totals(hour)).all(|hour| hour.objects < BUSY_OBJECTS_MIN);
+        if is_quiet && outline.head.tallies.is_empty() {
             return Ok(BusyHours::default());
         }
         let mut totals = self.totals(day).await?;
-        totals.retain(|hour| hour.objects >= BUSY_OBJECTS_MIN);
         let trusted = Vec::from_iter(totals.iter().map(|it| TalliedHour::new(it.hour, it.digest)));
+        totals.retain(|hour| hour.objects >= BUSY_OBJECTS_MIN);
         let current = outline.head.tallies.iter().filter(|tally| tally.hours.iter().all(|it| trusted.contains(it)));
         let mut tallies: Vec<Tally> = current.filter_map(|stored| self.tally(day, stored)).collect();
         tallies.sort_by_key(|tally| Reverse(tally.hours.len()));

@@ -21,7 +21,7 @@ pub(crate) use index::{ShardBuilder, build_index, index_batches, index_entries, 
 pub(crate) use join::{is_joined, lacks_index};
 pub(crate) use mend::Remains;
 pub(crate) use split::{Piece, Pieces, times};
-pub(crate) use tally::{Counter, EncodedTally, combine_tallies, groups_in};
+pub(crate) use tally::{Counter, EncodedTally, tallied_rows};
 
 use crate::catalog::Cover;
 use crate::error::{Error, Result};
@@ -65,6 +65,10 @@ pub(crate) trait Codec: Send + Sync {
     fn split(&self, table: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces>;
     /// These side objects of a merged object.
     fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>>;
+    /// Begins the tally of an hour.
+    fn counter(&self) -> Box<dyn Counter>;
+    /// One tally for the hours of several.
+    fn combine_tallies(&self, parts: &[EncodedTally]) -> Result<EncodedTally>;
     /// An object without rows.
     fn empty(&self, table: Table) -> Result<Bytes>;
     /// Compares an object with its checksums. A damaged one gives [`Error::Parquet`].
@@ -209,6 +213,14 @@ impl Codec for Parquet {
         let mut writers = Sides::new(table, sides, &properties, self.compression_level)?;
         writers.add_from(&decoder, decoder.groups())?;
         writers.finish()
+    }
+
+    fn counter(&self) -> Box<dyn Counter> {
+        Box::new(tally::GroupCounter::new(self.compression_level))
+    }
+
+    fn combine_tallies(&self, parts: &[EncodedTally]) -> Result<EncodedTally> {
+        tally::combine_tallies(parts, self.compression_level)
     }
 
     fn empty(&self, table: Table) -> Result<Bytes> {

@@ -8,10 +8,10 @@ use arrow::array::{
 };
 use arrow::compute::filter_record_batch;
 use arrow::compute::kernels::cmp::eq;
-use arrow::datatypes::{Int32Type, TimestampMicrosecondType};
+use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};
 use bytes::Bytes;
 use metlog_catalog::search::tally::{Detail, Tally, TallyColumn, Value};
-use metlog_catalog::tally::{GROUPING, Grouping, SERVICE, schema};
+use metlog_catalog::tally::{GROUPING, Grouping, ROWS, SERVICE, schema};
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, MINUTE};
 use metlog_store::checksum::finish_parquet;
@@ -25,7 +25,7 @@ const GROUPING_BYTES_MAX: usize = 16 << 20;
 
 /// What the messages of a group have in common. `T` is a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Group<T> {
+struct Group<T> {
     /// The start of their minute or hour.
     start: i64,
     kind: T,
@@ -56,7 +56,7 @@ impl Group<&str> {
 }
 
 /// The groups of a row group's tally with their counts; `None` unless it tells apart all that a [`Counter`] does.
-pub(crate) fn groups_in(tally: &Tally) -> Option<Vec<(Group<&str>, u64)>> {
+fn groups_in(tally: &Tally) -> Option<Vec<(Group<&str>, u64)>> {
     fn text(column: &TallyColumn, group: usize) -> Option<&str> {
         if let Value::Text(text) = &column.values[column.code(group) as usize] { Some(text) } else { None }
     }
@@ -144,28 +144,32 @@ pub(crate) struct EncodedTally {
 }
 
 /// Counts the messages of one hour.
-#[derive(Default)]
-pub(crate) struct Counter {
-    by_grouping: [Counts; Grouping::ALL.len()],
+pub(crate) trait Counter {
+    /// Adds all messages of an object.
+    fn add_object(&mut self, object: Bytes) -> Result<()>;
+    /// Adds an object without tokens by the tallies of its row groups. If one tells too little, it adds nothing, and
+    /// returns false.
+    fn add_row_groups(&mut self, tallies: &[Tally]) -> bool;
+    fn finish(&self) -> Result<EncodedTally>;
 }
 
-impl Counter {
+/// The [`Counter`] for Parquet.
+pub(super) struct GroupCounter {
+    by_grouping: [Counts; Grouping::ALL.len()],
+    compression_level: i32,
+}
+
+impl GroupCounter {
+    pub(super) fn new(compression_level: i32) -> GroupCounter {
+        GroupCounter { by_grouping: Default::default(), compression_level }
+    }
+
     /// Adds messages of one minute, without their tokens.
-    pub(crate) fn add(&mut self, group: Group<&str>, rows: u64) {
+    fn add(&mut self, group: Group<&str>, rows: u64) {
         let start = Hour::of(group.start).start();
         self.by_grouping[Grouping::Hours as usize].add(Group { start, hostname: "", ..group }, rows);
         self.by_grouping[Grouping::Minutes as usize].add(Group { hostname: "", ..group }, rows);
         self.by_grouping[Grouping::Hosts as usize].add(Group { start, ..group }, rows);
-    }
-
-    /// Adds all messages of an object.
-    pub(crate) fn add_object(&mut self, object: Bytes) -> Result<()> {
-        let decoder = Decoder::open(Table::Messages.schema(), object)?;
-        let decoder = decoder.only(|column| column == "tokens" || schema().column_with_name(column).is_some());
-        for rows in decoder.read(decoder.groups()) {
-            self.add_rows(&rows?);
-        }
-        Ok(())
     }
 
     fn add_rows(&mut self, rows: &RecordBatch) {
@@ -208,12 +212,31 @@ impl Counter {
             self.by_grouping[Grouping::Tokens as usize].add(group, count);
         }
     }
+}
 
-    /// The tally. No row group has two groupings, so a query skips those that it does not want.
-    pub(crate) fn finish(self, compression_level: i32) -> Result<EncodedTally> {
-        let mut writer = writer(compression_level)?;
+impl Counter for GroupCounter {
+    fn add_object(&mut self, object: Bytes) -> Result<()> {
+        let decoder = Decoder::open(Table::Messages.schema(), object)?;
+        let decoder = decoder.only(|column| column == "tokens" || schema().column_with_name(column).is_some());
+        for rows in decoder.read(decoder.groups()) {
+            self.add_rows(&rows?);
+        }
+        Ok(())
+    }
+
+    fn add_row_groups(&mut self, tallies: &[Tally]) -> bool {
+        let Some(groups) = tallies.iter().map(groups_in).collect::<Option<Vec<_>>>() else { return false };
+        for (group, rows) in groups.into_iter().flatten() {
+            self.add(group, rows);
+        }
+        true
+    }
+
+    /// No row group has two groupings, so a query skips those that it does not want.
+    fn finish(&self) -> Result<EncodedTally> {
+        let mut writer = writer(self.compression_level)?;
         let mut groupings = Vec::new();
-        for (grouping, counts) in Grouping::ALL.into_iter().zip(self.by_grouping) {
+        for (grouping, counts) in Grouping::ALL.into_iter().zip(&self.by_grouping) {
             if !counts.is_given_up() {
                 writer.write(&counts.batch(grouping)?)?;
                 writer.flush()?;
@@ -225,7 +248,7 @@ impl Counter {
 }
 
 /// One tally for the hours of several, with the groupings that they all have.
-pub(crate) fn combine_tallies(parts: &[EncodedTally], compression_level: i32) -> Result<EncodedTally> {
+pub(super) fn combine_tallies(parts: &[EncodedTally], compression_level: i32) -> Result<EncodedTally> {
     let mut groupings = Grouping::ALL.map(|grouping| grouping as i32).to_vec();
     groupings.retain(|grouping| parts.iter().all(|part| part.groupings.contains(grouping)));
     let decoders =
@@ -242,6 +265,23 @@ pub(crate) fn combine_tallies(parts: &[EncodedTally], compression_level: i32) ->
     Ok(EncodedTally { content: finish_parquet(writer)?, groupings })
 }
 
+/// The sums of a stored tally, by the number of the grouping and by the hour.
+pub(crate) fn tallied_rows(tally: Bytes) -> Result<BTreeMap<i32, BTreeMap<Hour, u64>>> {
+    let decoder = Decoder::open(schema(), tally)?.only(|column| ["timestamp", GROUPING, ROWS].contains(&column));
+    let mut sums: BTreeMap<i32, BTreeMap<Hour, u64>> = BTreeMap::new();
+    for groups in decoder.read(decoder.groups()) {
+        let groups = groups?;
+        let starts = groups["timestamp"].as_primitive::<TimestampMicrosecondType>();
+        let groupings = groups[GROUPING].as_primitive::<Int32Type>();
+        let rows = groups[ROWS].as_primitive::<Int64Type>();
+        for at in 0..groups.num_rows() {
+            let of_grouping = sums.entry(groupings.value(at)).or_default();
+            *of_grouping.entry(Hour::of(starts.value(at))).or_default() += rows.value(at).unsigned_abs();
+        }
+    }
+    Ok(sums)
+}
+
 fn writer(compression_level: i32) -> Result<ArrowWriter<Vec<u8>>> {
     let config = config(compression_level);
     let properties = WriterProperties::builder()
@@ -256,13 +296,13 @@ mod tests {
     use crate::tests::read;
 
     fn tally_of_hosts(hosts: usize) -> EncodedTally {
-        let mut counter = Counter::default();
+        let mut counter = GroupCounter::new(1);
         for host in 0..hosts {
             let name = format!("{host}{}", "x".repeat(GROUPING_BYTES_MAX / 8));
             let hostname = name.as_str();
             counter.add(Group { start: 0, kind: "", logger: "", severity: 6, service: None, hostname, token: None }, 2);
         }
-        counter.finish(1).unwrap()
+        counter.finish().unwrap()
     }
 
     #[test]

@@ -68,6 +68,8 @@ pub(crate) struct Limits {
     pub(crate) split_bytes_min: u64,
     /// An hour with this many objects to read is *busy*: its manifest records the rows and times of each.
     pub(crate) busy_objects_min: u64,
+    /// An hour of messages with this many objects to read gets a tally.
+    pub(crate) tallied_objects_min: u64,
     /// A job merges about this many bytes at most.
     pub(crate) job_bytes: u64,
     /// A copy that outgrows its inputs is given up at this size, and made from fewer of them.
@@ -100,6 +102,7 @@ impl Context {
                 staying_bytes_min: catalog::STAYING_BYTES_MIN,
                 split_bytes_min: SPLIT_BYTES_MIN,
                 busy_objects_min: metlog_catalog::tally::BUSY_OBJECTS_MIN,
+                tallied_objects_min: metlog_catalog::tally::BUSY_OBJECTS_MIN,
                 job_bytes: policy::JOB_BYTES,
                 copy_bytes_max: policy::GROWN_BYTES_MAX,
                 memory_bytes: u64::MAX,
@@ -181,9 +184,14 @@ impl Context {
         }
     }
 
+    /// A reader's catalog with empty caches.
+    pub(super) fn new_catalog(&self) -> Arc<Catalog> {
+        Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()))
+    }
+
     /// The table as a query would see it if no seal were trusted.
     pub(super) async fn verified_view(&self, table: Table) -> Result<TableView> {
-        let catalog = Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()));
+        let catalog = self.new_catalog();
         catalog.invalidate();
         catalog.table(Arc::clone(&self.storage.store), table, None, i64::MAX).await
     }

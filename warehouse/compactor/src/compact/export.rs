@@ -43,8 +43,7 @@ impl Exporter<'_> {
     /// Exports a table. After a failure the previous version remains, and the rest of the pass goes on.
     pub(super) async fn export(&mut self, table: Table, cutoffs: &Cutoffs, refresh: Refresh, report: &mut Report) {
         let Some(url) = self.export_url else { return };
-        let catalog =
-            Arc::new(Catalog::new(self.context.storage.prefix.clone(), self.context.storage.directory.clone()));
+        let catalog = self.context.new_catalog();
         for attempt in 1..=ATTEMPTS_MAX {
             match self.try_export(url, &catalog, table, cutoffs, refresh).await {
                 Ok(()) => return,

@@ -5,7 +5,7 @@ use super::store::{Client, pause};
 use crate::error::{Error, Result};
 use crate::{Compactor, Mode, Role, Settings, layout};
 use bytes::Bytes;
-use metlog_catalog::{Catalog, FoundObjects, Hot, Object, substitute_daily};
+use metlog_catalog::{Catalog, Day, FoundObjects, Hot, Object, TableView, substitute_daily};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_model::time::{HOUR, Hour};
@@ -77,6 +77,8 @@ pub(super) struct Run {
     pub(super) reuses_segment: bool,
     /// True if most compactors split every manifest.
     pub(super) splits: bool,
+    /// True if most compactors tally every hour, and most queries use the tallies.
+    pub(super) tallies: bool,
     pub(super) model: RefCell<Model>,
 }
 
@@ -229,6 +231,9 @@ impl Run {
         if self.splits && self.below(4) > 0 {
             compactor.context.limits.split_bytes_min = 0;
         }
+        if self.tallies && self.below(6) > 0 {
+            compactor.context.limits.tallied_objects_min = 1;
+        }
         compactor.daily_parts_min = if self.builds_daily { 2 } else { usize::MAX };
         compactor.context.generator = StdRng::seed_from_u64(self.below(usize::MAX) as u64).into();
         compactor
@@ -284,6 +289,21 @@ impl Run {
         Ok(())
     }
 
+    /// Takes out of `hours` those that have a tally, as a count does, and returns the tallies.
+    async fn take_tallied(&self, view: &TableView, hours: &mut BTreeSet<Hour>) -> Result<Vec<Object>> {
+        let days: BTreeSet<Day> = hours.iter().copied().map(Day::from).collect();
+        let mut objects = Vec::new();
+        for day in days {
+            for tally in view.busy_hours(day).await?.tallies {
+                if tally.hours.iter().all(|hour| hours.contains(hour)) || self.has(Bug::OverlappingTallies) {
+                    hours.retain(|hour| !tally.hours.contains(hour));
+                    objects.push(Arc::unwrap_or_clone(tally.object));
+                }
+            }
+        }
+        Ok(objects)
+    }
+
     /// Reads the whole table, or looks up some objects as the trace index does, with or without a listener's hot rows.
     pub(super) async fn query(&self, is_lookup: bool, has_hot_rows: bool) -> Result<()> {
         let mut required = self.model.borrow().stored();
@@ -304,6 +324,7 @@ impl Run {
         let is_hot = |path: &ObjectPath| hot.as_ref().is_some_and(|hot| hot.contains(&path.listener, path.segment));
         let told = hot.clone().filter(|_| !self.has(Bug::HotRowsInCopies));
         let mut parts = Vec::new();
+        let mut tallies = Vec::new();
         let mut objects: Vec<Object> = if is_lookup {
             required.retain(|row| wanted.contains_key(row));
             // A move adds entries for the hours of its rows.
@@ -316,10 +337,13 @@ impl Run {
             self.catalog.locate(store, wanted.values().cloned().chain(moved).collect(), told.as_ref()).await?
         } else {
             let view = self.catalog.table(store, Table::Messages, told, self.now()).await?;
-            let hours: Vec<Hour> = match self.below(4) {
+            let mut hours: BTreeSet<Hour> = match self.below(4) {
                 0 => view.days().await?.into_iter().flat_map(|day| day.hours()).collect(),
                 _ => required.iter().map(|row| row.hour()).collect(),
             };
+            if self.tallies && self.below(4) > 0 {
+                tallies = self.take_tallied(&view, &mut hours).await?;
+            }
             let partitions: Vec<_> = hours.into_iter().map(Partition::Hour).chain([Partition::Unknown]).collect();
             let FoundObjects { objects, losses, .. } = view.find(&partitions).await?;
             // On a full volume, objects go before the commit that allows it. A slow clock takes an expiry back.
@@ -338,7 +362,7 @@ impl Run {
         let daily = substitute_daily(&mut objects, |object| parts.iter().find(|it| it.daily_for(object).is_some()));
         let of_daily =
             daily.iter().map(|it| (&it.object, it.hours.as_ref().filter(|_| !self.has(Bug::WholeDailyObjects))));
-        for (object, hours) in objects.iter().map(|object| (object, None)).chain(of_daily) {
+        for (object, hours) in objects.iter().chain(&tallies).map(|object| (object, None)).chain(of_daily) {
             let bytes = self.client.get(&object.meta.location).await?.bytes().await?;
             if bytes.len() as u64 != object.meta.size || bytes[0] != 0 {
                 return Err(Error::Conflict);
@@ -347,6 +371,7 @@ impl Run {
         }
         self.count("queries of merged objects", u64::from(has_merged));
         self.count("queries of moved rows", u64::from(has_piece));
+        self.count("tallies read", tallies.len() as u64);
         self.count("daily objects read", daily.len() as u64);
         self.check(if is_lookup { "a lookup" } else { "a query" }, seen, &required, &forbidden);
         Ok(())

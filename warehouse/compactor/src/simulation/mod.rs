@@ -90,6 +90,10 @@ enum Bug {
     ComparesPartsOfRows,
     /// The seal of an hour leaves out an original that stays unmerged.
     SealsTooLittle,
+    /// An eraser overwrites objects without a notice.
+    NoNotices,
+    /// Readers count an hour from its own tally and from that of its day.
+    OverlappingTallies,
 }
 
 impl Bug {
@@ -156,8 +160,9 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         is_new,
         has_wrong_clocks,
         reuses_segment,
-        // Eleven shares no factor with the other kinds, so splits meet each of them.
+        // Eleven and thirteen share no factor with the other kinds, so splits and tallies meet each of them.
         splits: bug.is_none() && seed % 11 < 3,
+        tallies: bug.map_or(seed % 13 < 5, |bug| bug == Bug::OverlappingTallies),
         model,
     }
 }
@@ -295,7 +300,9 @@ fn readers_see_each_row_once_whatever_fails() {
             assert_eq!(model.violations, [""; 0], "seed {seed}");
             model.events.into_iter().for_each(|(event, count)| *events.entry(event).or_default() += count);
         }
-        for rare in ["daily objects read", "jobs of other servers", "queries of moved rows", "reads of splits"] {
+        for rare in
+            ["daily objects read", "jobs of other servers", "queries of moved rows", "reads of splits", "tallies read"]
+        {
             assert!(events[rare] > seeds / threads as u64 / 50, "{events:?}");
         }
         for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
@@ -337,6 +344,7 @@ fn simulation_finds_each_planted_bug() {
         (Bug::ForgetsJoined, "twice", 35),
         (Bug::FreesLiveRows, "not at all", 58),
         (Bug::SealsTooLittle, "not at all", 2),
+        (Bug::OverlappingTallies, "twice", 0),
     ] {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));

@@ -1,12 +1,13 @@
 //! Rows and objects that are cheap to make: an object is a byte, which is 0 unless it is damaged, followed by its rows.
 use super::Bug;
 use crate::catalog::Cover;
-use crate::codec::{Codec, Fit, Merger, Output, Piece, Pieces, Reading, Rewritten, RowFilter};
+use crate::codec::{Codec, Counter, EncodedTally, Fit, Merger, Output, Piece, Pieces, Reading, Rewritten, RowFilter};
 use crate::error::Result;
 use crate::layout::Side;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray, UInt8Array};
 use arrow::error::ArrowError;
 use bytes::Bytes;
+use metlog_catalog::search::tally::Tally;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -86,7 +87,7 @@ fn without(object: &[u8], filter: &dyn RowFilter, bug: Option<Bug>) -> Vec<Row> 
 
 impl Tiny {
     fn read(&self, object: &[u8]) -> Result<()> {
-        let is_damaged = object[0] != 0 && self.bug != Some(Bug::MergesDamage);
+        let is_damaged = object.first().is_none_or(|mark| *mark != 0 && self.bug != Some(Bug::MergesDamage));
         if is_damaged { Err(ParquetError::General("it is damaged".to_owned()).into()) } else { Ok(()) }
     }
 }
@@ -125,6 +126,18 @@ impl Codec for Tiny {
         Ok(sides.iter().map(|side| (*side, object.clone())).collect())
     }
 
+    fn counter(&self) -> Box<dyn Counter> {
+        Box::new(TinyCounter { codec: self.clone(), rows: Vec::new() })
+    }
+
+    fn combine_tallies(&self, parts: &[EncodedTally]) -> Result<EncodedTally> {
+        let mut counter = self.counter();
+        for part in parts {
+            counter.add_object(part.content.clone())?;
+        }
+        counter.finish()
+    }
+
     fn empty(&self, _: Table) -> Result<Bytes> {
         Ok(encode(&[]))
     }
@@ -147,6 +160,28 @@ impl Codec for Tiny {
 
     fn unpacked_bytes(&self, object: &Bytes) -> u64 {
         object.len() as u64
+    }
+}
+
+/// Its tallies repeat the rows, so that a query can tell which ones were counted.
+struct TinyCounter {
+    codec: Tiny,
+    rows: Vec<Row>,
+}
+
+impl Counter for TinyCounter {
+    fn add_object(&mut self, object: Bytes) -> Result<()> {
+        self.codec.read(&object)?;
+        self.rows.extend(decode(&object));
+        Ok(())
+    }
+
+    fn add_row_groups(&mut self, _: &[Tally]) -> bool {
+        false
+    }
+
+    fn finish(&self) -> Result<EncodedTally> {
+        Ok(EncodedTally { content: encode(&self.rows), groupings: Vec::new() })
     }
 }
 

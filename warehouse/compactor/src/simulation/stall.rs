@@ -1,6 +1,6 @@
 //! A server stalls in the middle of a replacement, while others finish it, join the hour's objects and erase rows.
 use super::actors::{LISTENERS, Model, Run};
-use super::{Bug, finish, start};
+use super::{Bug, finish, rows, start};
 use crate::{Compactor, Mode, Role, Settings};
 use futures::FutureExt;
 use metlog_model::table::Table;
@@ -77,6 +77,57 @@ fn stall_finds_each_planted_bug() {
         let shows = |seed| simulate(seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));
         assert!((0..SEEDS).any(shows), "{bug:?} was not found");
     }
+}
+
+fn is_day_held(run: &Run) -> bool {
+    let is_held = |manifest: serde_json::Value| manifest["held_until"] != 0;
+    run.client.world().below("catalog/messages/").any(|(_, bytes)| serde_json::from_slice(bytes).is_ok_and(is_held))
+}
+
+/// An eraser stalls after its commit, while a pass seals and tallies the hours again. Then it overwrites one more
+/// object, and is killed.
+fn simulate_eraser(seed: u64, bug: Option<Bug>) -> Model {
+    let mut run = start(seed, bug);
+    run.settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
+    run.tallies = true;
+    run.has_wrong_clocks = false;
+    run.client.world().stop_faults();
+    finish(store_segments(&run));
+    run.client.world().now += 3 * HOUR;
+    finish(run.compact(Mode::Complete, 1)).unwrap();
+    let mut eraser = run.erase().boxed_local();
+    let mut is_running = true;
+    while is_running && !is_day_held(&run) {
+        is_running = (&mut eraser).now_or_never().is_none();
+    }
+    for _ in 0..seed {
+        is_running = is_running && (&mut eraser).now_or_never().is_none();
+    }
+    finish(run.compact(Mode::Complete, 1)).unwrap();
+    let changes = run.client.world().table_changes;
+    while is_running && run.client.world().table_changes == changes {
+        is_running = (&mut eraser).now_or_never().is_none();
+    }
+    drop(eraser);
+
+    let mut gone = run.model.borrow().stored();
+    for row in run.client.world().below("messages/").flat_map(|(_, bytes)| rows::decode(bytes)) {
+        gone.remove(&row);
+    }
+    run.model.borrow_mut().erased = gone;
+    let failure = finish(run.query(false, false)).err();
+    let mut model = run.model.into_inner();
+    model.violations.extend(failure.map(|error| format!("a query failed: {error}")));
+    model
+}
+
+#[test]
+fn rows_that_a_killed_eraser_has_removed_are_not_counted() {
+    for seed in 0..SEEDS {
+        assert_eq!(simulate_eraser(seed, None).violations, [""; 0], "seed {seed}");
+    }
+    let shows = |seed| simulate_eraser(seed, Some(Bug::NoNotices)).violations.iter().any(|it| it.contains("erasure"));
+    assert!((0..SEEDS).any(shows));
 }
 
 /// A query stalls after some of its requests, while a pass replaces what it was about to read.

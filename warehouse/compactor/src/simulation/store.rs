@@ -78,6 +78,7 @@ impl World {
         let bytes = bytes.map(|it| if is_copy(&key) { self.perhaps_damaged(it, Damage::Upload) } else { it });
         match bytes.map(|bytes| tamper(self.bug, &key, bytes)) {
             Some(_) if self.bug == Some(Bug::UnannouncedGuards) && key.contains("_metlog.merged") => (),
+            Some(_) if self.bug == Some(Bug::NoNotices) && key.contains("_metlog.rewriting") => (),
             Some(_) if self.bug == Some(Bug::NoGuards) && key.contains("guard") => (),
             None if self.bug == Some(Bug::KeepsCopies) && key.starts_with("merged/") => (),
             None if self.bug == Some(Bug::KeepsDailyObjects) && key.contains(".daily-") => (),

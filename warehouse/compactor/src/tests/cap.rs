@@ -60,7 +60,7 @@ impl Warehouse {
     }
 
     /// The bytes in the store, without the catalog, the history and the objects whose key contains one of `except`.
-    async fn bytes_except(&self, except: &[String]) -> u64 {
+    pub(super) async fn bytes_except(&self, except: &[String]) -> u64 {
         let listed: Vec<_> = self.store.objects.list(None).try_collect().await.unwrap();
         let counts = |key: &str| {
             !key.contains("catalog/") && !key.contains("history/") && !except.iter().any(|part| key.contains(part))

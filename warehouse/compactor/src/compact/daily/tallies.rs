@@ -2,8 +2,8 @@
 //!
 //! Like daily objects, they only repeat what is stored, so this stage commits by itself and gives way on any conflict.
 //! An hour may change while it is counted. Its digest then differs, and the commit leaves the tally out.
-use crate::catalog::{self, Manifest, StoredTally, TalliedHour, Versions};
-use crate::codec::{Counter, EncodedTally, combine_tallies, groups_in};
+use crate::catalog::{self, Manifest, StoredDaily, StoredTally, TalliedHour, Versions};
+use crate::codec::{Counter, EncodedTally};
 use crate::compact::context::{Context, SkippedObjects, download};
 use crate::compact::crashes::{Crashes, Step};
 use crate::compact::garbage::GRACE_MICROS;
@@ -19,7 +19,6 @@ use futures::TryStreamExt;
 use futures::future::try_join_all;
 use metlog_catalog::search::embedded;
 use metlog_catalog::search::tally::Tally;
-use metlog_catalog::tally::BUSY_OBJECTS_MIN;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
@@ -33,12 +32,14 @@ const TABLE: Table = Table::Messages;
 const STAGE_MICROS: i64 = 30 * SECOND;
 /// An object of up to this size is downloaded, since the request for its footer would fetch all of it anyway.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
+/// An hour is counted only if the size cap has this much room for its tally, which is nearly always far smaller.
+const RESERVED_BYTES: u64 = 2 << 20;
 
 /// An hour that is being counted. The next pass goes on with it.
 pub(in crate::compact) struct UnfinishedTally {
     hour: TalliedHour,
     uncounted: Vec<ObjectMeta>,
-    counter: Counter,
+    counter: Box<dyn Counter>,
 }
 
 /// Builds tallies.
@@ -53,7 +54,7 @@ pub(in crate::compact) struct TallyBuilder<'a> {
 impl TallyBuilder<'_> {
     /// Builds what is due, newest day first, and corrects the size in `status`.
     pub(in crate::compact) async fn update(&mut self, mode: Mode, status: &mut WarehouseStatus, report: &mut Report) {
-        if !self.context.reads_footers || self.context.is_low_on_disk() {
+        if self.context.is_low_on_disk() {
             return;
         }
         let deadline = if mode == Mode::Background { self.context.now() + STAGE_MICROS } else { i64::MAX };
@@ -61,20 +62,31 @@ impl TallyBuilder<'_> {
         let mut days = Vec::from_iter(days.map(|(_, day)| *day));
         let begun = self.unfinished.as_ref().map(|it| Day::from(it.hour.hour()));
         days.sort_by_key(|day| (Some(*day) == begun, *day));
+        let mut room = self.room(status);
         for day in days.into_iter().rev() {
             let before = self.head(day).daily_bytes();
-            match self.update_day(day, mode, deadline).await {
+            match self.update_day(day, mode, deadline, room).await {
                 Ok(()) | Err(Error::Conflict | Error::Moved(_)) => (),
                 Err(error) => return report.errors.push((TABLE, day, error)),
             }
+            let after = self.head(day).daily_bytes();
+            room = room.saturating_sub(after.saturating_sub(before));
             if let Some(status) = status.tables.get_mut(TABLE.name()) {
-                status.bytes = (status.bytes + self.head(day).daily_bytes()).saturating_sub(before);
+                status.bytes = (status.bytes + after).saturating_sub(before);
             }
             if self.context.now() >= deadline {
                 return;
             }
         }
         *self.unfinished = None;
+    }
+
+    /// The bytes that the size cap leaves for new tallies. Daily objects give way to them.
+    fn room(&self, status: &WarehouseStatus) -> u64 {
+        let Some(max_bytes) = self.context.settings.max_bytes else { return u64::MAX };
+        let total: u64 = status.tables.values().map(|table| table.bytes).sum();
+        let daily = self.outlines.days.values().flat_map(|outline| outline.head.daily.values());
+        max_bytes.saturating_sub(total.saturating_sub(daily.map(StoredDaily::bytes).sum()))
     }
 
     fn head(&self, day: Day) -> &Manifest {
@@ -89,7 +101,8 @@ impl TallyBuilder<'_> {
     /// The busy hours of a day that should have a tally and have none. The one that was begun comes last.
     fn due_hours(&self, day: Day, mode: Mode) -> Vec<TalliedHour> {
         let outline = &self.outlines.days[&(TABLE, day)];
-        let busy = day.hours().filter_map(|hour| outline.totals(hour)).filter(|it| it.objects >= BUSY_OBJECTS_MIN);
+        let objects_min = self.context.limits.tallied_objects_min;
+        let busy = day.hours().filter_map(|hour| outline.totals(hour)).filter(|it| it.objects >= objects_min);
         let mut due = Vec::from_iter(busy.map(|totals| TalliedHour::new(totals.hour, totals.digest)));
         due.retain(|it| {
             self.is_settled(it.hour(), mode)
@@ -101,13 +114,15 @@ impl TallyBuilder<'_> {
         due
     }
 
-    async fn update_day(&mut self, day: Day, mode: Mode, deadline: i64) -> Result<()> {
+    async fn update_day(&mut self, day: Day, mode: Mode, deadline: i64, mut room: u64) -> Result<()> {
         if self.context.now() < self.head(day).held_until {
             return Ok(());
         }
-        let counted = self.count_hours(self.due_hours(day, mode), deadline).await?;
+        let due = self.due_hours(day, mode);
+        let with_room = (room / RESERVED_BYTES).min(due.len() as u64) as usize;
+        let counted = self.count_hours(&due[due.len() - with_room..], deadline).await?;
         let is_over = self.unfinished.is_none() && day.hours().all(|hour| self.is_settled(hour, mode));
-        if counted.is_empty() && (!is_over || parts_to_combine(self.head(day)).is_empty()) {
+        if counted.is_empty() && (!is_over || parts_to_combine(self.head(day), room).is_empty()) {
             return Ok(());
         }
         let versions = Versions::list(&self.context.storage, TABLE).await?;
@@ -116,11 +131,12 @@ impl TallyBuilder<'_> {
             // What has been erased in the meantime must not be stored again.
             if manifest.is_as_tallied(hour) {
                 manifest.tallies.retain(|other| other.hours != [hour]);
+                room = room.saturating_sub(tally.content.len() as u64);
                 self.store(&mut manifest, day, vec![hour], tally).await?;
             }
         }
         if is_over {
-            self.combine(&mut manifest, day).await?;
+            self.combine(&mut manifest, day, room).await?;
         }
         self.context.commit(TABLE, day, &mut manifest).await?;
         self.outlines.remember(TABLE, day, &manifest);
@@ -128,11 +144,13 @@ impl TallyBuilder<'_> {
     }
 
     /// The tallies of these hours, from the last one on, as far as there is time.
-    async fn count_hours(&mut self, due: Vec<TalliedHour>, deadline: i64) -> Result<Vec<(TalliedHour, EncodedTally)>> {
-        let storage = &self.context.storage;
-        let catalog = Arc::new(Catalog::new(storage.prefix.clone(), storage.directory.clone()));
+    async fn count_hours(&mut self, due: &[TalliedHour], deadline: i64) -> Result<Vec<(TalliedHour, EncodedTally)>> {
+        if due.is_empty() {
+            return Ok(Vec::new());
+        }
+        let catalog = self.context.new_catalog();
         let mut counted = Vec::new();
-        for hour in due.into_iter().rev() {
+        for hour in due.iter().copied().rev() {
             self.crashes.step(Some(Step::new(TABLE, hour.hour())));
             let outcome = self.count_hour(&catalog, hour, deadline).await;
             self.crashes.step(None);
@@ -159,9 +177,11 @@ impl TallyBuilder<'_> {
     ) -> Result<Option<EncodedTally>> {
         let mut tally = match self.unfinished.take().filter(|begun| begun.hour == hour) {
             Some(begun) => begun,
-            None => {
-                UnfinishedTally { hour, uncounted: self.objects(catalog, hour).await?, counter: Counter::default() }
-            }
+            None => UnfinishedTally {
+                hour,
+                uncounted: self.objects(catalog, hour).await?,
+                counter: self.context.codec.counter(),
+            },
         };
         while !tally.uncounted.is_empty() {
             if self.context.now() >= deadline {
@@ -169,9 +189,9 @@ impl TallyBuilder<'_> {
                 return Ok(None);
             }
             let objects = tally.uncounted.split_off(tally.uncounted.len().saturating_sub(CONCURRENT_REQUESTS));
-            count_objects(&self.context.storage, objects, &mut tally.counter).await?;
+            count_objects(&self.context.storage, objects, tally.counter.as_mut()).await?;
         }
-        tally.counter.finish(self.context.settings.compression_level).map(Some)
+        tally.counter.finish().map(Some)
     }
 
     /// The objects that a query would read for an hour. It is a conflict if the hour has changed.
@@ -187,8 +207,8 @@ impl TallyBuilder<'_> {
     }
 
     /// Adds a tally of the whole day, if that is due. If one of an hour is lost or damaged, all are built again.
-    async fn combine(&self, manifest: &mut Manifest, day: Day) -> Result<()> {
-        let parts = parts_to_combine(manifest);
+    async fn combine(&self, manifest: &mut Manifest, day: Day, room: u64) -> Result<()> {
+        let parts = parts_to_combine(manifest, room);
         if parts.is_empty() {
             return Ok(());
         }
@@ -199,7 +219,7 @@ impl TallyBuilder<'_> {
             contents.push(EncodedTally { content, groupings: part.groupings.clone() });
         }
         manifest.tallies.retain(|tally| tally.hours.len() == 1);
-        match combine_tallies(&contents, self.context.settings.compression_level) {
+        match self.context.codec.combine_tallies(&contents) {
             Ok(tally) => self.store(manifest, day, parts.iter().map(|part| part.hours[0]).collect(), tally).await?,
             Err(Error::Parquet(_)) => manifest.tallies.clear(),
             Err(error) => return Err(error),
@@ -229,11 +249,12 @@ impl TallyBuilder<'_> {
 }
 
 /// The tallies of a day's hours, in order, unless one has them all already. A day that expires hour by hour has none
-/// to combine, since the result would last only an hour.
-fn parts_to_combine(manifest: &Manifest) -> Vec<StoredTally> {
+/// to combine, since the result would last only an hour. Nor has one whose result may not fit in `room` bytes.
+fn parts_to_combine(manifest: &Manifest, room: u64) -> Vec<StoredTally> {
     let hourly = manifest.tallies.iter().filter(|tally| tally.hours.len() == 1);
     let count = hourly.clone().count();
-    if manifest.expired.objects > 0 || manifest.tallies.iter().any(|tally| tally.hours.len() >= count) {
+    let bytes: u64 = hourly.clone().map(|tally| tally.size).sum();
+    if bytes > room || manifest.expired.objects > 0 || manifest.tallies.iter().any(|tally| tally.hours.len() >= count) {
         return Vec::new();
     }
     let mut parts = Vec::from_iter(hourly.cloned());
@@ -247,13 +268,12 @@ fn attempt(hour: TalliedHour) -> (String, u64) {
 }
 
 /// Counts some objects by their indexes, and downloads those for which that is not enough.
-async fn count_objects(storage: &Storage, objects: Vec<ObjectMeta>, counter: &mut Counter) -> Result<()> {
+async fn count_objects(storage: &Storage, objects: Vec<ObjectMeta>, counter: &mut dyn Counter) -> Result<()> {
     let indexed = try_join_all(objects.iter().map(|meta| tallies_of_row_groups(storage, meta))).await?;
     let mut others = Vec::new();
     for (meta, tallies) in objects.into_iter().zip(&indexed) {
-        match tallies.as_ref().and_then(|tallies| tallies.iter().map(groups_in).collect::<Option<Vec<_>>>()) {
-            Some(groups) => groups.into_iter().flatten().for_each(|(group, rows)| counter.add(group, rows)),
-            None => others.push(meta),
+        if !tallies.as_ref().is_some_and(|tallies| counter.add_row_groups(tallies)) {
+            others.push(meta);
         }
     }
     let mut downloads = std::pin::pin!(download(storage, others));

@@ -128,6 +128,7 @@ impl Inspector<'_> {
             state.unmerged = state.unmerged.union(&expected);
         }
         let mut problems = self.update_marks(state, &all);
+        problems.extend(self.drop_wrong_counts(state, hour, &all));
         // The upload of a copy can outlast its hour.
         let has_expired = all.is_empty() && stored.expired.objects > 0;
         let sizes = copies.into_iter().map(|meta| (meta.location, meta.size)).collect();

@@ -3,6 +3,7 @@
 //! It takes one hour and a few objects at a time, beside any number of listeners and compactors. It only puts objects
 //! back and takes damaged ones away; an ordinary pass over the day, without retention, then rebuilds what is derived.
 mod content;
+mod counts;
 mod hour;
 mod records;
 mod remedy;
@@ -401,7 +402,9 @@ impl Inspector<'_> {
                 files
                     .extend(stored.zip([Format::Parquet, Format::SearchIndex]).map(|((key, _), format)| (key, format)));
             }
-            match self.look_at_derived(files, hours_of(day)).await {
+            let miscounted = Box::pin(self.look_at_tallies(&manifest, day)).await?;
+            let unreadable = self.look_at_derived(files, hours_of(day)).await;
+            match unreadable.map(|problems| Vec::from_iter(problems.into_iter().chain(miscounted))) {
                 Ok(problems) if problems.is_empty() || self.manifest(day).await?.version == manifest.version => {
                     return Ok(problems);
                 }

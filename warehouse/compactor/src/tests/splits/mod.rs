@@ -1,4 +1,6 @@
 //! Splits of manifests, and the rows and times that the catalog records, compared with what the objects hold.
+mod counts;
+
 use super::{Logger, Warehouse, messages, strings};
 use crate::catalog::{self, Manifest, Outline, Versions};
 use crate::storage::Storage;
