@@ -6,7 +6,7 @@ use crate::scan::daily;
 use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
 use crate::scan::partition::{Hours, Pruning};
-use crate::scan::store::listings::{Listing, Of, Progress, TableEpoch};
+use crate::scan::store::listings::{Listing, Of, Partitions, Progress, TableEpoch};
 use crate::scan::store::recent_listing::first_recent_hour;
 use crate::scan::store::{Bounded, Gaps, QueryStore};
 use crate::scan::unpartitioned::{self, file_schema};
@@ -248,7 +248,9 @@ impl Warehouse {
         let store: Arc<dyn ObjectStore> = Arc::new(Bounded::with_recent_listing(Arc::clone(&self.store), recent));
         // A recent listing lacks the markers of late objects, so its view is of a time at which no seal is trusted.
         let view = self.store.shared.catalog.table(store, table, Some(self.progress.hot.clone()), i64::MAX).await;
-        self.resolve_in(&view.ok()?, made, table, partitions).await.ok()
+        let found = Partitions::find(&view.ok()?, made, partitions).await.ok()?;
+        self.keep_partitions(table, found);
+        Some(())
     }
 
     /// Finds the objects of these partitions. A day whose manifest cannot be read costs only its own rows.
@@ -275,39 +277,17 @@ impl Warehouse {
 
     async fn resolve(&self, table: Table, partitions: &[Partition]) -> Result<(), metlog_catalog::Error> {
         let made = Instant::now();
-        self.resolve_in(self.view(table).await?, made, table, partitions).await
+        let find = Box::pin(async move { Partitions::find(self.view(table).await?, made, partitions).await });
+        let found = self.store.once_in_round(table, partitions, &self.progress, find).await?;
+        self.keep_partitions(table, found);
+        Ok(())
     }
 
-    /// Finds the objects of these partitions in a view, and keeps them as listings that were started at `made`.
-    async fn resolve_in(
-        &self,
-        view: &TableView,
-        made: Instant,
-        table: Table,
-        partitions: &[Partition],
-    ) -> Result<(), metlog_catalog::Error> {
-        let mut found: HashMap<Partition, Listing> = partitions.iter().map(|at| (*at, Listing::default())).collect();
-        let metlog_catalog::FoundObjects { objects, losses, contents, .. } = view.find(partitions).await?;
-        for loss in losses {
-            found.entry(loss.path.partition).or_default().losses.push(loss);
+    fn keep_partitions(&self, table: Table, found: Partitions) {
+        let epoch = Some(TableEpoch { table, number: found.epoch });
+        for (partition, listing) in found.listings {
+            self.keep(Of::Partition(table, partition), found.made, Listing { epoch, ..listing });
         }
-        for part in view.daily_parts(&objects).await {
-            found.entry(part.hour().into()).or_default().daily.push(part);
-        }
-        for object in objects {
-            found.entry(object.path.partition).or_default().objects.push(Arc::new(object));
-        }
-        for (path, contents) in contents {
-            let listing = found.entry(path.partition).or_default();
-            if listing.objects.len() as u64 >= BUSY_OBJECTS_MIN {
-                listing.contents.insert(path, contents);
-            }
-        }
-        for (partition, listing) in found {
-            let epoch = Some(TableEpoch { table, number: view.epoch() });
-            self.keep(Of::Partition(table, partition), made, Listing { epoch, ..listing });
-        }
-        Ok(())
     }
 
     /// The objects that hold the rows of these originals, as far as they still exist and are not hot.

@@ -6,10 +6,12 @@ use super::peers::PeerSession;
 use super::pool::Pool;
 use super::process::{Failure, Worker};
 use super::scheduler::Permit;
+use super::shared_view::SharedView;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::{Request, chunk, missing};
 use crate::scan::store::cache::RangeCache;
+use crate::scan::store::round_listings::RoundListings;
 use arrow::error::ArrowError;
 use bytes::Bytes;
 use metlog_model::hot::HotRows;
@@ -83,6 +85,7 @@ pub(crate) async fn start(
         progress,
         left: None,
         hot: None,
+        view: query.view.clone(),
     };
     tokio::spawn(exchange.run());
     // If this future is dropped, so is `chunks`, which ends the exchange.
@@ -109,6 +112,7 @@ struct Exchange {
     /// The rows that the query sees.
     hot: Option<Arc<HotRows>>,
     peers: Option<PeerSession>,
+    view: Option<Arc<SharedView>>,
 }
 
 /// How an exchange ended.
@@ -263,6 +267,10 @@ impl Exchange {
     async fn use_cache(&mut self, frame: Frame) -> io::Result<()> {
         let key = *frame.payload.first_chunk().ok_or(io::ErrorKind::InvalidData)?;
         let Some(cache) = self.pool.options.cache.clone() else { return Err(io::ErrorKind::InvalidData.into()) };
+        let cache: &dyn RangeCache = match &self.view {
+            Some(view) if RoundListings::owns(&key) => &view.listings,
+            _ => &*cache,
+        };
         if frame.kind == FrameKind::CachePut {
             cache.put(key, Bytes::from(frame.payload).slice(key.len()..)).await;
             return Ok(());

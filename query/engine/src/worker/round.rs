@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Peers keep a view's rows in memory, so it gets no more queries after the time that one query may take by default.
-const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
+/// Peers keep a view's rows in memory, so it gets no more queries after the default interval of rules.
+const VIEW_AGE_MAX: Duration = Duration::from_secs(60);
 /// With so many different gaps, the store is failing, and second attempts would only double the wait.
 const GAPS_MAX: usize = 4;
 

@@ -4,6 +4,7 @@
 //! have the same snapshot of the peers hide the same objects, so a listing stays complete for all of them.
 use crate::permissions::Permissions;
 use crate::scan::peers::{PeerSnapshot, Peers};
+use crate::scan::store::round_listings::RoundListings;
 use arrow::error::ArrowError;
 use metlog_model::time::MINUTE;
 use std::fmt;
@@ -18,13 +19,19 @@ pub(crate) struct SharedView {
     /// Workers keep their listings under this.
     pub(super) number: u64,
     pub(super) began: Instant,
+    pub(super) listings: RoundListings,
     snapshot: OnceCell<PeerSnapshot>,
 }
 
 impl SharedView {
     pub(super) fn new() -> SharedView {
         static VIEWS: AtomicU64 = AtomicU64::new(0);
-        SharedView { number: VIEWS.fetch_add(1, Ordering::Relaxed), began: Instant::now(), snapshot: OnceCell::new() }
+        SharedView {
+            number: VIEWS.fetch_add(1, Ordering::Relaxed),
+            began: Instant::now(),
+            listings: RoundListings::default(),
+            snapshot: OnceCell::new(),
+        }
     }
 
     /// Like [`Peers::snapshot`]. A restricted reader's is never shared, since it carries the restriction.

@@ -9,7 +9,8 @@
 //!
 //! The queries of a [`crate::Round`] need no rows from after it began. They reuse each other's listings, with or
 //! without a listener, for as long as they share a view.
-use metlog_catalog::{BusyHours, Contents, DailyPart, Day, Hot, IndexDemands, Loss, Object};
+use metlog_catalog::tally::BUSY_OBJECTS_MIN;
+use metlog_catalog::{BusyHours, Contents, DailyPart, Day, FoundObjects, Hot, IndexDemands, Loss, Object, TableView};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_store::LISTING_REUSE_TIME;
@@ -70,6 +71,41 @@ impl Listing {
     }
 }
 
+/// The listings of some partitions of a table, from one view of the catalog.
+pub(crate) struct Partitions {
+    /// When the first request for them began.
+    pub(crate) made: Instant,
+    pub(crate) epoch: u64,
+    pub(crate) listings: HashMap<Partition, Listing>,
+}
+
+impl Partitions {
+    pub(crate) async fn find(
+        view: &TableView,
+        made: Instant,
+        partitions: &[Partition],
+    ) -> Result<Partitions, metlog_catalog::Error> {
+        let mut listings: HashMap<Partition, Listing> = partitions.iter().map(|at| (*at, Listing::default())).collect();
+        let FoundObjects { objects, losses, contents, .. } = view.find(partitions).await?;
+        for loss in losses {
+            listings.entry(loss.path.partition).or_default().losses.push(loss);
+        }
+        for part in view.daily_parts(&objects).await {
+            listings.entry(part.hour().into()).or_default().daily.push(part);
+        }
+        for object in objects {
+            listings.entry(object.path.partition).or_default().objects.push(Arc::new(object));
+        }
+        for (path, contents) in contents {
+            let listing = listings.entry(path.partition).or_default();
+            if listing.objects.len() as u64 >= BUSY_OBJECTS_MIN {
+                listing.contents.insert(path, contents);
+            }
+        }
+        Ok(Partitions { made, epoch: view.epoch(), listings })
+    }
+}
+
 /// What a query knows about the listeners' progress before it lists anything.
 #[derive(Debug)]
 pub(crate) struct Progress {
@@ -95,6 +131,11 @@ impl Progress {
         let only_in_view = view_number.filter(|_| !has_own);
         let digest = (has_own || view_number.is_some()).then(|| hasher.hash_one((&hot, others, only_in_view)));
         Arc::new(Progress { hot, digest, view_number })
+    }
+
+    /// The digest, if the query belongs to a round.
+    pub(super) fn digest_in_round(&self) -> Option<u64> {
+        self.view_number.and(self.digest)
     }
 }
 

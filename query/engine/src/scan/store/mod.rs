@@ -8,6 +8,7 @@ pub(crate) mod listings;
 mod page_cache;
 mod ranges;
 pub(crate) mod recent_listing;
+pub(crate) mod round_listings;
 mod shared_listings;
 mod shared_listings_client;
 mod sides;

@@ -54,7 +54,7 @@ pub(crate) struct RecentListing {
 
 /// An [`ObjectMeta`] that can be sent to another process.
 #[derive(Debug, Serialize, Deserialize)]
-struct Entry {
+pub(super) struct Entry {
     key: String,
     /// Seconds since 1970, and nanoseconds.
     modified: (i64, u32),
@@ -71,7 +71,7 @@ impl From<ObjectMeta> for Entry {
 }
 
 impl Entry {
-    fn meta(&self) -> Option<ObjectMeta> {
+    pub(super) fn meta(&self) -> Option<ObjectMeta> {
         Some(ObjectMeta {
             location: Path::parse(&self.key).ok()?,
             last_modified: DateTime::from_timestamp(self.modified.0, self.modified.1)?,
