@@ -65,6 +65,11 @@ impl Schedule {
         begins
     }
 
+    /// True between [`Schedule::begin`] and [`Schedule::end`].
+    pub fn is_running(&self, rule: &str) -> bool {
+        self.rules().get(rule).is_some_and(|timing| timing.due.is_some())
+    }
+
     pub fn end(&self, rule: &str) {
         if let Some(timing) = self.rules().get_mut(rule) {
             timing.lateness = timing.due.take().map(|due| due.elapsed()).unwrap_or_default();

@@ -16,6 +16,7 @@ use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
 use metlog_model::time::{MINUTE, SECOND};
 use reach::Reach;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -91,6 +92,7 @@ impl Alerts {
                 self.claim(&mut state, name, !known.contains(name));
             }
         }
+        let due_intervals = self.due_intervals(&found.valid, &state, now);
         let mut jobs = Vec::new();
         for rule in &found.valid {
             let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
@@ -105,13 +107,27 @@ impl Alerts {
             }
             let named = found.receivers.get(&rule.name).map_or(&[][..], Vec::as_slice);
             let route = Route::new(named, |name| self.receiver(name).is_some());
-            let is_due = state.rules.get(&rule.name).is_none_or(|own| is_due(rule, own, now) || own.route != route);
+            // A round lists the store once, so rules that were added at different times fall into step.
+            let interval = if due_intervals.contains(&rule.every) { rule.every / 2 } else { rule.every };
+            let own = state.rules.get(&rule.name);
+            let is_due = own.is_none_or(|own| is_due(interval, own, now) || own.route != route);
             if self.schedule.begin(&rule.name, is_due) {
                 let details = found.details.get(&rule.name).cloned().unwrap_or_default();
                 jobs.push(Job { rule: rule.clone(), details, user, route });
             }
         }
         jobs
+    }
+
+    /// The intervals of the rules whose regular evaluation is about to begin.
+    fn due_intervals(&self, rules: &[Rule], state: &State, now: Micros) -> BTreeSet<Micros> {
+        let begins = |rule: &&Rule| {
+            let evaluated = state.rules.get(&rule.name).and_then(|own| own.evaluated);
+            evaluated.is_some_and(|at| now - at >= rule.every)
+                && !self.schedule.is_running(&rule.name)
+                && self.saved_rules.permissions(&rule.name).is_some()
+        };
+        rules.iter().filter(begins).map(|rule| rule.every).collect()
     }
 
     /// Rows from after `stored_until` may still be on their way.
@@ -179,8 +195,8 @@ impl Alerts {
     }
 }
 
-fn is_due(rule: &Rule, known: &RuleState, now: Micros) -> bool {
-    let interval = if known.gap.is_some() { rule.every.min(RETRY_INTERVAL) } else { rule.every };
+fn is_due(interval: Micros, known: &RuleState, now: Micros) -> bool {
+    let interval = if known.gap.is_some() { interval.min(RETRY_INTERVAL) } else { interval };
     // A clock that was set back does not stop a rule.
     known.evaluated.is_none_or(|at| !(0..interval).contains(&(now - at)))
 }

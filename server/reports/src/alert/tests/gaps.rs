@@ -33,7 +33,7 @@ struct Server {
     alerts: Alerts,
     world: Arc<Mutex<World>>,
     receiver: Receiver,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 impl Server {
@@ -55,7 +55,7 @@ impl Server {
             url: String::new(),
             state: folder.path().join("alerts.json"),
         };
-        Server { alerts: Alerts::new(config, run_query).unwrap(), world, receiver, _folder: folder }
+        Server { alerts: Alerts::new(config, run_query).unwrap(), world, receiver, folder }
     }
 
     fn add(&self, seconds: impl IntoIterator<Item = i64>) {
@@ -139,4 +139,23 @@ async fn time_that_is_too_long_ago_is_counted() {
     server.step(100 + 7_200, 0, false).await;
     // It goes back by an hour and its interval, and the first window reaches 5 s further.
     assert!(server.alerts.metrics_text().contains("skipped_seconds_total{rule=\"errors\"} 3593\n"));
+}
+
+#[tokio::test]
+async fn rules_that_were_added_at_different_times_fall_into_step() {
+    let server = Server::new("threshold = 0").await;
+    let rule = "sql = 'select :from, :to'\n[alert]\nthreshold = 0\nevery = '20s'";
+    write_rule(server.folder.path(), rule);
+    let mut rounds = Vec::new();
+    for second in 0..120 {
+        if second < 19 {
+            std::fs::write(server.folder.path().join(format!("reports/rule{second}.toml")), rule).unwrap();
+        }
+        let jobs = server.alerts.due_jobs(second * SECOND).await;
+        if second >= 60 && !jobs.is_empty() {
+            rounds.push(jobs.len());
+        }
+        server.alerts.evaluate(jobs, second * SECOND, None).await;
+    }
+    assert_eq!(rounds, [20; 3]);
 }
