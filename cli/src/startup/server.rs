@@ -137,9 +137,9 @@ pub fn serve(
     }
     let live = listener.map(|listener| metlog_server::live_state(listener, &config.listener));
     if let Some(alerts) = &alerts {
-        // In a fleet, rows also arrive elsewhere.
-        let own = live.as_ref().filter(|_| config.fleet.is_none()).map(Arc::downgrade);
-        alerts.watch_incidents(move || Some(own.as_ref()?.upgrade()?.snapshot().ledger.received));
+        let own = live.as_ref().map(Arc::downgrade);
+        let peers = pool.as_ref().and_then(|pool| pool.peers()).cloned();
+        alerts.watch_incidents(peers, move || Some(own.as_ref()?.upgrade()?.snapshot().ledger.received));
     }
     let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.place().to_owned());
     let idle_after = config.listener.statsd_windows.idle_after;

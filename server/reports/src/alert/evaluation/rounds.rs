@@ -5,6 +5,8 @@ use crate::incidents::{Baselines, Reader};
 use crate::range::{Micros, Range};
 use futures::FutureExt;
 use metlog_engine::Permissions;
+use metlog_engine::peers::Peers;
+use metlog_model::fleet::{FleetStatus, State};
 use metlog_model::time::{HOUR, MINUTE};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -22,11 +24,16 @@ impl Alerts {
 
     /// Looks for incidents until the last reference is dropped. Needs a runtime.
     ///
-    /// `received` counts the rows that have arrived, if this server knows of all. Requests to a bucket cost money, so
-    /// after one round to notice that nothing arrives any more, there are no others.
-    pub fn watch_incidents(self: &Arc<Alerts>, received: impl Fn() -> Option<u64> + Send + 'static) {
+    /// Requests to a bucket cost money, so after one round to notice that no rows arrive any more, there are no others.
+    /// In a fleet, `peers` count the rows of all listeners. Otherwise `received` counts this server's.
+    pub fn watch_incidents(
+        self: &Arc<Alerts>,
+        peers: Option<Arc<dyn Peers>>,
+        received: impl Fn() -> Option<u64> + Send + 'static,
+    ) {
         let alerts = Arc::downgrade(self);
-        let mut counts = [received(); 2];
+        // The counts of the last two rounds, the older first.
+        let mut counts = [Some(0); 2];
         let mut last_round = chrono::Utc::now().timestamp_micros();
         tokio::spawn(async move {
             loop {
@@ -37,7 +44,10 @@ impl Alerts {
                 if now - last_round < INTERVAL {
                     continue;
                 }
-                let count = received();
+                let count = match &peers {
+                    Some(peers) => peers.status().await.ok().as_ref().and_then(received_by_all),
+                    None => received(),
+                };
                 if count.is_none() || count != counts[0] {
                     alerts.judge_services(now).await;
                 }
@@ -60,5 +70,34 @@ impl Alerts {
         if let Err(error) = reader.report(&range, now).await {
             tracing::warn!(%error, "cannot look for incidents");
         }
+    }
+}
+
+/// The rows that have arrived at all listeners; `None` if some may not have been counted.
+fn received_by_all(status: &FleetStatus) -> Option<u64> {
+    let are_known = status.listeners.iter().all(|row| matches!(row.state, State::Up | State::Stopped | State::Gone));
+    (are_known && !status.listeners.is_empty() && status.error.is_none()).then_some(status.total.received)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::fleet::ListenerRow;
+
+    #[test]
+    fn a_fleet_has_no_count_while_rows_may_arrive_unseen() {
+        let listener = |state: &State| {
+            let mut row = ListenerRow { state: *state, ..ListenerRow::default() };
+            row.report.ledger.received = 7;
+            row
+        };
+        let count = |states: &[State], error: Option<&str>| {
+            received_by_all(&FleetStatus::new(states.iter().map(listener).collect(), error.map(str::to_owned)))
+        };
+        assert_eq!(count(&[State::Up, State::Stopped, State::Gone], None), Some(21));
+        assert_eq!(count(&[State::Up, State::Down], None), None);
+        assert_eq!(count(&[State::Up, State::Isolated], None), None);
+        assert_eq!(count(&[State::Up], Some("the listing failed")), None);
+        assert_eq!(count(&[], None), None);
     }
 }
