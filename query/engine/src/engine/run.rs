@@ -183,7 +183,7 @@ impl Run {
         }
         // A restricted reader's tables take other filters, and the later attempts have other rules.
         let optimized = match permissions.is_restricted() || self.prefers_spilling || is_cautious {
-            true => state.optimize(&logical)?,
+            true => state.optimize(&logical).map_err(|error| corrections::explain_lost_column(error, &logical))?,
             false => engine.plans.optimize(&logical, &state)?,
         };
         corrections::check_optimized(&optimized)?;

@@ -4,7 +4,6 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::utils::find_aggregate_exprs;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 /// How the names of the aggregates begin that count duplicates in spite of `DISTINCT`.
@@ -23,6 +22,9 @@ pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema)
         if call.params.order_by.iter().all(|earlier| earlier.expr != key.expr) {
             call.params.order_by.push(key);
         }
+    }
+    if matches!(call.func.name(), "array_agg" | "string_agg") && !call.params.order_by.is_empty() {
+        groups::drop_shortcuts(&mut call.func);
     }
     groups::correct(&mut call.func, &call.params.args, call.params.distinct, schema);
 }
@@ -77,23 +79,4 @@ fn is_null_by_chance(value: &Expr) -> bool {
         _ => matches!(it, Expr::Case(_) | Expr::TryCast(_)),
     };
     value.exists(|part| Ok(chooses(part) && part.is_volatile())).unwrap_or(true)
-}
-
-/// A distinct aggregate would take on the opposite order of its neighbour (datafusion#26440).
-pub(super) fn check_orders(node: &LogicalPlan) -> Result<()> {
-    let LogicalPlan::Aggregate(aggregate) = node else { return Ok(()) };
-    let calls = find_aggregate_exprs(&aggregate.aggr_expr);
-    let orders = calls.iter().filter_map(|call| match call {
-        Expr::AggregateFunction(call) if matches!(call.func.name(), "array_agg" | "string_agg") => {
-            Some((call.params.distinct, call.params.order_by.first()?))
-        }
-        _ => None,
-    });
-    if orders.clone().any(|(is_distinct, key)| is_distinct && orders.clone().any(|(_, other)| *other == key.reverse()))
-    {
-        return Err(
-            refused("DISTINCT beside an aggregate in the opposite order", "use array_sort(list, 'desc')").into()
-        );
-    }
-    Ok(())
 }

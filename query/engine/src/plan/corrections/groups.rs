@@ -4,11 +4,14 @@
 //! - `bit_xor` ignores `DISTINCT`.
 //! - `min` and `max` of floating-point numbers forget all that came before a NaN, and begin with a finite number
 //!   (datafusion#24432).
+//! - `array_agg` and `string_agg` share one sort of their input, forwards or backwards. That fails for two orders, and
+//!   reverses a result with `DISTINCT` (datafusion#26440).
 use arrow::array::{ArrowNativeTypeOp, ArrowPrimitiveType};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Expr, ExprSchemable, GroupsAccumulator, Signature,
 };
@@ -25,8 +28,12 @@ pub(super) fn correct(function: &mut Arc<AggregateUDF>, arguments: &[Expr], is_d
         _ => false,
     };
     if is_faulty {
-        *function = Arc::new(AggregateUDF::new_from_impl(SoundGroups(Arc::clone(function))));
+        drop_shortcuts(function);
     }
+}
+
+pub(super) fn drop_shortcuts(function: &mut Arc<AggregateUDF>) {
+    *function = Arc::new(AggregateUDF::new_from_impl(SoundGroups(Arc::clone(function))));
 }
 
 /// It does not declare itself an extreme either, which turns off a shortcut for `LIMIT` that also mistakes NaN.
@@ -60,6 +67,15 @@ impl AggregateUDFImpl for SoundGroups {
 
     fn create_sliding_accumulator(&self, call: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         self.0.create_sliding_accumulator(call)
+    }
+
+    /// Each group sorts its own values, so the input may have any order.
+    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
+        AggregateOrderSensitivity::Beneficial
+    }
+
+    fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
+        Ok(Some(self))
     }
 
     fn groups_accumulator_supported(&self, call: AccumulatorArgs) -> bool {

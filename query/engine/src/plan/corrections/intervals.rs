@@ -1,15 +1,17 @@
 //! Orders intervals by their length, with a month as 30 days. Arrow compares the months, then the days, then the rest,
-//! and the difference of two times has only the rest: it would always be less than a day.
+//! and the difference of two times has only the rest: it would always be less than a day. Nor does it multiply them.
 use super::comparisons::operands;
 use super::{map_expressions, refused};
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
-use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit};
+use arrow::compute::{num_cast, try_binary};
+use arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit};
+use arrow::error::ArrowError;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, exec_datafusion_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast};
 use std::sync::Arc;
 
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
@@ -94,4 +96,33 @@ fn longest(arguments: &[ArrayRef], sign: i128) -> ArrayRef {
     let rows = (0..arguments.first().map_or(0, |first| first.len()))
         .map(|_| columns.iter_mut().filter_map(|column| column.next().flatten()).max_by_key(|it| sign * nanos(*it)));
     Arc::new(rows.collect::<IntervalMonthDayNanoArray>())
+}
+
+/// `n * interval '5 minutes'`, either way round, which Arrow lacks.
+pub(super) fn product(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
+    let is_length = |expr: &Expr| expr.as_literal().is_some_and(|value| value.data_type() == INTERVAL);
+    let (length, factor) = if is_length(left) { (left, right) } else { (right, left) };
+    if !is_length(length) || !factor.get_type(schema).ok()?.is_numeric() {
+        return None;
+    }
+    let function = simple::function("interval_times", vec![INTERVAL, DataType::Float64], INTERVAL, |arguments| {
+        let lengths = arguments[0].as_primitive::<IntervalMonthDayNanoType>();
+        let factors = arguments[1].as_primitive::<Float64Type>();
+        let products: IntervalMonthDayNanoArray = try_binary(lengths, factors, |length, factor| {
+            multiplied(length, factor).ok_or_else(|| ArrowError::ArithmeticOverflow(format!("an interval * {factor}")))
+        })?;
+        Ok(Arc::new(products))
+    });
+    Some(function.call(vec![length.clone(), cast(factor.clone(), DataType::Float64)]))
+}
+
+/// As in PostgreSQL, the fraction of a month becomes days, and that of a day becomes time.
+fn multiplied(length: IntervalMonthDayNano, factor: f64) -> Option<IntervalMonthDayNano> {
+    let months = f64::from(length.months) * factor;
+    let days = f64::from(length.days) * factor + months.fract() * 30.0;
+    // A double has too few digits for the nanoseconds of a year.
+    let whole_nanos = length.nanoseconds.checked_mul(num_cast(factor)?)?;
+    let other_nanos = length.nanoseconds as f64 * factor.fract() + days.fract() * DAY_NANOS as f64;
+    let nanos = whole_nanos.checked_add(num_cast(other_nanos.round())?)?;
+    Some(IntervalMonthDayNano::new(num_cast(months)?, num_cast(days)?, nanos))
 }

@@ -24,6 +24,7 @@ pub(crate) mod syntax;
 mod times;
 
 pub(crate) use expressions::{condition, expression};
+pub(crate) use subqueries::explain_lost_column;
 pub(crate) use sums::WIDE;
 
 use crate::error::{Error, ErrorKind};
@@ -47,6 +48,11 @@ pub(crate) struct OperandTypes;
 
 impl ExprPlanner for OperandTypes {
     fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+        if raw.op == BinaryOperator::Multiply
+            && let Some(product) = intervals::product(&raw.left, &raw.right, schema)
+        {
+            return Ok(PlannerResult::Planned(product));
+        }
         // Finding the type of a long sum for each of its terms would be slow, so the right operand decides.
         if matches!(raw.op, BinaryOperator::Plus | BinaryOperator::Minus)
             && raw.right.get_type(schema).is_ok_and(|kind| kind.is_temporal())
@@ -85,6 +91,9 @@ pub(crate) fn as_written(mut plan: LogicalPlan) -> Result<LogicalPlan> {
         let node = map_expressions(node, before_coercion)?;
         match node.data {
             LogicalPlan::Window(_) => node.transform_data(|window| map_expressions(window, keys::frames_as_groups)),
+            LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) => {
+                node.transform_data(subqueries::tests_as_counts)?.transform_data(scalar_subqueries::before_aggregate)
+            }
             _ => Ok(node),
         }
     });
@@ -98,7 +107,6 @@ pub(crate) struct Corrections;
 impl AnalyzerRule for Corrections {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let corrected = plan.transform_up_with_subqueries(|node| {
-            calls::check_orders(&node)?;
             let node = map_expressions(node, expression)?.transform_data(intervals::sort)?;
             node.transform_data(subqueries::correct)?
                 .transform_data(correlation::compute_keys)?

@@ -1,11 +1,12 @@
 //! Subqueries that give one value: the first row for each outer row, and null if there is none.
-use super::refused;
-use datafusion::common::tree_node::TreeNode;
+use super::{any_expression, map_expressions, refused};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    Expr, FetchType, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType, SortExpr, Subquery, lit, try_cast,
+    Aggregate, Expr, FetchType, Filter, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Projection, SkipType,
+    SortExpr, Subquery, ident, lit, try_cast, when,
 };
 use std::sync::Arc;
 
@@ -27,6 +28,10 @@ pub(super) fn correct(subquery: &mut Subquery) -> Result<bool> {
             LogicalPlanBuilder::from(Arc::clone(rows)).aggregate(Vec::<Expr>::new(), [first_value(value, order)])?;
         let value = Expr::from(first.schema().qualified_field(0));
         first.project([value.alias(name)])?
+    } else if let Some((value, having)) = total_with_having(plan).filter(|_| is_correlated) {
+        // DataFusion loses a `HAVING` that is true of no rows, such as `count(*) < 3`.
+        let value = when(having.predicate.clone(), value.clone().unalias_nested().data).end()?;
+        LogicalPlanBuilder::from(Arc::clone(&having.input)).project([value.alias(name)])?
     } else if field.is_nullable() || always_has_a_row(plan) {
         return Ok(false);
     } else if is_correlated {
@@ -39,6 +44,46 @@ pub(super) fn correct(subquery: &mut Subquery) -> Result<bool> {
     };
     subquery.subquery = Arc::new(corrected.build()?);
     Ok(true)
+}
+
+/// Computes the correlated subqueries of an aggregate as columns of its input, where DataFusion can make joins of them.
+pub(super) fn before_aggregate(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if !matches!(node, LogicalPlan::Aggregate(_)) || !any_expression(&node, is_correlated) {
+        return Ok(Transformed::no(node));
+    }
+    let mut values = Vec::new();
+    let rewritten = map_expressions(node, |expr, _| {
+        expr.transform_up(|part| {
+            if !is_correlated(&part) {
+                return Ok(Transformed::no(part));
+            }
+            let at = values.iter().position(|value: &Expr| *value == part).unwrap_or(values.len());
+            if at == values.len() {
+                values.push(part);
+            }
+            Ok(Transformed::yes(ident(format!("subquery {at}"))))
+        })
+    })?;
+    rewritten.map_data(|node| {
+        let LogicalPlan::Aggregate(Aggregate { input, group_expr, aggr_expr, .. }) = node else { return Ok(node) };
+        let values = values.into_iter().enumerate().map(|(at, value)| value.alias(format!("subquery {at}")));
+        let columns = input.schema().iter().map(Expr::from).chain(values).collect();
+        let input = Arc::new(LogicalPlan::Projection(Projection::try_new(columns, input)?));
+        Aggregate::try_new(input, group_expr, aggr_expr).map(LogicalPlan::Aggregate)
+    })
+}
+
+pub(super) fn is_correlated(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty())
+}
+
+/// The value and the `HAVING` of an aggregate without `GROUP BY`, if that condition reads nothing else.
+fn total_with_having(plan: &LogicalPlan) -> Option<(&Expr, &Filter)> {
+    let LogicalPlan::Projection(projection) = plan else { return None };
+    let LogicalPlan::Filter(having) = projection.input.as_ref() else { return None };
+    let reads_more = |part: &Expr| matches!(part, Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_));
+    let is_plain = always_has_a_row(&having.input) && !any_expression(&projection.input, reads_more);
+    is_plain.then_some((projection.expr.first()?, having))
 }
 
 /// The rows and the order of a query that ends with `LIMIT 1`.
@@ -59,11 +104,16 @@ fn first_row(plan: &LogicalPlan) -> Option<(&Arc<LogicalPlan>, Vec<SortExpr>)> {
     })
 }
 
-/// True for a filter that refers to the outer query in anything but an equality.
-fn has_other_correlation(node: &LogicalPlan) -> bool {
+/// True for a filter that compares its rows with the outer query in any other way than by equal keys.
+pub(super) fn has_other_correlation(node: &LogicalPlan) -> bool {
     let LogicalPlan::Filter(filter) = node else { return false };
-    let is_equality = |condition: &Expr| matches!(condition, Expr::BinaryExpr(it) if it.op == Operator::Eq);
-    split_conjunction(&filter.predicate).into_iter().any(|it| it.contains_outer() && !is_equality(it))
+    let reads_both = |expr: &Expr| expr.contains_outer() && expr.any_column_refs();
+    split_conjunction(&filter.predicate).into_iter().any(|condition| match condition {
+        Expr::BinaryExpr(it) if matches!(it.op, Operator::Eq | Operator::IsNotDistinctFrom) => {
+            reads_both(&it.left) || reads_both(&it.right)
+        }
+        other => reads_both(other),
+    })
 }
 
 fn always_has_a_row(plan: &LogicalPlan) -> bool {

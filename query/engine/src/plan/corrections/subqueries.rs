@@ -1,42 +1,75 @@
 //! The subqueries that DataFusion turns into the wrong joins.
-use super::{any_node, refused};
+use super::scalar_subqueries::has_other_correlation;
+use super::{any_expression, any_node, map_expressions, refused};
+use crate::error::message::root_of;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{DFSchema, ExprSchema, ScalarValue};
+use datafusion::common::{DFSchema, DataFusionError, ExprSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::count;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::utils::disjunction;
 use datafusion::logical_expr::{
-    BinaryExpr, Distinct, Expr, ExprSchemable, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType, Subquery,
-    ident, lit, scalar_subquery,
+    BinaryExpr, Distinct, Expr, ExprSchemable, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType,
+    Subquery, ident, lit, scalar_subquery,
 };
 use std::sync::Arc;
 
 /// The name that a subquery's only column gets.
 const VALUE: &str = "value of IN";
 
-/// Where a condition stands in a filter.
+/// Where a condition stands.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
-    /// Under nothing but `AND` and `OR`, so that null is as good as false.
+    /// In a filter, under nothing but `AND` and `OR`, so that null is as good as false.
     Positive,
+    /// Elsewhere in a filter.
     Other,
+    /// In a column or an aggregate.
+    Value,
 }
 
-/// Corrects the subqueries of a filter, which is the only node that can have them.
+/// DataFusion executes `IN` and `EXISTS` only in a filter. This makes another node count the matching rows instead.
+pub(super) fn tests_as_counts(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if !any_expression(&node, is_test) {
+        return Ok(Transformed::no(node));
+    }
+    map_expressions(node, |expr, schema| {
+        expr.transform_up(|part| match part {
+            Expr::Exists(test) => {
+                check(&test.subquery.subquery)?;
+                let found = has_rows(LogicalPlanBuilder::from(test.subquery.subquery))?;
+                Ok(Transformed::yes(if test.negated { Expr::Not(Box::new(found)) } else { found }))
+            }
+            Expr::InSubquery(test) => {
+                check(&test.subquery.subquery)?;
+                by_exists(test, Place::Value, schema).map(Transformed::yes)
+            }
+            other => Ok(Transformed::no(other)),
+        })
+    })
+}
+
+pub(super) fn is_test(expr: &Expr) -> bool {
+    matches!(expr, Expr::InSubquery(_) | Expr::Exists(_))
+}
+
+fn has_rows(rows: LogicalPlanBuilder) -> Result<Expr> {
+    let counted = rows.aggregate(Vec::<Expr>::new(), [count(lit(1_i64))])?;
+    let number = Expr::from(counted.schema().qualified_field(0)).alias("matching rows");
+    Ok(scalar_subquery(Arc::new(counted.project([number])?.build()?)).gt(lit(0_i64)))
+}
+
+/// Corrects the subqueries of a filter.
 pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Subquery(subquery) = &node {
         check_above_correlation(&subquery.subquery)?;
         return node.map_children(without_idle_sorts);
     }
-    let is_test = |expr: &Expr| Ok(matches!(expr, Expr::InSubquery(_) | Expr::Exists(_)));
-    let computes = matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_));
-    if computes && node.expressions().iter().any(|expr| expr.exists(is_test).unwrap_or(false)) {
-        return Err(refused(
-            "IN or EXISTS with a subquery outside WHERE and HAVING",
-            "move it there, or use a LEFT JOIN",
-        )
-        .into());
+    if let LogicalPlan::Join(join) = &node {
+        check_lateral(join)?;
+    }
+    if matches!(node, LogicalPlan::Window(_)) && any_expression(&node, is_test) {
+        return Err(refused("IN or EXISTS with a subquery inside a window", "compute it in a WITH step").into());
     }
     let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
     let schema = Arc::clone(filter.input.schema());
@@ -52,7 +85,7 @@ fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr
     }
     let below = match expr {
         Expr::InSubquery(test) if needs_exists(&test, place, schema) => {
-            return by_exists(test, schema).map(Transformed::yes);
+            return by_exists(test, place, schema).map(Transformed::yes);
         }
         Expr::SetComparison(mut test) => {
             test.subquery.subquery = Arc::new(renamed(&test.subquery)?.build()?);
@@ -95,12 +128,17 @@ pub(super) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
     Ok(())
 }
 
+/// The optimiser may lose a column of a subquery that it cannot turn into a join. That is not the user's mistake.
+pub(crate) fn explain_lost_column(error: DataFusionError, plan: &LogicalPlan) -> DataFusionError {
+    match (root_of(&error), check_optimized(plan)) {
+        (DataFusionError::SchemaError(..), Err(refusal)) => refusal,
+        _ => error,
+    }
+}
+
 /// DataFusion applies a condition that refers to the outer query last. This refuses the subqueries in which that
 /// changes the result (datafusion#25764, datafusion#25838, datafusion#26544).
 fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
-    let is_total = |node: &LogicalPlan| {
-        Ok(matches!(node, LogicalPlan::Aggregate(it) if it.group_expr.is_empty()) && is_correlated(node))
-    };
     let checked = subquery.apply(|node| {
         use JoinType::{Full, Left, LeftAnti, Right, RightAnti};
         let what = match node {
@@ -108,8 +146,10 @@ fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
             LogicalPlan::Window(_) => "a window",
             LogicalPlan::Distinct(Distinct::On(_)) => "DISTINCT ON",
             LogicalPlan::Aggregate(it) if matches!(it.group_expr[..], [Expr::GroupingSet(_)]) => "a grouping set",
-            LogicalPlan::Aggregate(it) if it.input.exists(is_total)? => "an aggregate of an aggregate",
-            LogicalPlan::Join(_) if node.exists(is_total)? => "a join of an aggregate",
+            LogicalPlan::Aggregate(it) if has_total(&it.input)? => "an aggregate of an aggregate",
+            LogicalPlan::Distinct(_) if has_total(node)? => "DISTINCT of an aggregate",
+            LogicalPlan::Filter(_) if has_total(node)? => "HAVING without GROUP BY",
+            LogicalPlan::Join(_) if has_total(node)? => "a join of an aggregate",
             LogicalPlan::Join(it) if matches!(it.join_type, Left | LeftAnti | Full) && is_correlated(&it.right) => {
                 "an outer join"
             }
@@ -118,10 +158,49 @@ fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
             }
             _ => return Ok(TreeNodeRecursion::Continue),
         };
-        let what = format!("{what} over rows that depend on the outer query");
-        Err(refused(&what, "compute it for all keys in a WITH step, and join that").into())
+        Err(refused_over_correlation(what))
     });
     checked.map(|_| ())
+}
+
+/// The same for a `LATERAL` subquery, in which the number of rows matters too.
+fn check_lateral(join: &Join) -> Result<()> {
+    let right = match join.right.as_ref() {
+        LogicalPlan::SubqueryAlias(alias) => alias.input.as_ref(),
+        other => other,
+    };
+    let LogicalPlan::Subquery(lateral) = right else { return Ok(()) };
+    let checked = lateral.subquery.apply(|node| {
+        let is_unequal = || node.exists(|below| Ok(has_other_correlation(below)));
+        let what = match node {
+            _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
+            LogicalPlan::Distinct(_) if is_unequal()? => "DISTINCT",
+            LogicalPlan::Aggregate(it) if it.aggr_expr.is_empty() && is_unequal()? => "GROUP BY",
+            LogicalPlan::Projection(it) if !it.expr.iter().all(Expr::any_column_refs) && has_total(node)? => {
+                "a constant beside an aggregate"
+            }
+            LogicalPlan::Join(it) if is_correlated(&it.left) && any_node(&it.right, is_ungrouped) => {
+                "a join of an aggregate"
+            }
+            _ => return Ok(TreeNodeRecursion::Continue),
+        };
+        Err(refused_over_correlation(what))
+    });
+    checked.map(|_| ())
+}
+
+fn is_ungrouped(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty())
+}
+
+/// True if a plan has an aggregate that gives one row for each outer row, even if nothing matches it.
+fn has_total(plan: &LogicalPlan) -> Result<bool> {
+    plan.exists(|node| Ok(is_ungrouped(node) && is_correlated(node)))
+}
+
+fn refused_over_correlation(what: &str) -> DataFusionError {
+    let what = format!("{what} over rows that depend on the outer query");
+    refused(&what, "compute it for all keys in a WITH step, and join that").into()
 }
 
 /// Refuses the correlated subqueries of which DataFusion drops a part.
@@ -167,16 +246,19 @@ fn renamed(subquery: &Subquery) -> Result<LogicalPlanBuilder> {
 }
 
 /// `x IN (values)` is true if one equals `x`, and otherwise null if a comparison is.
-fn by_exists(test: InSubquery, schema: &DFSchema) -> Result<Expr> {
+fn by_exists(test: InSubquery, place: Place, schema: &DFSchema) -> Result<Expr> {
     let InSubquery { expr, subquery, negated } = test;
     let values = renamed(&subquery)?;
     let exists = |condition: Expr| -> Result<Expr> {
-        let first = values.clone().filter(condition)?.limit(0, Some(1))?;
+        let matching = values.clone().filter(condition)?;
+        if place == Place::Value {
+            return has_rows(matching);
+        }
+        let first = matching.limit(0, Some(1))?;
         let outer_ref_columns = first.plan().all_out_ref_exprs();
         if outer_ref_columns.is_empty() {
             // A count is computed once, while `EXISTS` would be another join of all outer rows.
-            let found = first.aggregate(Vec::<Expr>::new(), [count(lit(1_i64))])?.build()?;
-            return Ok(scalar_subquery(Arc::new(found)).gt(lit(0_i64)));
+            return has_rows(first);
         }
         let plan = first.build()?;
         let spans = subquery.spans.clone();
@@ -189,10 +271,11 @@ fn by_exists(test: InSubquery, schema: &DFSchema) -> Result<Expr> {
         other => Ok(Transformed::no(other)),
     })?;
     let mut unknown = Vec::new();
-    if values.schema().field(0).is_nullable() {
+    // A value is rewritten before the types are coerced, when the schemas do not yet tell all that can be null.
+    if place == Place::Value || values.schema().field(0).is_nullable() {
         unknown.push(exists(ident(VALUE).is_null())?);
     }
-    if expr.nullable(schema).unwrap_or(true) {
+    if place == Place::Value || expr.nullable(schema).unwrap_or(true) {
         unknown.push(expr.is_null().and(exists(lit(true))?));
     }
     let null_if_unknown = disjunction(unknown).map(|is_unknown| is_unknown.and(lit(ScalarValue::Boolean(None))));
