@@ -1,11 +1,12 @@
 //! Parses SQL in DataFusion's generic dialect, with PostgreSQL's precedence for `->`, `->>`, `@>` and `IS DISTINCT FROM`.
 use crate::error::{Error, ErrorKind};
+use datafusion::error::DataFusionError;
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement};
 use datafusion::sql::sqlparser::ast::{Array, BinaryOperator, Expr, ExprWithAlias, Statement as Sql};
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::Token;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use std::any::TypeId;
 
 /// Parses exactly one statement.
@@ -52,7 +53,57 @@ fn query_of(sql: &mut Sql) -> Option<&mut Sql> {
 }
 
 fn parser(sql: &str) -> Result<DFParser<'_>, Error> {
-    Ok(DFParserBuilder::new(sql).with_dialect(&Metlog).build()?)
+    let tokens = Tokenizer::new(&Metlog, sql).tokenize_with_location();
+    let tokens = tokens.map_err(|error| DataFusionError::from(ParserError::from(error)))?;
+    Ok(DFParserBuilder::new(enclose_grouping_keys(tokens)).with_dialect(&Metlog).build()?)
+}
+
+/// Adds parentheses around a key such as that of `ROLLUP ((a + b) / 2)`. The parser would take its `(a + b)` for a list
+/// of keys, and fail at what follows.
+fn enclose_grouping_keys(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let mut enclosed: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    // For each open bracket that holds grouping keys, where its current key begins.
+    let mut brackets: Vec<Option<usize>> = Vec::new();
+    let mut follows_keyword = false;
+    for token in tokens {
+        if let (Token::Comma | Token::RParen, Some(Some(start))) = (&token.token, brackets.last_mut()) {
+            if goes_on_after_parentheses(&enclosed[*start..]) {
+                enclosed.insert(*start, TokenWithSpan::new(Token::LParen, token.span));
+                enclosed.push(TokenWithSpan::new(Token::RParen, token.span));
+            }
+            *start = enclosed.len() + 1;
+        }
+        match token.token {
+            Token::LParen if follows_keyword => brackets.push(Some(enclosed.len() + 1)),
+            Token::LParen | Token::LBracket | Token::LBrace => brackets.push(None),
+            Token::RParen | Token::RBracket | Token::RBrace => _ = brackets.pop(),
+            _ => (),
+        }
+        follows_keyword = match &token.token {
+            Token::Word(word) => matches!(word.keyword, Keyword::CUBE | Keyword::ROLLUP | Keyword::SETS),
+            Token::Whitespace(_) => follows_keyword,
+            _ => false,
+        };
+        enclosed.push(token);
+    }
+    enclosed
+}
+
+/// True for `(a + b) / 2`, but not for `(a, b)` or `f(a) / 2`.
+fn goes_on_after_parentheses(key: &[TokenWithSpan]) -> bool {
+    let mut depth = 0;
+    let mut has_begun = false;
+    for token in key {
+        match token.token {
+            Token::Whitespace(_) => continue,
+            Token::LParen => depth += 1,
+            _ if depth == 0 => return has_begun,
+            Token::RParen => depth -= 1,
+            _ => (),
+        }
+        has_begun = true;
+    }
+    false
 }
 
 #[derive(Debug)]

@@ -25,7 +25,6 @@ pub(crate) async fn plan(state: &SessionState, sql: &str) -> Result<LogicalPlan,
     expansion::check(query)?;
     syntax::check(query, state)?;
     let plan = replanning::plan(state, statement, sql).await.map_err(|error| hints::explained(error, sql, state))?;
-    depth::check_plan(&plan)?;
     let options = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     options.verify_plan(&plan).map_err(|_| refused())?;
     Ok(corrections::as_written(plan)?)

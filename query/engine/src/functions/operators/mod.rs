@@ -21,7 +21,7 @@ impl ExprPlanner for ByOperand {
         let is_time = |expr: &Expr| matches!(expr.get_type(schema), Ok(DataType::Timestamp(..) | DataType::Date32));
         match &raw.op {
             BinaryOperator::Custom(name) if name == named_cast::OPERATOR => {
-                return Ok(PlannerResult::Planned(named_cast::of(raw.left)));
+                return Ok(PlannerResult::Planned(named_cast::from_cast(raw.left)));
             }
             BinaryOperator::Arrow | BinaryOperator::LongArrow if is_map(&raw.left) => {
                 return Ok(PlannerResult::Planned(get_field().call(vec![raw.left, raw.right])));

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
 /// Marks its left operand as such a cast. No SQL text can contain this operator.
 pub(crate) const OPERATOR: &str = "named cast";
 
-pub(crate) fn of(cast: Expr) -> Expr {
+pub(crate) fn from_cast(cast: Expr) -> Expr {
     ScalarUDF::new_from_impl(NamedCast { signature: Signature::any(1, Volatility::Immutable) }).call(vec![cast])
 }
 

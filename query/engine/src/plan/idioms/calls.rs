@@ -1,8 +1,10 @@
 //! Hive's operators and functions that are other ways to write ours. The rest are in `functions::hive`.
 use crate::error::{Error, ErrorKind};
+use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
-    Array, BinaryOperator, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, Value, Visit, visit_expressions,
+    Array, BinaryOperator, CaseWhen, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg,
+    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, Value, Visit,
+    visit_expressions,
 };
 use std::ops::ControlFlow;
 
@@ -20,6 +22,7 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
         Expr::Function(call) => match name(call).as_str() {
             "collect_list" => *expr = collected(call.clone(), None),
             "collect_set" => *expr = collected(call.clone(), Some(DuplicateTreatment::Distinct)),
+            "count" => count_combinations(call),
             "explode" => call.name = object_name("unnest"),
             "get_json_object" => *expr = json_object(call)?,
             "percentile_approx" => *expr = percentiles(call)?,
@@ -47,6 +50,34 @@ fn collected(mut call: Function, duplicates: Option<DuplicateTreatment>) -> Expr
         list.duplicate_treatment = duplicates.or(list.duplicate_treatment);
     }
     plain_call("coalesce", vec![Expr::Function(call), Expr::Array(Array { elem: Vec::new(), named: false })])
+}
+
+/// `count(DISTINCT a, b)` counts the combinations in which no value is null.
+fn count_combinations(call: &mut Function) {
+    let is_distinct = matches!(&call.args, FunctionArguments::List(list)
+        if list.args.len() > 1 && list.duplicate_treatment == Some(DuplicateTreatment::Distinct));
+    if !is_distinct || !may_be_copied(&*call) {
+        return;
+    }
+    let values: Vec<Expr> = arguments(call).into_iter().map(|value| value.clone()).collect();
+    let both = |left, right| Expr::BinaryOp { left: Box::new(left), op: BinaryOperator::And, right: Box::new(right) };
+    let is_whole = values.iter().map(|value| Expr::IsNotNull(Box::new(value.clone()))).reduce(both);
+    if let Some(is_whole) = is_whole
+        && let FunctionArguments::List(list) = &mut call.args
+    {
+        list.args = unnamed(vec![only_if(is_whole, plain_call("row", values))]);
+    }
+}
+
+/// `CASE WHEN condition THEN result END`.
+pub(super) fn only_if(condition: Expr, result: Expr) -> Expr {
+    Expr::Case {
+        case_token: AttachedToken::empty(),
+        end_token: AttachedToken::empty(),
+        operand: None,
+        conditions: vec![CaseWhen { condition, result }],
+        else_result: None,
+    }
 }
 
 /// Hive's third argument, the size of its histogram, is left out.

@@ -1,14 +1,15 @@
 //! Translates the syntax of Hive and PostgreSQL that DataFusion lacks or ignores into what it can plan.
 //!
 //! A clause that has no translation is left as it is, for `corrections::syntax` to refuse.
+pub(crate) mod aliases;
 mod calls;
 pub(crate) mod lateral;
 pub(crate) mod replace;
 
 use crate::error::Error;
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, GroupByExpr, GroupByWithModifier, Ident, NamedWindowDefinition, NamedWindowExpr, PipeOperator,
-    Query, Select, SelectFlavor, SelectItem, Value, VisitMut, VisitorMut, WindowSpec, WindowType,
+    Distinct, Expr, GroupByExpr, GroupByWithModifier, Ident, LimitClause, NamedWindowDefinition, NamedWindowExpr,
+    PipeOperator, Query, Select, SelectFlavor, SelectItem, Value, VisitMut, VisitorMut, WindowSpec, WindowType,
     visit_expressions_mut,
 };
 use std::mem::take;
@@ -27,6 +28,14 @@ pub(crate) fn position(key: &Expr) -> Option<usize> {
     let Expr::Value(value) = key else { return None };
     let Value::Number(number, _) = &value.value else { return None };
     number.parse::<usize>().ok()?.checked_sub(1)
+}
+
+/// The columns before any `*`, whose own columns are not known yet.
+fn leading_columns(projection: &[SelectItem]) -> impl Iterator<Item = &Expr> {
+    projection.iter().map_while(|item| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+        _ => None,
+    })
 }
 
 /// A name as DataFusion looks it up.
@@ -55,6 +64,7 @@ impl VisitorMut for Idioms {
     }
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+        translate_fetch(query);
         for operator in &mut query.pipe_operators {
             if let PipeOperator::Select { exprs } | PipeOperator::Extend { exprs } = operator {
                 stop_on_error(exprs.iter_mut().try_for_each(replace::translate))?;
@@ -65,6 +75,19 @@ impl VisitorMut for Idioms {
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         stop_on_error(calls::translate(expr))
+    }
+}
+
+/// `FETCH FIRST 3 ROWS ONLY` is the standard's `LIMIT 3`.
+fn translate_fetch(query: &mut Query) {
+    let offset = match &query.limit_clause {
+        None => None,
+        Some(LimitClause::LimitOffset { limit: None, offset, limit_by }) if limit_by.is_empty() => offset.clone(),
+        Some(_) => return,
+    };
+    if let Some(fetch) = query.fetch.take_if(|fetch| !fetch.with_ties && !fetch.percent) {
+        let limit = fetch.quantity.or_else(|| Some(Expr::value(Value::Number("1".to_owned(), false))));
+        query.limit_clause = Some(LimitClause::LimitOffset { limit, offset, limit_by: Vec::new() });
     }
 }
 
@@ -96,12 +119,7 @@ fn resolve_positions(select: &mut Select) -> Result<(), Error> {
     }
     for key in keys {
         let Some(at) = position(key) else { continue };
-        // The columns of a `*` are not known yet.
-        let mut columns = select.projection.iter().map_while(|item| match item {
-            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-            _ => None,
-        });
-        let column = columns.nth(at).filter(|column| calls::may_be_copied(*column));
+        let column = leading_columns(&select.projection).nth(at).filter(|column| calls::may_be_copied(*column));
         *key = column
             .ok_or_else(|| calls::invalid(format!("the position {key} cannot be used here: name the column")))?
             .clone();
