@@ -21,19 +21,34 @@ pub enum Framing {
     Array,
     /// Like [`Framing::Array`], for an array that is the only member of an object, as CloudTrail and Azure write their
     /// events. It has one of the [`OPENINGS`].
-    Records(&'static str),
+    Records(&'static str, ListKey),
+}
+
+/// The key in one of the [`OPENINGS`] as its text spells it, padded with spaces. Privacy rules tell capitals apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ListKey([u8; 8]);
+
+impl ListKey {
+    fn from_start(start: &str) -> ListKey {
+        let mut letters = start.split('"').nth(1).unwrap_or_default().bytes().filter(u8::is_ascii_alphabetic);
+        ListKey(std::array::from_fn(|_| letters.next().unwrap_or(b' ')))
+    }
+
+    pub fn as_str(&self) -> &str {
+        str::from_utf8(self.0.trim_ascii_end()).unwrap_or_default()
+    }
 }
 
 impl Framing {
     /// True if its lines are objects.
     pub fn is_array(self) -> bool {
-        matches!(self, Framing::Array | Framing::Records(_))
+        matches!(self, Framing::Array | Framing::Records(..))
     }
 
     /// The key of its list, if that is a program's own and not the envelope of a cloud's events.
-    pub fn list(self) -> Option<&'static str> {
-        let Framing::Records(opening) = self else { return None };
-        opening.split('"').nth(1).filter(|key| *key != "records")
+    pub fn list(self) -> Option<ListKey> {
+        let Framing::Records(_, key) = self else { return None };
+        (!key.as_str().eq_ignore_ascii_case("records")).then_some(key)
     }
 
     /// That of a text with this start.
@@ -41,7 +56,7 @@ impl Framing {
         if takes_arrays && first_item(start).is_some_and(may_be_object) && !has_text_after_array(start) {
             Framing::Array
         } else if takes_arrays && let Some(opening) = OPENINGS.into_iter().find(|it| has_records(start, it)) {
-            Framing::Records(opening)
+            Framing::Records(opening, ListKey::from_start(start))
         } else if !start.contains('\n') && start.trim_end_matches('\r').contains('\r') {
             Framing::CarriageReturns
         } else {
@@ -152,7 +167,7 @@ impl Splitter {
         let (state, step) = match (self.framing, self.state, character) {
             (_, State::Start, '\0') => (State::Start, Step::Skip),
             (Framing::Array, ..) => self.in_array(character),
-            (Framing::Records(opening), ..) => self.in_records(opening, character),
+            (Framing::Records(opening, _), ..) => self.in_records(opening, character),
             // The second half of a CRLF.
             (Framing::CarriageReturns, State::Start, '\n') => (State::Start, Step::Skip),
             (Framing::CarriageReturns, _, '\r') | (_, _, '\n') => (State::Text, Step::Terminate),

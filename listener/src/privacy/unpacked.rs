@@ -1,19 +1,20 @@
 //! Follows the rules into the parts of a line that the parser of logs has taken apart. Whatever they would hide in the
 //! whole line is hidden in its parts too, also if another process has parsed it without knowing the rules.
-use super::copies::{self, LINE_TYPE};
+use super::copies::{self, CoveredValues, LINE_TYPE, Within};
 use super::members::{self, Place};
-use super::{CompiledRule, Matcher, Rules, rewrite};
+use super::{CompiledRule, Matcher, Rule, Rules, rewrite};
 use metlog_formats::UNREADABLE;
-use metlog_logs::parse::unpacked::{LIST_FIELD, ORIGINAL_FIELD, OTLP_LIST, fields_within};
+use metlog_logs::parse::unpacked::{LIST_FIELD, List, ORIGINAL_FIELD, OTLP_LIST, fields_within};
 use metlog_model::wire::Message;
 use std::collections::{HashMap, HashSet};
-
-/// The usual keys for the text of a list's item.
-const TEXT_KEYS: [&str; 7] = ["msg", "message", "Message", "event", "log", "payload", "body.stringValue"];
 
 impl Rules {
     /// Applies all rules. If they change the line that the payload was taken from, that line becomes the payload.
     pub(super) fn apply_to_unpacked(&self, message: &mut Message) -> Result<(), &'static str> {
+        let list = list_field(message).and_then(List::from_field);
+        if !self.rules.iter().any(|compiled| reaches(&compiled.rule, list, message)) {
+            return Ok(());
+        }
         if let Some(at) = message.fields.iter().position(|(key, _)| key == ORIGINAL_FIELD) {
             let line = &message.fields[at].1;
             let mut whole = message.clone();
@@ -49,14 +50,14 @@ impl Rules {
     fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);
         let received = may_be_line.then(|| message.clone());
-        let list = List::from_item(message);
+        // A rule may change that field too.
+        let list = list_field(message).map(str::to_owned);
+        let list = list.as_deref().and_then(List::from_field);
         for compiled in &self.rules {
-            let list = list.as_ref().filter(|list| list.is_within(compiled, message));
-            if let Some(list) = list {
-                list.cover_item(compiled, message)?;
-            }
-            let rule = &compiled.rule;
-            if list.is_some() || rule.applies_to(&message.r#type, &message.logger) || rule.applies_to_damaged(message) {
+            if reaches(&compiled.rule, list, message) {
+                if let Some(list) = list {
+                    cover_item(list, compiled, message)?;
+                }
                 compiled.apply(message)?;
             }
         }
@@ -99,55 +100,48 @@ fn without_repetition(key: &str) -> &str {
     key.rsplit_once('#').filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(key, |(name, _)| name)
 }
 
-/// A line of JSON with a list, each item of which has become a message.
-struct List {
-    /// The one that the whole line would have.
-    logger: String,
-    path: String,
+fn list_field(message: &Message) -> Option<&str> {
+    message.fields.iter().find(|(key, _)| key == LIST_FIELD).map(|(_, value)| value.as_str())
 }
 
-impl List {
-    fn from_item(item: &Message) -> Option<List> {
-        let (logger, path) = item.fields.iter().find(|(key, _)| key == LIST_FIELD)?.1.rsplit_once('#')?;
-        Some(List { logger: logger.to_owned(), path: path.to_owned() })
-    }
+/// True if the rule applies to the message, or to the whole line of the list that it is an item of.
+fn reaches(rule: &Rule, list: Option<List<'_>>, message: &Message) -> bool {
+    rule.applies_to(&message.r#type, &message.logger)
+        || list.is_some_and(|it| rule.applies_to(&message.r#type, it.logger) || rule.applies_to(LINE_TYPE, it.logger))
+        || rule.applies_to_damaged(message)
+}
 
-    /// True if the rule applies to the item, or to its whole line.
-    fn is_within(&self, CompiledRule { rule, .. }: &CompiledRule, item: &Message) -> bool {
-        rule.applies_to(&item.r#type, &item.logger)
-            || rule.applies_to(&item.r#type, &self.logger)
-            || rule.applies_to(LINE_TYPE, &self.logger)
-    }
-
-    /// Removes what a rule covers only in the whole line: all of that is a payload, and its keys begin with the list's.
-    fn cover_item(&self, compiled: &CompiledRule, item: &mut Message) -> Result<(), &'static str> {
-        let action = &compiled.rule.action;
-        match &compiled.matcher {
-            Matcher::Payload(pattern) => {
-                let put = |found: &regex::Captures<'_>| action.of(&found[0]).unwrap_or_default();
-                for (_, value) in item.fields.iter_mut().filter(|(key, _)| key != LIST_FIELD) {
-                    *value = pattern.replace_all(value, put).into_owned();
-                }
+/// Removes what a rule covers only in the whole line: all of that is a payload, and its keys begin with the list's.
+fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Result<(), &'static str> {
+    let action = &compiled.rule.action;
+    match &compiled.matcher {
+        Matcher::Payload(pattern) => {
+            let put = |found: &regex::Captures<'_>| action.of(&found[0]).unwrap_or_default();
+            for (_, value) in item.fields.iter_mut().filter(|(key, _)| key != LIST_FIELD) {
+                *value = pattern.replace_all(value, put).into_owned();
             }
-            Matcher::Fields(key) => {
-                let is_covered = |name: &str| key.matches(&format!("{}.{name}", self.path));
-                let covers_attributes = self.path == OTLP_LIST && is_covered("attributes.value.stringValue");
-                // The rule itself takes the keys that it matches as they are, and none may be hashed twice.
-                let is_due = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
-                rewrite(&mut item.fields, |name| name != LIST_FIELD && is_due(name), action);
-                if item.payload.starts_with('{') && self.path != OTLP_LIST {
-                    let is_wanted = |path: &[std::borrow::Cow<'_, str>]| is_due(&path.join("."));
-                    let places = members::find(&item.payload, is_wanted).map_err(|_| UNREADABLE)?;
-                    let put = |(range, value): Place<'_>| (range, action.of(&value).unwrap_or_default());
-                    if let Some(payload) = copies::replaced(&item.payload, places.into_iter().map(put)) {
-                        item.payload = payload;
-                    }
-                } else if TEXT_KEYS.into_iter().any(is_covered) {
-                    item.payload = action.of(&item.payload).unwrap_or_default();
-                }
-            }
-            Matcher::Tokens(_) | Matcher::Message => (),
         }
-        Ok(())
+        Matcher::Fields(key) => {
+            let is_covered = |name: &str| key.matches(&format!("{}.{name}", list.path));
+            let covers_attributes = list.path == OTLP_LIST && is_covered("attributes.value.stringValue");
+            // The rule itself takes the keys that it matches as they are, and none may be hashed twice.
+            let is_due = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
+            let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && is_due(name), action);
+            if list.text_key.is_some_and(is_covered) {
+                let put = action.of(&item.payload).unwrap_or_default();
+                values.push(std::mem::replace(&mut item.payload, put));
+            } else if item.payload.starts_with('{') && list.path != OTLP_LIST {
+                let is_wanted = |path: &[std::borrow::Cow<'_, str>]| is_due(&path.join("."));
+                let places = members::find(&item.payload, is_wanted).map_err(|_| UNREADABLE)?;
+                let put = |(range, value): Place<'_>| (range, action.of(&value).unwrap_or_default());
+                if let Some(payload) = copies::replaced(&item.payload, places.into_iter().map(put)) {
+                    item.payload = payload;
+                }
+            }
+            // A text that was made from a template has the values too. Like tokens, they are found without their keys.
+            copies::redact(item, CoveredValues { values, within: Within::Tokens, action }).map_err(|_| UNREADABLE)?;
+        }
+        Matcher::Tokens(_) | Matcher::Message => (),
     }
+    Ok(())
 }

@@ -40,6 +40,7 @@ pub(crate) use survey::{Sample, Survey};
 pub use time::{Time, TimeReader, UnknownZone, Zone, since_1970};
 
 use crate::docker;
+use crate::framing::ListKey;
 use crate::lines::LINE_BYTES_MAX;
 use crate::record::{Fields, RECORD_BYTES_MAX, Record};
 use compose::Prefix;
@@ -135,7 +136,7 @@ pub(crate) struct Source {
     table: Option<table::Table>,
     plan: Plan,
     /// The key of the list whose items its lines are.
-    pub list: Option<&'static str>,
+    pub list: Option<ListKey>,
     /// Each line comes by itself, so that none is a header, shows the layout of others, or has several messages.
     pub is_single: bool,
 }
@@ -399,15 +400,9 @@ impl Parser {
             }
         }
         if let Some(list) = source.list {
-            self.name_list(list, text, source);
+            self.name_item(list, text, source);
         }
         self.complete(kind, text, source, now)
-    }
-
-    /// Notes that the record is an item of a list.
-    fn name_list(&mut self, list: &str, text: &Text, source: &Source) {
-        let logger = short(self.logger.as_deref().or(text.container(source)).unwrap_or(&source.name));
-        self.record.fields.push_displayed(unpacked::LIST_FIELD, format_args!("{logger}#{list}"));
     }
 
     /// Passes on one of the records in a line of OTLP.
@@ -420,7 +415,7 @@ impl Parser {
             short(logger).clone_into(&mut self.record.logger);
         }
         self.assign_to(text.container(source));
-        self.name_list(unpacked::OTLP_LIST, text, source);
+        self.name_otlp_item(text, source);
         self.complete(None, text, source, now)
     }
 

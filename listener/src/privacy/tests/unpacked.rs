@@ -85,7 +85,14 @@ fn rules_for_a_line_reach_the_items_of_its_list() {
         (r#"{"events":[{"msg":"a","logger":"shop","card":"§","user":"ann"}]}"#, Target::Fields(pattern("events.card"))),
         (r#"{"events":[{"card":"§","user":"ann"}]}"#, Target::Fields(pattern("events.card"))),
         (r#"{"logs":[{"msg":"§","user":"ann"}]}"#, Target::Fields(pattern(r"(.*\.)?msg"))),
+        (r#"{"Events":[{"card":"§","user":"ann"}]}"#, Target::Fields(pattern("Events.card"))),
+        (r#"{ "LOGS": [{"short_message":"§","user":"ann"}]}"#, Target::Fields(pattern("LOGS.short_message"))),
+        (r#"{"entries":[{"textPayload":"{§}","user":"ann"}]}"#, Target::Fields(pattern("entries.textPayload"))),
+        (r#"{"logs":[{"log":"{\"msg\":\"a\",\"card\":§}","user":"ann"}]}"#, Target::Fields(pattern("logs.log"))),
+        (r#"{"events":[{"@mt":"paid by {Card}","Card":"§","user":"ann"}]}"#, Target::Fields(pattern("events.Card"))),
     ] {
         assert_hidden(text, &target, Some("app.log"));
     }
+    let for_another_key = rule(Target::Fields(pattern("events.log")), Action::Drop);
+    assert_eq!(stored(r#"{"events":[{"msg":"paid","log":"§"}]}"#, vec![for_another_key]).payload, "paid");
 }

@@ -31,6 +31,7 @@ impl Parser {
         let unknown_severities = counts.without_severity;
         let read_time = |text: &str| last_time.read(text, times, moment);
         let mut found = columns::extract(record, line, column_of, read_time, scratch, counts);
+        last_keys.text_at = found.taken[Column::Message as usize];
         if last_keys.has_duration {
             access::complete(&mut record.fields);
         }

@@ -15,9 +15,15 @@ pub struct LastKeys {
     pub columns: Vec<Option<(Column, u8)>>,
     /// One of them is an access log's key for the duration.
     pub has_duration: bool,
+    /// The index of the one whose value has become the payload. It is beyond them if none has.
+    pub text_at: usize,
 }
 
 impl LastKeys {
+    pub fn text_key(&self) -> Option<&str> {
+        self.keys.iter().nth(self.text_at).map(|(key, _)| key)
+    }
+
     /// Makes them those of this line.
     pub fn update(&mut self, line: Line, fields: &Fields) {
         if !self.depends_on_values && self.is_of_pino == line.is_of_pino && self.keys.has_same_keys(fields) {

@@ -1,17 +1,74 @@
 //! How the message of a line that was taken apart points back to that line, so that privacy rules can follow it.
+use crate::framing::ListKey;
 use crate::parse::access::{self, combined};
 use crate::parse::columns::{self, Column};
 use crate::parse::head::{Head, without_colours};
-use crate::parse::{TimeReader, Zone, json, logfmt, split_first};
+use crate::parse::{Parser, Source, Text, TimeReader, Zone, json, logfmt, short, split_first};
 use crate::record::Record;
 use std::collections::BTreeSet;
+use std::fmt;
 
 /// The field with a line inside another, if the payload is only its text.
 pub const ORIGINAL_FIELD: &str = "log.line";
-/// The field of a list's item that names the logger of its line and the key of the list, as in `app.json#events`.
+/// The field that says which [`List`] a message is an item of, as in `app.json#events[].msg`.
 pub const LIST_FIELD: &str = "log.list";
 /// The key of the records in OTLP's JSON.
 pub const OTLP_LIST: &str = "resourceLogs.scopeLogs.logRecords";
+/// The key of the text in each of them.
+const OTLP_TEXT: &str = "body.stringValue";
+/// What is between the key of a list and that of an item's text.
+const WITHIN_ITEM: &str = "[].";
+
+/// A line of JSON with a list, each item of which has become a message.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct List<'l> {
+    /// The logger that the whole line would have.
+    pub logger: &'l str,
+    /// The key of the list.
+    pub path: &'l str,
+    /// The key in this item whose value has become the payload.
+    pub text_key: Option<&'l str>,
+}
+
+impl<'l> List<'l> {
+    /// Reads the value of [`LIST_FIELD`].
+    pub fn from_field(value: &'l str) -> Option<List<'l>> {
+        let (list, text_key) = value.split_once(WITHIN_ITEM).map_or((value, None), |(list, key)| (list, Some(key)));
+        let (logger, path) = list.rsplit_once('#')?;
+        Some(List { logger, path, text_key })
+    }
+}
+
+impl fmt::Display for List<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}#{}", self.logger, self.path)?;
+        self.text_key.map_or(Ok(()), |key| write!(f, "{WITHIN_ITEM}{key}"))
+    }
+}
+
+impl Parser {
+    /// Notes that the record is an item of the list with this key.
+    pub(in crate::parse) fn name_item(&mut self, key: ListKey, text: &Text, source: &Source) {
+        let text_key = match self.format_name {
+            "json" => self.last_keys.text_key(),
+            "Metlog JSON" => Some("payload"),
+            _ => None,
+        };
+        let logger = logger_of_line(self.logger.as_deref(), text, source);
+        self.record.fields.push_displayed(LIST_FIELD, List { logger, path: key.as_str(), text_key });
+    }
+
+    /// Notes that the record is one of those in a line of OTLP.
+    pub(in crate::parse) fn name_otlp_item(&mut self, text: &Text, source: &Source) {
+        let logger = logger_of_line(self.logger.as_deref(), text, source);
+        self.record.fields.push_displayed(LIST_FIELD, List { logger, path: OTLP_LIST, text_key: Some(OTLP_TEXT) });
+    }
+}
+
+fn logger_of_line<'l>(named: Option<&'l str>, text: &'l Text, source: &'l Source) -> &'l str {
+    short(named.or(text.container(source)).unwrap_or(&source.name))
+}
 
 /// All fields that a parser may have taken from this payload, whatever its plan was.
 pub fn fields_within(payload: &str) -> Vec<(String, String)> {
