@@ -4,6 +4,7 @@ use metlog_model::wire::message::ENV_VERSION_WIRE;
 use metlog_model::wire::{Message, Severity, short};
 use serde::{Deserialize, Serialize};
 use std::fmt::{Display, Write};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The most that a record may take on the wire. A line grows when it is decoded, and when groups repeat it.
@@ -92,11 +93,40 @@ impl Record {
 #[serde(from = "Vec<(String, String)>", into = "Vec<(String, String)>")]
 pub struct Fields {
     text: String,
-    /// Where each key starts, where its value starts, and where that ends.
-    spans: Vec<[usize; 3]>,
+    spans: Vec<Span>,
     /// The last fields, which other records have too. They share none themselves.
     shared: Option<Arc<Fields>>,
 }
+
+/// Where a field is in the text of its [`Fields`].
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Span {
+    pub key: Range<usize>,
+    pub value: Range<usize>,
+}
+
+/// The fields at some indexes. Unlike a closure over them, this is inlined into the loops that every line passes.
+#[derive(Clone)]
+struct Pairs<'f> {
+    fields: &'f Fields,
+    indexes: Range<usize>,
+}
+
+impl<'f> Iterator for Pairs<'f> {
+    type Item = (&'f str, &'f str);
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(self.fields.at(self.indexes.next()?))
+    }
+
+    #[inline]
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.indexes.size_hint()
+    }
+}
+
+impl ExactSizeIterator for Pairs<'_> {}
 
 impl Fields {
     /// Adds a field.
@@ -108,7 +138,26 @@ impl Fields {
         let start = self.text.len();
         append(&mut self.text, key);
         append(&mut self.text, value);
-        self.spans.push([start, start + key.len(), self.text.len()]);
+        self.end_field(start..start + key.len());
+    }
+
+    /// Adds the field whose value is the text after its key.
+    #[inline(always)]
+    fn end_field(&mut self, key: Range<usize>) {
+        self.spans.push(Span { value: key.end..self.text.len(), key });
+    }
+
+    /// Replaces the fields with the parts of a line that `find` adds to an empty list, or with none if that fails.
+    /// One copy of the line costs less than one of each key and value.
+    #[inline]
+    pub(crate) fn slice(&mut self, line: &str, find: impl FnOnce(&mut Vec<Span>) -> Option<()>) -> Option<()> {
+        self.clear();
+        let found = find(&mut self.spans);
+        match found {
+            Some(()) => self.text.push_str(line),
+            None => self.spans.clear(),
+        }
+        found
     }
 
     /// Adds a field whose value is not text yet.
@@ -118,7 +167,7 @@ impl Fields {
         self.text.push_str(key);
         // Writing to a string cannot fail.
         let _ = write!(self.text, "{value}");
-        self.spans.push([start, start + key.len(), self.text.len()]);
+        self.end_field(start..start + key.len());
     }
 
     /// Adds fields without copying them.
@@ -142,12 +191,18 @@ impl Fields {
     /// The fields before those that are shared.
     #[inline]
     pub(crate) fn own(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
-        self.spans.iter().map(|span| self.pair(*span))
+        Pairs { fields: self, indexes: 0..self.spans.len() }
     }
 
     #[inline(always)]
-    fn pair(&self, [key, value, end]: [usize; 3]) -> (&str, &str) {
-        (&self.text[key..value], &self.text[value..end])
+    fn pair(&self, span: &Span) -> (&str, &str) {
+        (&self.text[span.key.clone()], &self.text[span.value.clone()])
+    }
+
+    /// Every line is searched for several keys, and slicing text would check each boundary.
+    #[inline(always)]
+    fn key_bytes(&self, span: &Span) -> &[u8] {
+        &self.text.as_bytes()[span.key.clone()]
     }
 
     /// Adds a field that keeps its key even if an earlier one has the same.
@@ -161,15 +216,15 @@ impl Fields {
     /// The keys and values, in the order in which they were added.
     #[inline]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
-        (0..self.len()).map(|at| self.at(at))
+        Pairs { fields: self, indexes: 0..self.len() }
     }
 
     /// The field at an index below [`Fields::len`].
     #[inline(always)]
     pub(crate) fn at(&self, at: usize) -> (&str, &str) {
         match &self.shared {
-            Some(shared) if at >= self.spans.len() => shared.pair(shared.spans[at - self.spans.len()]),
-            _ => self.pair(self.spans[at]),
+            Some(shared) if at >= self.spans.len() => shared.pair(&shared.spans[at - self.spans.len()]),
+            _ => self.pair(&self.spans[at]),
         }
     }
 
@@ -181,19 +236,15 @@ impl Fields {
 
     #[inline]
     fn get_own(&self, key: &str) -> Option<&str> {
-        // Every line is searched for several keys, and slicing text would check each boundary.
-        let text = self.text.as_bytes();
-        let found = self.spans.iter().find(|&&[start, value, _]| {
-            value - start == key.len() && short::equal(&text[start..value], key.as_bytes())
-        });
-        found.map(|&[_, value, end]| &self.text[value..end])
+        let has_key = |span: &&Span| {
+            span.key.end - span.key.start == key.len() && short::equal(self.key_bytes(span), key.as_bytes())
+        };
+        self.spans.iter().find(has_key).map(|span| &self.text[span.value.clone()])
     }
 
     /// True if both have the same keys in the same order, and share none with other records.
     pub(crate) fn has_same_keys(&self, other: &Fields) -> bool {
-        let is_same = |(own, theirs): (&[usize; 3], &[usize; 3])| {
-            short::equal(&self.text.as_bytes()[own[0]..own[1]], &other.text.as_bytes()[theirs[0]..theirs[1]])
-        };
+        let is_same = |(own, theirs): (&Span, &Span)| short::equal(self.key_bytes(own), other.key_bytes(theirs));
         self.shared.is_none()
             && other.shared.is_none()
             && self.spans.len() == other.spans.len()
@@ -218,16 +269,21 @@ impl Fields {
 
     /// An upper bound of their size on the wire.
     fn bytes(&self) -> usize {
-        let own: usize =
-            self.spans.iter().map(|[key, value, end]| text_bytes(value - key) + text_bytes(end - value)).sum();
+        let own: usize = self.spans.iter().map(|span| text_bytes(span.key.len()) + text_bytes(span.value.len())).sum();
         own + self.shared.as_ref().map_or(0, |shared| shared.bytes())
     }
 
     /// Removes the fields whose indexes are among `indexes`.
+    #[inline]
     pub(crate) fn remove(&mut self, indexes: &[usize]) {
+        const REMOVED: usize = usize::MAX;
         self.copy_shared();
-        let mut all = 0..;
-        self.spans.retain(|_| all.next().is_some_and(|at| !indexes.contains(&at)));
+        for &at in indexes {
+            if let Some(span) = self.spans.get_mut(at) {
+                span.key.start = REMOVED;
+            }
+        }
+        self.spans.retain(|span| span.key.start != REMOVED);
     }
 
     /// Removes a terminal's colour codes from the values that are not shared.
@@ -240,6 +296,7 @@ impl Fields {
     }
 
     /// Removes all fields, and keeps the buffer.
+    #[inline]
     pub fn clear(&mut self) {
         self.text.clear();
         self.spans.clear();

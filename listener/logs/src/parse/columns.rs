@@ -132,10 +132,10 @@ fn leading_keys(fields: &Fields) -> [&str; 3] {
 
 /// True for a line that begins as pino's do. Many loggers begin with a level's name, so that needs more evidence.
 pub fn is_of_pino(fields: &Fields) -> bool {
-    let is_number = |(_, level): (&str, &str)| level.parse::<u32>().is_ok();
+    let Some(("level", level)) = fields.iter().next() else { return false };
     match leading_keys(fields) {
-        ["level", "time", "pid"] => true,
-        ["level", "time" | "timestamp" | "ts" | "pid", _] => fields.iter().next().is_some_and(is_number),
+        [_, "time", "pid"] => true,
+        [_, "time" | "timestamp" | "ts" | "pid", _] => level.parse::<u32>().is_ok(),
         _ => false,
     }
 }
@@ -261,11 +261,11 @@ pub struct ColumnValues {
 }
 
 /// Moves fields of the record into its columns. A value that cannot be read stays a field.
-/// `column_of` is like [`Line::column_of`], and also gets the field's index.
+/// `column_of` is like [`Line::column_of`], for the field at an index.
 pub fn extract(
     record: &mut Record,
     line: Line,
-    column_of: impl Fn(usize, &str, &Fields) -> Option<(Column, u8)>,
+    column_of: impl Fn(usize, &Fields) -> Option<(Column, u8)>,
     mut read_time: impl FnMut(&str) -> Option<Stamp>,
     scratch: &mut String,
     counts: &mut Counts,
@@ -275,8 +275,9 @@ pub fn extract(
     let mut ranks = [u8::MAX; COLUMNS];
     let mut taken = [usize::MAX; COLUMNS];
     let mut is_expected = [false; COLUMNS];
-    for (at, (key, value)) in record.fields.iter().enumerate() {
-        let Some((column, rank)) = column_of(at, key, &record.fields) else { continue };
+    for at in 0..record.fields.len() {
+        let Some((column, rank)) = column_of(at, &record.fields) else { continue };
+        let (key, value) = record.fields.at(at);
         // pino writes its text last, after any field of the application that has the same key.
         let is_later_text =
             || line.is_of_pino && column == Column::Message && record.fields.at(taken[column as usize]).0 == key;

@@ -9,6 +9,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
+/// How each line of Docker's own files begins.
+pub const DOCKER_START: &str = r#"{"log":""#;
 /// Docker splits a longer line.
 const DOCKER_PART_BYTES: usize = 16 << 10;
 /// Docker gives all parts of a line one time. Before version 18.06, each had the time at which it was written.
@@ -42,7 +44,7 @@ impl Envelope {
 /// Leaves only the program's text in the line, if it has an envelope that the format allows. `fields` is scratch space.
 pub fn unwrap(line: &mut Line, format: Format, path: &mut String, fields: &mut Fields) -> Option<Envelope> {
     match line.text.as_bytes().first()? {
-        b'{' if format == Format::Docker || (format == Format::Auto && line.text.starts_with(r#"{"log":""#)) => {
+        b'{' if format == Format::Docker || (format == Format::Auto && line.text.starts_with(DOCKER_START)) => {
             json::flatten(&line.text, path, fields)?;
             docker(line, fields)
         }

@@ -65,7 +65,7 @@ struct Held<P> {
     first_end: u64,
     end: u64,
     /// Where in the text a traceback follows a harmless message, and its envelope: it may turn out to be uncaught.
-    traceback: Option<Cut>,
+    traceback: Option<Box<Cut>>,
     /// Where in the text each line begins that is a message of its own unless stack frames follow it.
     doubtful: Vec<Cut>,
 }
@@ -101,7 +101,37 @@ impl<P: Copy> Joiner<P> {
     pub fn push_str(&mut self, line: &str, start: P, end: u64, output: &mut Output<'_>) {
         let mut text = output.spare();
         text.push_str(line);
+        // The largest files are JSON and access logs, whose lines need none of the decisions in `push`.
+        if self.is_in_plain_log(output) && end > output.previous.passed[0] {
+            let channel = &mut self.channels[0];
+            let is_object =
+                line.starts_with("{\"") && line.ends_with('}') && !line.starts_with(container::DOCKER_START);
+            if is_object && channel.record.is_none() {
+                return Held::new(Text::new(text), start, end).finish(&self.source, output);
+            }
+            if is_usual_request(line) {
+                channel.pass_record(&self.source, output);
+                channel.record = Some((Held::new(Text::new(text), start, end), Trace::default()));
+                return;
+            }
+        }
         self.push(Line { text, ..Line::default() }, start, end, output);
+    }
+
+    /// True once the lines have shown that they are neither a table's nor those of containers.
+    #[inline]
+    fn is_in_plain_log(&self, output: &Output<'_>) -> bool {
+        let [first, second] = &self.channels;
+        matches!(output.parser.format, Format::Auto | Format::Json | Format::Combined)
+            && matches!(output.parser.multiline, Multiline::Auto)
+            && output.previous.dated.is_some()
+            && !output.previous.has_prefixes
+            && self.source.table.is_none()
+            && self.titles.is_empty()
+            && first.partial.is_none()
+            && second.partial.is_none()
+            && second.record.is_none()
+            && first.overtaken + second.overtaken == 0
     }
 
     /// Takes the line from `start` to `end`, and passes on the records that it completes.
@@ -132,7 +162,7 @@ impl<P: Copy> Joiner<P> {
         }
         let Line { text, invalid, is_truncated, .. } = line;
         let text = Text { lines: text, head: None, envelope, prefix, is_truncated, is_lossy: invalid.is_some() };
-        let held = Held { text, start, first_end: end, end, traceback: None, doubtful: Vec::new() };
+        let held = Held::new(text, start, end);
         channel.overtaken = 0;
         if !is_partial && channel.partial.is_none() {
             return if is_tabular { self.push_tabular(held, output) } else { channel.push(held, &self.source, output) };
@@ -262,7 +292,7 @@ impl<P> Channel<P> {
                 return;
             }
             if matches!(multiline, Multiline::Auto) && trace::starts_traceback(text) && held.opening().is_harmless() {
-                held.traceback.get_or_insert_with(|| (held.text.lines.len(), line.text.envelope.clone()));
+                held.traceback.get_or_insert_with(|| Box::new((held.text.lines.len(), line.text.envelope.clone())));
             }
             if !next.awaits_frames() {
                 held.doubtful.clear();
@@ -329,15 +359,15 @@ impl<P> Channel<P> {
 
     fn pass_record(&mut self, source: &Source, output: &mut Output<'_>) {
         let Some((held, _)) = &mut self.record else { return };
-        let uncaught = held.traceback.take().filter(|(at, _)| trace::is_uncaught(&held.text.lines[*at..]));
+        let uncaught = held.traceback.take().filter(|cut| trace::is_uncaught(&held.text.lines[cut.0..]));
         let mut passed = 0;
-        for (at, envelope) in uncaught.map_or(std::mem::take(&mut held.doubtful), |cut| vec![cut]) {
+        for (at, envelope) in uncaught.map_or(std::mem::take(&mut held.doubtful), |cut| vec![*cut]) {
             let lines = held.text.lines.split_off(at - passed)[1..].to_owned();
             passed = at + 1;
             held.trim_blank_lines();
             held.pass(source, output);
             let prefix = held.text.prefix.take();
-            held.text = Text { lines, head: None, envelope, prefix, is_truncated: false, is_lossy: false };
+            held.text = Text { envelope, prefix, ..Text::new(lines) };
         }
         held.trim_blank_lines();
         held.pass(source, output);
@@ -363,6 +393,11 @@ impl Parser {
 }
 
 impl<P> Held<P> {
+    #[inline(always)]
+    fn new(text: Text, start: P, end: u64) -> Held<P> {
+        Held { text, start, first_end: end, end, traceback: None, doubtful: Vec::new() }
+    }
+
     fn opening(&self) -> Opening<'_> {
         Opening { line: self.text.first_line(), head: self.text.head.as_ref() }
     }
@@ -374,6 +409,7 @@ impl<P> Held<P> {
         lines.truncate(blank);
     }
 
+    #[inline(always)]
     fn finish(self, source: &Source, output: &mut Output<'_>) {
         self.pass(source, output);
         output.parser.reuse(self.text.lines);

@@ -1,10 +1,11 @@
 //! Flattens a JSON object into fields, with the keys that Metlog JSON would give them: `a.b`, `list[0]`.
-use crate::record::{Fields, append};
+use crate::record::{Fields, Span, append};
 use jiter::{Jiter, Peek};
 use metlog_formats::metlog_json::{DEPTH_MAX, FIELDS_MAX, PATH_BYTES_MAX, without_lone_surrogates};
 use metlog_model::wire::short;
 use std::cell::Cell;
 use std::fmt::Write;
+use std::ops::Range;
 
 thread_local! {
     /// Where strings with escapes are decoded.
@@ -21,45 +22,68 @@ pub fn flatten(text: &str, path: &mut String, fields: &mut Fields) -> Option<()>
 /// Most lines have only strings without escapes, decimal numbers and booleans, which need no more than slicing.
 /// `None` for any other text.
 fn read_simple(text: &str, fields: &mut Fields) -> Option<()> {
-    fields.clear();
-    let mut rest = text.strip_prefix("{")?;
-    while fields.len() < FIELDS_MAX {
-        let (key, after) = simple_string(after_space(rest))?;
-        let start = after_space(after.strip_prefix(":")?);
-        let (value, after) = simple_string(start).or_else(|| simple_word(start))?;
-        fields.push(key, value);
-        if after == "}" {
-            return Some(());
-        }
-        rest = after.strip_prefix(",")?;
+    let line = text.as_bytes();
+    if !line.starts_with(b"{") || has_escape_or_control(line) {
+        return None;
     }
-    None
+    fields.slice(text, |spans| {
+        let mut at = 0;
+        while spans.len() < FIELDS_MAX {
+            let key = simple_string(line, after_space(line, at + 1))?;
+            line.get(key.end + 1).filter(|byte| **byte == b':')?;
+            let start = after_space(line, key.end + 2);
+            let is_string = line.get(start) == Some(&b'"');
+            let value = if is_string { simple_string(line, start)? } else { simple_word(line, start)? };
+            at = value.end + usize::from(is_string);
+            spans.push(Span { key, value });
+            match line.get(at..)? {
+                [b',', ..] => (),
+                [b'}'] => return Some(()),
+                _ => return None,
+            }
+        }
+        None
+    })
+}
+
+/// It has no branch for a byte, so that the compiler checks many at once.
+fn has_escape_or_control(line: &[u8]) -> bool {
+    const STEP: usize = 32;
+    #[inline(always)]
+    fn has_any(bytes: &[u8]) -> bool {
+        bytes.iter().fold(0, |found, byte| found | u8::from(*byte < b' ') | u8::from(*byte == b'\\')) != 0
+    }
+    match line.last_chunk::<STEP>() {
+        Some(last) => has_any(&line[..line.len() / STEP * STEP]) || has_any(last),
+        None => has_any(line),
+    }
 }
 
 #[inline(always)]
-fn after_space(text: &str) -> &str {
-    text.strip_prefix(" ").unwrap_or(text)
+fn after_space(line: &[u8], at: usize) -> usize {
+    if line.get(at) == Some(&b' ') { at + 1 } else { at }
 }
 
-/// The content of the string with which a text begins, and what follows it.
+/// The content of the string at an offset of a line without escapes.
 #[inline(always)]
-fn simple_string(text: &str) -> Option<(&str, &str)> {
-    let text = text.strip_prefix("\"")?;
-    let is_special = |word| short::is_byte(word, b'"') | short::is_byte(word, b'\\') | short::is_below(word, b' ');
-    let (content, rest) = text.split_at_checked(short::find(text.as_bytes(), is_special)?)?;
-    Some((content, rest.strip_prefix("\"")?))
+fn simple_string(line: &[u8], at: usize) -> Option<Range<usize>> {
+    let [b'"', rest @ ..] = line.get(at..)? else { return None };
+    let length = short::find(rest, |word| short::is_byte(word, b'"'))?;
+    Some(at + 1..at + 1 + length)
 }
 
-/// The number or boolean with which a text begins, and what follows it.
-fn simple_word(text: &str) -> Option<(&str, &str)> {
-    let digits_at = |at: usize| text.as_bytes()[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+/// The number or boolean at an offset of a line.
+#[inline(always)]
+fn simple_word(line: &[u8], at: usize) -> Option<Range<usize>> {
+    let rest = line.get(at..)?;
+    let digits_at = |at: usize| rest[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let length = match digits_at(0) {
-        0 => ["true", "false"].into_iter().find(|word| text.starts_with(word))?.len(),
-        2.. if text.starts_with('0') => return None,
-        whole if text[whole..].starts_with('.') && digits_at(whole + 1) > 0 => whole + 1 + digits_at(whole + 1),
+        0 => ["true", "false"].into_iter().find(|word| rest.starts_with(word.as_bytes()))?.len(),
+        2.. if rest[0] == b'0' => return None,
+        whole if rest.get(whole) == Some(&b'.') && digits_at(whole + 1) > 0 => whole + 1 + digits_at(whole + 1),
         whole => whole,
     };
-    Some(text.split_at(length))
+    Some(at..at + length)
 }
 
 fn flatten_valid(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {

@@ -24,6 +24,12 @@ impl Keys {
         Keys { time: get("time_key"), severity: get("severity_key"), message: get("message_key"), severity_scale: None }
     }
 
+    /// False if only the usual keys count.
+    #[inline(always)]
+    pub(super) fn names_any(&self) -> bool {
+        self.time.is_some() || self.severity.is_some() || self.message.is_some()
+    }
+
     /// Those that are named, each with its column.
     pub(super) fn named(&self) -> impl Iterator<Item = (&str, Column)> {
         let all = [(&self.time, Column::Time), (&self.severity, Column::Severity), (&self.message, Column::Message)];
@@ -35,9 +41,8 @@ impl Keys {
     }
 
     /// The column of a key, and its rank. A line that has a named key has no `usual` one for that column.
-    #[inline(always)]
     pub(super) fn choose(&self, key: &str, fields: &Fields, usual: Option<(Column, u8)>) -> Option<(Column, u8)> {
-        if self.time.is_none() && self.severity.is_none() && self.message.is_none() {
+        if !self.names_any() {
             return usual;
         }
         let is_taken = |column: Column| self.named().any(|(key, named)| named == column && fields.get(key).is_some());

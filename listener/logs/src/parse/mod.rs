@@ -178,6 +178,11 @@ struct Text {
 }
 
 impl Text {
+    #[inline(always)]
+    fn new(lines: String) -> Text {
+        Text { lines, head: None, envelope: None, prefix: None, is_truncated: false, is_lossy: false }
+    }
+
     /// When a container's runtime got it.
     fn runtime_time(&self) -> Option<i64> {
         self.envelope.as_ref().map(|envelope| envelope.time).or_else(|| self.prefix.as_ref()?.time)
@@ -386,7 +391,7 @@ impl Parser {
         self.counts.carriage_returns += u64::from(memchr::memchr(b'\r', text.lines.as_bytes()).is_some());
         let trimmed = text.lines.trim_ascii_end();
         let written_at = text.runtime_time().unwrap_or(now);
-        let kind = match trimmed.starts_with('{') && self.keys.may_be_in(trimmed) {
+        let kind = match self.keys.names_any() && trimmed.starts_with('{') && self.keys.may_be_in(trimmed) {
             true => None,
             false => self.metlog.read(trimmed, self.format != Format::Lines, written_at, &mut self.record),
         };

@@ -79,7 +79,8 @@ impl Inner {
             Column::Hostname | Column::Pid => false,
             _ => true,
         };
-        let column_of = |_: usize, key: &str, fields: &Fields| {
+        let column_of = |at: usize, fields: &Fields| {
+            let (key, _) = fields.at(at);
             keys.choose(key, fields, facts.column_of(key, fields)).filter(is_inner)
         };
         let Inner { record: own, scratch } = self;

@@ -21,11 +21,16 @@ impl Parser {
             ..columns::Line::new(&record.fields, keys.severity_scale, plan.scale.map(|it| it.value))
         };
         last_keys.update(line, &record.fields);
-        let column_of = |at: usize, key: &str, fields: &Fields| {
+        let has_usual_keys = table.is_none() && !keys.names_any();
+        let column_of = |at: usize, fields: &Fields| {
+            if has_usual_keys {
+                return last_keys.columns[at];
+            }
+            let (key, _) = fields.at(at);
             let usual = table.and_then(|table| table.column_of(key)).or(last_keys.columns[at]);
             keys.choose(key, fields, usual)
         };
-        more.keyless += u64::from(keys.named().any(|(key, _)| record.fields.get(key).is_none()));
+        more.keyless += u64::from(keys.names_any() && keys.named().any(|(key, _)| record.fields.get(key).is_none()));
         let observed = observed.as_mut().and_then(|all| all.last_mut()).map(|last| (last, record.fields.clone()));
         let invalid_times = counts.without_time;
         let unknown_severities = counts.without_severity;
