@@ -18,7 +18,7 @@ pub fn read(
     record: &mut Record,
 ) -> Option<(Stated, Shown)> {
     let found = Some(syslog::parse(line)).filter(Line::has_header)?;
-    let shown = if is_certain || found.priority.is_some() { Shown::Syslog } else { of_daemon(line, &found, context)? };
+    let shown = if is_certain || found.priority.is_some() { Shown::Syslog } else { shown_by(line, &found, context)? };
     found.text.clone_into(&mut record.payload);
     if !found.application.is_empty() {
         short(found.application).clone_into(&mut record.logger);
@@ -35,7 +35,7 @@ pub fn read(
 }
 
 /// `TIME host tag: text` has the shape of `TIME cache miss: user 7`, so it takes more evidence.
-fn of_daemon(line: &str, found: &Line<'_>, context: Context<'_>) -> Option<Shown> {
+fn shown_by(line: &str, found: &Line<'_>, context: Context<'_>) -> Option<Shown> {
     let has_tag = line.strip_suffix(found.text).is_some_and(|header| header.trim_ascii_end().ends_with(':'));
     if !has_tag || context.is_in_container || !found.hostname.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return None;

@@ -93,6 +93,14 @@ pub fn fourteen_digits(text: &str) -> Option<Written<'_>> {
     Some(Written { date: Some(date), clock, zone: None, length: 8 + scanner.at })
 }
 
+/// The seconds east of UTC, if the text is an offset and nothing else.
+pub fn whole_offset(text: &str) -> Option<i32> {
+    let mut scanner = Scanner { text, at: 0 };
+    ["UTC", "GMT"].into_iter().find_map(|name| scanner.literal(name));
+    let WrittenZone::Offset(east) = scanner.offset(1..=4)? else { return None };
+    (scanner.at == text.len()).then_some(east)
+}
+
 fn ordered(year: Option<u32>, month: u32, day: u32) -> Date {
     Date::Ordered { year, month, day }
 }

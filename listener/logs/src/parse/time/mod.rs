@@ -358,12 +358,7 @@ fn zone_name<'t>(text: &'t str, zone: &mut Option<&'t str>) -> Option<&'t str> {
 
 /// Reads `+02`, `+0200` or `+02:00`, also after `UTC` or `GMT`.
 fn offset(text: &str) -> Option<FixedOffset> {
-    let text = text.strip_prefix("UTC").or_else(|| text.strip_prefix("GMT")).unwrap_or(text);
-    let digits = text.strip_prefix(['+', '-'])?.replacen(':', "", 1);
-    let number: i32 = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
-    let (hours, minutes) = if digits.len() <= 2 { (number, 0) } else { (number / 100, number % 100) };
-    let sign = if text.starts_with('-') { -1 } else { 1 };
-    (digits.len() <= 4 && minutes < 60).then(|| FixedOffset::east_opt(sign * (hours * 3_600 + minutes * 60)))?
+    FixedOffset::east_opt(grammar::whole_offset(text)?)
 }
 
 fn in_zone(local: NaiveDateTime, zone: Zone, previous: Option<i64>) -> Option<i64> {
