@@ -72,6 +72,11 @@ impl Line {
         }
         let Ok(number) = value.trim_ascii().parse() else { return (severity::of_field(value), None) };
         let known = self.named_scale.or_else(|| self.own_scale(key, number, fields));
+        if known.is_none()
+            && let Some(named) = name_beside(key, fields)
+        {
+            return (Some(named), None);
+        }
         let scale = known.or(self.planned_scale).filter(|scale| scale.read(number).is_some());
         let usual = || match number {
             60..100 if self.is_of_pino => Scale::Pino.read(number),
@@ -122,6 +127,15 @@ impl Line {
             _ => Some((column, rank)),
         }
     }
+}
+
+/// The name that a line gives for the number under a key, such as `levelName` beside `level`. It needs no scale.
+fn name_beside(key: &str, fields: &Fields) -> Option<Severity> {
+    fields.iter().find_map(|(other, value)| {
+        let ending = other.strip_prefix(key)?.trim_start_matches(['_', '-']);
+        let is_name = ["name", "text", "label", "str", "string"].iter().any(|it| it.eq_ignore_ascii_case(ending));
+        is_name.then(|| severity::from_word(value))?
+    })
 }
 
 /// The first three keys. Those that a line lacks are empty.
@@ -287,7 +301,7 @@ pub fn extract(
         let name = || Some(short(value)).filter(|name| !matches!(*name, "" | "null"));
         let read = match column {
             Column::Time if rank == AMBIGUOUS && passed_at.is_some() => continue,
-            Column::Time => match (read_time(with_date(value, &record.fields, scratch)), passed_at) {
+            Column::Time => match (time_among(value, &record.fields, &mut read_time, scratch), passed_at) {
                 (Some(time), Some(passed_at)) if !PLAUSIBLE.contains(&(time.micros - passed_at)) => continue,
                 (time, _) => time.map(|time| {
                     found.time = Some(Stamp { micros: time.micros + fraction_beside(key, &record.fields), ..time });
@@ -336,6 +350,23 @@ pub fn extract(
     }
     record.fields.remove(&taken);
     ColumnValues { taken, ..found }
+}
+
+/// Reads a time together with the parts of it that are in other fields.
+#[inline]
+fn time_among(
+    time: &str,
+    fields: &Fields,
+    read_time: &mut impl FnMut(&str) -> Option<Stamp>,
+    scratch: &mut String,
+) -> Option<Stamp> {
+    let stamp = read_time(with_date(time, fields, scratch))?;
+    // Beside a whole time, the name of a zone may be a customer's setting.
+    let offset = stamp.is_local.then(|| fields.get("tz")).flatten().filter(|zone| zone.starts_with(['+', '-']));
+    let Some(offset) = offset else { return Some(stamp) };
+    scratch.clear();
+    scratch.extend([time, " ", offset]);
+    read_time(scratch).or(Some(stamp))
 }
 
 /// Completes a time of day with the date in another field, and with the zone that firewalls have in a third.

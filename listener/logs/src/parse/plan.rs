@@ -16,6 +16,9 @@ pub struct Plan {
     /// The keys of structured lines that lack the usual ones. The first that a line has counts.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) time_keys: Vec<Choice<String>>,
+    /// Likewise for lines of text with a `key=TIME` beyond the reach of the places, as in CEF.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) pair_keys: Vec<Choice<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) severity_key: Option<String>,
     /// It is only suggested: as the payload, its value would escape the privacy rules that name it.

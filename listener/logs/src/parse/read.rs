@@ -72,10 +72,16 @@ impl Parser {
         // Pairs may have their time within a value, as those of auditd do.
         let placed = head.filter(|head| head.is_placed() && stated.is_some());
         let time = time.or_else(|| self.time_in_head(placed?, &text.lines, context));
+        let may_have_pairs = time.is_none()
+            && !is_dated
+            && !head.is_some_and(|head| head.has_time())
+            && matches!(self.format_name, "text" | "syslog");
+        let paired = may_have_pairs.then(|| self.time_in_pairs(&text.lines, context)).flatten();
+        let time = time.or(paired);
         self.record.hostname.take_if(|name| name.is_empty());
         self.count_guesses(time, context);
         if let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) {
-            let is_own = stated.is_some() || head.is_some() || plan.has_json_after_header;
+            let is_own = stated.is_some() || head.is_some() || paired.is_some() || plan.has_json_after_header;
             *observed = Observed {
                 line: text.first_line().to_owned(),
                 head,
@@ -85,6 +91,7 @@ impl Parser {
                 number: self.number,
                 is_in_container,
                 keyed: observed.keyed.take(),
+                pairs: observed.pairs.take(),
             };
         }
         let timestamp = time.map(|time| time.micros);

@@ -73,10 +73,33 @@ pub fn from_word(text: &str) -> Option<Severity> {
     }
 }
 
-/// The label with which a message begins, as in `Error: no space`, perhaps after another such as `imap(ann): `.
+/// The label with which a message begins, as in `Error: no space`, perhaps after a column such as `imap(ann): `.
 pub fn from_label(line: &str) -> Option<Severity> {
-    let mut labels = line.split(' ').take(2).map_while(|word| word.strip_suffix(':'));
-    labels.find(|label| matches!(*label, "Debug" | "Info" | "Notice" | "Warning" | "Error" | "Fatal")).and_then(read)
+    let (first, rest) = line.split_once(' ').unwrap_or((line, ""));
+    // The first word of a sentence has neither punctuation nor padding.
+    let is_column = first.contains([':', ')', ']']) || rest.starts_with(' ');
+    let second = rest.trim_start_matches(' ').split(' ').next().filter(|_| is_column);
+    from_esxi_tag(first).or_else(|| from_marked_word(first)).or_else(|| from_marked_word(second?))
+}
+
+/// `Error:`, `shop.ERROR:`, `[error]` or `#ERROR#`.
+fn from_marked_word(word: &str) -> Option<Severity> {
+    let name = match word.as_bytes() {
+        [b'[', .., b']'] | [b'#', .., b'#'] => &word[1..word.len() - 1],
+        _ => word.strip_suffix(':')?,
+    };
+    // `socket.error:` is a class, and `shop.info:` a domain.
+    let name = name.rsplit('.').next().filter(|last| !last.contains(char::is_lowercase)).unwrap_or(name);
+    let mut labels = ["debug", "info", "notice", "warn", "warning", "error", "fatal"].into_iter();
+    labels.find(|label| label.eq_ignore_ascii_case(name)).and_then(read)
+}
+
+/// `Wa(180)`, which is the level and then syslog's priority.
+fn from_esxi_tag(word: &str) -> Option<Severity> {
+    let (name, rest) = word.split_at_checked(2)?;
+    rest.strip_prefix('(')?.split_once(')')?.0.parse::<u8>().ok()?;
+    let number = ["Em", "Al", "Cr", "Er", "Wa", "No", "In", "Db"].into_iter().position(|known| known == name)?;
+    Severity::new(number as u8)
 }
 
 /// The number in `%LINK-3-UPDOWN:`, which network devices write near the start of a message.

@@ -128,8 +128,9 @@ impl Head {
             return known;
         }
         let text = examined(lines);
-        // A number may be padded. Anything else that is indented goes on from the line before.
-        let is_sequel = lines.starts_with([' ', '\t']) && !text.starts_with(|c: char| c.is_ascii_digit());
+        // A number may be padded, and so may a bracket. Anything else that is indented goes on from the line before.
+        let is_padded = text.starts_with(|c: char| c.is_ascii_digit()) || lines.starts_with(" [");
+        let is_sequel = lines.starts_with([' ', '\t']) && !is_padded;
         let is_open = !places.times.is_empty() && !is_sequel && !known.is_some_and(|head| head.has_time());
         let found = is_open.then(|| places::times(&text, times).find(|(place, _)| places.times.contains(place)));
         let mut head = match found.flatten() {

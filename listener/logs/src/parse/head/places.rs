@@ -81,6 +81,18 @@ pub fn times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = 
     })
 }
 
+/// The key and the time of each `key=TIME` in the first line of a text, however long that is.
+pub fn paired_times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (&'t str, &'t str)> {
+    let line = text.lines().next().unwrap_or_default();
+    let mut from = 0;
+    memchr::memchr_iter(b'=', line.as_bytes()).filter_map(move |at| {
+        let before = &line[std::mem::replace(&mut from, at + 1)..=at];
+        let start = at + 1 + usize::from(line[at + 1..].starts_with(['"', '\'']));
+        let span = reader.find_at(line, start).filter(|span| span.has_date).or_else(|| whole_number(line, start))?;
+        Some((key_at_end(before)?, &line[span.start..span.end]))
+    })
+}
+
 /// The key of a text that ends with `key=` or `key="`.
 pub fn key_at_end(text: &str) -> Option<&str> {
     text.trim_end_matches('"')

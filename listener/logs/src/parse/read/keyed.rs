@@ -2,13 +2,30 @@
 use super::inner::Outer;
 use super::observed::Keyed;
 use crate::parse::columns::{self, Column, ColumnValues};
+use crate::parse::head::places::paired_times;
 use crate::parse::table::Table;
-use crate::parse::time::Moment;
+use crate::parse::time::{Moment, Stamp};
 use crate::parse::{Context, Parser, access, severity};
 use crate::record::Fields;
 use metlog_model::wire::Severity;
 
 impl Parser {
+    /// The time that a line of text has under one of the plan's keys.
+    pub(super) fn time_in_pairs(&mut self, lines: &str, context: Context<'_>) -> Option<Stamp> {
+        let found = context.plan.pair_keys.iter().find_map(|key| {
+            let (_, time) = paired_times(lines, &self.times).find(|(name, _)| *name == key.value)?;
+            Some((key, self.times.stamp(time, context.moment())?))
+        });
+        if let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) {
+            let mut pairs = Keyed { time_key: found.map(|(key, _)| key.value.clone()), ..Keyed::default() };
+            paired_times(lines, &self.times).for_each(|(key, time)| pairs.fields.push(key, time));
+            observed.pairs = Some(pairs);
+        }
+        let (key, time) = found?;
+        self.more.doubtful_times += u64::from(key.is_guess);
+        Some(time)
+    }
+
     /// Moves the record's fields into its columns. `rest` has the further lines of its text.
     pub(super) fn extract(&mut self, table: Option<&Table>, rest: &str, context: Context<'_>) -> ColumnValues {
         let Parser { record, times, counts, keys, more, scratch, observed, last_keys, last_time, .. } = self;

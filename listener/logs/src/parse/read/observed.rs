@@ -18,6 +18,8 @@ pub struct Observed {
     pub is_in_container: bool,
     /// `None` unless it has keys or columns.
     pub keyed: Option<Keyed>,
+    /// Each `key=TIME` of a line of text that has no other time.
+    pub pairs: Option<Keyed>,
 }
 
 /// A structured line.

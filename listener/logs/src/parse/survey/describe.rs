@@ -52,7 +52,7 @@ fn time_place(message: &Observed) -> Option<String> {
     if message.time.is_none() {
         return message.is_in_container.then(|| "from the container's runtime".to_owned());
     }
-    let key = message.keyed.as_ref().and_then(|it| it.time_key.as_deref());
+    let key = message.keyed.as_ref().or(message.pairs.as_ref()).and_then(|it| it.time_key.as_deref());
     Some(match (key, message.head.and_then(|head| head.columns_before_time(&message.line))) {
         (Some(key), _) => in_key(key),
         _ if message.format == "--line-regex" => "in its group".to_owned(),

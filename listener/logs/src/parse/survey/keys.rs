@@ -37,6 +37,16 @@ pub(super) fn decide(plan: &mut Plan, messages: &[Observed], named: &Keys, clock
     plan.has_inner_lines = lines(|it| it.severity.is_none()).into_iter().filter(has_inner_line).count() * 2 > all.len();
 }
 
+/// The keys for lines of text whose only times are in pairs. A sentence may quote a pair, so its key must name a time,
+/// and most lines must have one.
+pub(super) fn for_pairs(messages: &[Observed], clock: Clock<'_>) -> Vec<Choice<String>> {
+    let undated = Vec::from_iter(messages.iter().filter_map(|it| it.pairs.as_ref()));
+    let mut keys = for_time(undated.clone(), undated.len(), clock);
+    keys.retain(|key| names::fit_for_time(&key.value) != Some(Fit::Unknown));
+    let dated = undated.iter().filter(|line| keys.iter().any(|key| line.fields.get(&key.value).is_some())).count();
+    if dated * 2 > undated.len() && dated * 10 >= messages.len() { keys } else { Vec::new() }
+}
+
 /// The keys and values of these lines, except the items of lists.
 fn members<'l>(lines: &[&'l Keyed]) -> impl Iterator<Item = (&'l str, &'l str)> {
     lines.iter().flat_map(|line| line.fields.iter()).filter(|(key, _)| !key.contains('['))

@@ -106,6 +106,7 @@ impl Parser {
                 plan.has_json_after_header = places::have_json_after_header(messages)
             });
             observe_after(&mut plan, &|plan, messages| plan.places.times = places::for_times(messages, clock));
+            observe_after(&mut plan, &|plan, messages| plan.pair_keys = keys::for_pairs(messages, clock));
             observe_after(&mut plan, &|plan, messages| places::decide_level(&mut plan.places, messages));
         }
         plan.order = dates::order(&messages, self.times.last_written(now));

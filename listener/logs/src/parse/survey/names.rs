@@ -14,10 +14,10 @@ const LIKELY: [&str; 9] =
     ["created", "creation", "published", "when", "start", "started", "received", "detected", "observed"];
 /// The words for a time that is not.
 #[rustfmt::skip]
-const OTHER: [&str; 28] = [
+const OTHER: [&str; 27] = [
     "expires", "expired", "expiry", "expiration", "expire", "exp", "until", "since", "due", "deadline", "birth",
     "birthday", "born", "dob", "next", "last", "previous", "scheduled", "valid", "before", "after", "from", "to",
-    "build", "built", "duration", "elapsed", "id",
+    "build", "built", "duration", "elapsed",
 ];
 
 /// How well a name fits the time of a line; the best first.
@@ -65,7 +65,9 @@ fn is_own(words: &[String], among: &[&str]) -> bool {
 pub fn fit_for_time(name: &str) -> Option<Fit> {
     let words = words(name);
     Some(match () {
-        () if has_any(&words, &OTHER) => return None,
+        () if has_any(&words, &OTHER) || words.last().is_some_and(|last| last == "id") => return None,
+        // These two are CEF's and LEEF's.
+        () if matches!(name, "rt" | "devTime") => Fit::Own,
         () if is_own(&words, &TIME) || is_own(&words, &["at"]) => Fit::Own,
         () if has_any(&words, &LIKELY) || has_any(&words, &["timestamp"]) => Fit::Likely,
         () if has_any(&words, &TIME) || has_any(&words, &["at"]) => Fit::Possible,

@@ -62,9 +62,10 @@ fn sightings(message: usize, line: &str, clock: Clock<'_>) -> Vec<(TimePlace, Si
     let all = places::times(&text, clock.times).map(|(place, span)| {
         let prefix = &text[..span.start];
         if let Some(key) = places::key_at_end(prefix) {
-            // These two are CEF's and LEEF's.
-            let is_own = names::fit_for_time(key) == Some(names::Fit::Own) || matches!(key, "rt" | "devTime");
-            let time = clock.read(&text[span.start..span.end]).filter(|_| is_own);
+            let is_own = names::fit_for_time(key) == Some(names::Fit::Own);
+            // After the header of CEF or LEEF, pairs come in any order, and are left to `keys::for_pairs`.
+            let has_place = prefix.matches('|').count() < 5;
+            let time = clock.read(&text[span.start..span.end]).filter(|_| is_own && has_place);
             return (place, Sighting { message, time, follows_words: false });
         }
         let mut words = prefix.trim_end_matches([' ', ':', '=', '"', '\'', '(']).rsplit(' ');

@@ -62,6 +62,7 @@ fn a_time_that_a_line_only_mentions_is_not_taken() {
         "Last login: Sat Mar  1 10:00:00 2025",
         "reminder 2025-09-01 10:00:00",
         "order 1741000000 saved",
+        "booked room=7 checkin=2025-03-01T10:00:00Z",
         "05:06:07 INFO imported 2025-03-01 10:00:00",
         r#"{"msg":"saved","order":1741000000,"expires_at":"2025-03-01T10:00:00Z"}"#,
         r#"{"msg":"saved","checkin":"2025-09-01T10:00:00Z"}"#,
@@ -73,6 +74,7 @@ fn a_time_that_a_line_only_mentions_is_not_taken() {
     assert_eq!(planned(&String::from_iter(jumping)).records[0].timestamp, NOW);
     let read = planned(r#"{"flowStart":"2025-03-04T05:06:07Z","flowEnd":"2025-03-04T05:09:00Z"}"#);
     assert!(read.records[0].timestamp == TIME && read.remarks.contains("--time-key"));
+    assert_eq!(planned(r#"{"id":{"time":"2025-03-04T05:06:07Z"}}"#).records[0].timestamp, TIME);
 }
 
 #[test]
