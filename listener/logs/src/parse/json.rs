@@ -51,7 +51,7 @@ fn has_escape_or_control(line: &[u8]) -> bool {
     const STEP: usize = 32;
     #[inline(always)]
     fn has_any(bytes: &[u8]) -> bool {
-        bytes.iter().fold(0, |found, byte| found | u8::from(*byte < b' ') | u8::from(*byte == b'\\')) != 0
+        bytes.iter().fold(0_u8, |found, byte| found | u8::from(*byte < b' ') | u8::from(*byte == b'\\')) != 0
     }
     match line.last_chunk::<STEP>() {
         Some(last) => has_any(&line[..line.len() / STEP * STEP]) || has_any(last),

@@ -95,7 +95,7 @@ fn from_marked_word(word: &str) -> Option<Severity> {
 }
 
 /// `Wa(180)`, which is the level and then syslog's priority.
-fn from_esxi_tag(word: &str) -> Option<Severity> {
+pub fn from_esxi_tag(word: &str) -> Option<Severity> {
     let (name, rest) = word.split_at_checked(2)?;
     rest.strip_prefix('(')?.split_once(')')?.0.parse::<u8>().ok()?;
     let number = ["Em", "Al", "Cr", "Er", "Wa", "No", "In", "Db"].into_iter().position(|known| known == name)?;

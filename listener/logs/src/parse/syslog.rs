@@ -23,7 +23,12 @@ pub fn read(
     if !found.application.is_empty() {
         short(found.application).clone_into(&mut record.logger);
     }
-    short(found.hostname).clone_into(record.hostname.get_or_insert_default());
+    // ESXi writes the level in the place of the host.
+    let level = severity::from_esxi_tag(found.hostname);
+    if level.is_none() {
+        short(found.hostname).clone_into(record.hostname.get_or_insert_default());
+    }
+    let severity = found.severity().or(level).map(Severity::number);
     record.pid = found.pid();
     found.fields(|key, value| record.fields.push(key, value));
     let stated = found.time.filter(|time| !context.is_in_container || time.utc().is_some());
@@ -31,7 +36,7 @@ pub fn read(
     let has_year = |word: &str| word.bytes().take_while(u8::is_ascii_digit).count() == 4;
     let lacks_year = !found.timestamp.split(' ').any(has_year);
     let time = time.map(|time| Stamp { is_local: time.is_local, lacks_year, ..Stamp::new(time.micros) });
-    Some(((time.filter(|it| time::storable(it.micros).is_some()), found.severity().map(Severity::number)), shown))
+    Some(((time.filter(|it| time::storable(it.micros).is_some()), severity), shown))
 }
 
 /// `TIME host tag: text` has the shape of `TIME cache miss: user 7`, so it takes more evidence.
