@@ -4,22 +4,28 @@
 //! The filters and projections between the two move into the scan. Each function is replaced by one that gives the same
 //! state from the number of rows: `count(*)` becomes `sum(count)`, and `sum(x)` becomes `sum(x * count)`.
 //! The scan itself gives the least and the greatest time of a row's group, and the sum of its durations.
+//!
+//! An `unnest` stays between the two, and so repeats each tallied row for the items of its list.
 use super::Plan;
 use crate::functions::short_circuit::fallible::can_fail_physical;
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::search::keys::{is_duration, is_time};
 use crate::scan::objects::search::tally::Totals;
-use arrow::datatypes::{DataType, Schema, SchemaRef};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use arrow::datatypes::{DataType, Schema, SchemaBuilder, SchemaRef};
+use datafusion::common::UnnestOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::{AggregateUDF, Operator};
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, CastExpr, Column, IsNotNullExpr, lit};
 use datafusion::physical_expr::projection::{ProjectionExpr, ProjectionExprs};
-use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, split_conjunction};
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
 use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
@@ -36,12 +42,15 @@ pub(super) fn plan(operators: &[Plan], scan: &ObjectScan) -> Option<Plan> {
     between.iter().rev().try_for_each(|operator| rewrite.add_operator(operator))?;
     let mut keys = Vec::new();
     for (key, name) in aggregate.group_expr().expr() {
-        keys.push((rewrite.column(rewrite.inline(key)?), name.clone()));
+        keys.push((rewrite.key(key)?, name.clone()));
     }
     for (function, filter) in aggregate.aggr_expr().iter().zip(aggregate.filter_expr()) {
         rewrite.add_function(function, filter.as_ref())?;
     }
-    let input = scan.tallied(&ProjectionExprs::new(rewrite.columns), &rewrite.conditions, rewrite.totals)?;
+    let mut input = scan.tallied(&ProjectionExprs::new(rewrite.columns), &rewrite.conditions, rewrite.totals)?;
+    if let Some(unnest) = rewrite.unnest {
+        input = unnest.above(input, &rewrite.schema)?;
+    }
     let schema = input.schema();
     let build = |(at, state): (usize, &State)| {
         let builder = AggregateExprBuilder::new(Arc::clone(&state.function), vec![Arc::clone(&state.argument)]);
@@ -81,6 +90,26 @@ struct State {
     is_count: bool,
 }
 
+/// The `unnest` of a single list.
+struct Unnest {
+    /// The list's place in [`Rewrite::columns`].
+    list: usize,
+    /// The place of a column that is added to [`Rewrite::schema`], and stands for the list's item.
+    item: usize,
+    options: UnnestOptions,
+}
+
+impl Unnest {
+    /// The rows of the tallied scan, with an item in place of their list.
+    fn above(self, tallied: Plan, with_item: &Schema) -> Option<Plan> {
+        let mut fields = tallied.schema().fields().to_vec();
+        fields[self.list] = Arc::new(with_item.field(self.item).clone().with_name(self.list.to_string()));
+        let lists = vec![ListUnnest { index_in_input_schema: self.list, depth: 1 }];
+        let unnest = UnnestExec::new(tallied, lists, Vec::new(), Arc::new(Schema::new(fields)), self.options).ok()?;
+        Some(Arc::new(unnest))
+    }
+}
+
 /// The expressions of `input`, `conditions` and `columns` refer to the scan's output, which has the `schema`.
 struct Rewrite {
     schema: SchemaRef,
@@ -93,6 +122,7 @@ struct Rewrite {
     columns: Vec<ProjectionExpr>,
     totals: Totals,
     states: Vec<State>,
+    unnest: Option<Unnest>,
 }
 
 impl Rewrite {
@@ -105,24 +135,41 @@ impl Rewrite {
             columns: vec![ProjectionExpr::new(lit(1_i64), "0")],
             totals: Totals::default(),
             states: Vec::new(),
+            unnest: None,
         }
     }
 
+    /// An expression over the operator that was added last, as one that the scan can evaluate.
     fn inline(&self, expr: &Expression) -> Option<Expression> {
+        self.inline_with_item(expr).filter(|inlined| !self.has_item(inlined))
+    }
+
+    fn has_item(&self, expr: &Expression) -> bool {
+        let Some(unnest) = &self.unnest else { return false };
+        collect_columns(expr).iter().any(|column| column.index() == unnest.item)
+    }
+
+    fn inline_with_item(&self, expr: &Expression) -> Option<Expression> {
         let inlined = self.input.unproject_expr(expr).ok()?;
         let mut nodes = 0;
         let count = |_: &Expression| {
             nodes += 1;
             Ok(if nodes > INLINED_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         };
-        (inlined.apply(count).ok()? != TreeNodeRecursion::Stop).then_some(inlined)
+        (inlined.apply(count).ok()? != TreeNodeRecursion::Stop).then_some(())?;
+        // The scan would evaluate it for rows with an empty list too.
+        let may_fail_anew = self.unnest.is_some() && can_fail_physical(&inlined, &self.schema) && !is_bucket(&inlined);
+        (!may_fail_anew).then_some(inlined)
     }
 
     fn add_operator(&mut self, operator: &Plan) -> Option<()> {
         if let Some(projection) = operator.downcast_ref::<ProjectionExec>() {
-            let inline = |it: &ProjectionExpr| Some(ProjectionExpr::new(self.inline(&it.expr)?, &it.alias));
+            let inline = |it: &ProjectionExpr| Some(ProjectionExpr::new(self.inline_with_item(&it.expr)?, &it.alias));
             self.input = ProjectionExprs::new(projection.expr().iter().map(inline).collect::<Option<Vec<_>>>()?);
             return Some(());
+        }
+        if let Some(unnest) = operator.downcast_ref::<UnnestExec>() {
+            return self.add_unnest(unnest);
         }
         let filter = operator.downcast_ref::<FilterExec>()?;
         for condition in split_conjunction(filter.predicate()) {
@@ -135,6 +182,40 @@ impl Rewrite {
             self.input = ProjectionExprs::new(kept.iter().map(|at| all[*at].clone()));
         }
         Some(())
+    }
+
+    fn add_unnest(&mut self, unnest: &UnnestExec) -> Option<()> {
+        let &[ListUnnest { index_in_input_schema: at, depth: 1 }] = unnest.list_column_indices() else { return None };
+        (self.unnest.is_none() && unnest.struct_column_indices().is_empty()).then_some(())?;
+        let field = Arc::clone(unnest.schema().fields().get(at)?);
+        let item = self.schema.fields().len();
+        let mut input = Vec::from_iter(self.input.iter().cloned());
+        let list = std::mem::replace(&mut input.get_mut(at)?.expr, Arc::new(Column::new(field.name(), item)));
+        self.unnest = Some(Unnest { list: self.columns.len(), item, options: unnest.options().clone() });
+        self.column(list);
+        self.input = ProjectionExprs::new(input);
+        let mut schema = SchemaBuilder::from(self.schema.fields());
+        schema.push(field);
+        self.schema = Arc::new(schema.finish());
+        Some(())
+    }
+
+    /// Adds to the scan the parts of a key that need no list's item, and returns the key in terms of those.
+    fn key(&mut self, key: &Expression) -> Option<Expression> {
+        let key = self.inline_with_item(key)?;
+        if !self.has_item(&key) {
+            return Some(self.column(key));
+        }
+        let list = self.unnest.as_ref()?.list;
+        let replaced = key.transform_down(|node| {
+            let replacement = match self.has_item(&node) {
+                true if node.is::<Column>() => reference(list),
+                false if !collect_columns(&node).is_empty() => self.column(node),
+                _ => return Ok(Transformed::no(node)),
+            };
+            Ok(Transformed::new(replacement, true, TreeNodeRecursion::Jump))
+        });
+        Some(replaced.ok()?.data)
     }
 
     /// Adds a column to the scan, and returns the reference to it.
@@ -199,6 +280,13 @@ impl Rewrite {
         }
         Some(())
     }
+}
+
+/// True for a call that only rounds a row's time down.
+fn is_bucket(expr: &Expression) -> bool {
+    let name = expr.downcast_ref::<ScalarFunctionExpr>().map(ScalarFunctionExpr::name);
+    matches!(name, Some("time_bucket" | "calendar_bucket" | "date_bin" | "date_trunc"))
+        && collect_columns(expr).iter().all(|column| column.name() == "timestamp")
 }
 
 fn reference(column: usize) -> Expression {

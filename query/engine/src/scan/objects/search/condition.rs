@@ -19,6 +19,9 @@ use std::sync::Arc;
 
 pub(super) type Expression = Arc<dyn PhysicalExpr>;
 
+/// The only label whose values are lists.
+pub(super) const TOKENS: &str = "tokens";
+
 /// Values that a condition is tested on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Input {
@@ -32,7 +35,7 @@ pub(super) enum Input {
     Exceptions { column: String },
     /// Whether a map has this value under any key.
     HasValue { column: String, value: String },
-    /// A column with few distinct values, which are texts or numbers.
+    /// A column with few distinct values, which are texts, lists of texts, or numbers.
     Label { column: String, is_text: bool },
     /// A column that is searched for a pattern. Other texts with the same outcome may stand in for its own: their
     /// shapes, if `fits_shapes`; and, if the pattern is only a `needle`, that or the empty text.
@@ -56,7 +59,7 @@ impl Input {
 
     pub(super) fn of_label(column: &ColumnExpr, schema: &Schema, labels: &[&str]) -> Option<Input> {
         let is_text = match schema.field(column.index()).data_type() {
-            DataType::Utf8 => true,
+            DataType::Utf8 | DataType::List(_) => true,
             DataType::Int32 => false,
             _ => return None,
         };

@@ -1,6 +1,6 @@
 //! Works out what a query can tell rows apart by: labels, fields, and periods of time. Rows that agree in these can be
 //! [tallied](super::tally).
-use super::condition::{Expression, Input};
+use super::condition::{Expression, Input, TOKENS};
 use super::times::Window;
 use crate::functions::duration::DURATION_BUCKET;
 use arrow::datatypes::{DataType, Schema, TimeUnit};
@@ -15,7 +15,8 @@ use std::ops::RangeInclusive;
 /// The time column of the tables that are tallied.
 pub(super) const TIME: &str = "timestamp";
 /// The columns of messages and spans that have few distinct values.
-pub(super) const LABELS: [&str; 8] = ["logger", "type", "severity", "hostname", "service", "name", "kind", "status"];
+pub(super) const LABELS: [&str; 9] =
+    ["logger", "type", "severity", "hostname", TOKENS, "service", "name", "kind", "status"];
 /// The further columns of spans that a stored tally has.
 const DURATION: &str = "duration_nanos";
 const PARENT: &str = "parent_span_id";

@@ -34,7 +34,7 @@ use super::metrics::{
 use super::piece::{Partition, Piece};
 use arrow::array::AsArray;
 use arrow::datatypes::{Int64Type, Schema, SchemaRef};
-use condition::{Expression, Input, Leaf, Test, relocate};
+use condition::{Expression, Input, Leaf, TOKENS, Test, relocate};
 use datafusion::error::Result;
 use datafusion::physical_expr::split_conjunction;
 use datafusion::physical_expr::utils::collect_columns;
@@ -48,7 +48,7 @@ use tally::Totals;
 
 /// The columns of `messages` that are tested on their dictionaries. In other tables such columns give the rows their order,
 /// and DataFusion skips more by their bounds.
-const LABELS: [&str; 4] = ["logger", "type", "severity", "hostname"];
+const LABELS: [&str; 5] = ["logger", "type", "severity", "hostname", TOKENS];
 
 /// False for `random()`, and for the filters that sorts and joins tighten while they run.
 pub(super) fn depends_only_on_row(expr: &Expression) -> bool {

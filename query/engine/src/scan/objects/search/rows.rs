@@ -1,5 +1,5 @@
 //! Searches one piece, a range of rows at a time.
-use super::condition::{Columns, Expression, Test};
+use super::condition::{Columns, Expression, TOKENS, Test};
 use super::index::Index;
 use super::output::Output;
 use super::selection::{Selection, groups};
@@ -150,7 +150,7 @@ impl Reader {
         left.filter(|it| it.is_pushed_to_parquet && it.test.is_none() && !it.is_sort_by_field).all(|condition| {
             let Ok(current) = snapshot_physical_expr(Arc::clone(&condition.expr)) else { return false };
             let is_fixed = super::depends_only_on_row(&condition.expr);
-            let skips_little = |column: &str| Some(column) == time || column == "tokens";
+            let skips_little = |column: &str| Some(column) == time || column == TOKENS;
             collect_columns(&current).iter().all(|column| is_fixed && skips_little(column.name()))
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! That is possible if the tally has all that the query tells rows apart by, and no bucket or end of the query's time
 //! range divides one of its groups. Otherwise the rows are read, with the same result.
-use super::condition::{Columns, Expression, Input};
+use super::condition::{Columns, Expression, Input, TOKENS};
 use super::keys::{Key, Keys};
 use super::rows::{Reader, RowRange};
 use super::tally::{Group, Tallied, Totals};
@@ -34,8 +34,10 @@ impl Wanted {
         let conditions = || conditions.iter().map(|condition| &condition.expr);
         conditions().all(depends_only_on_row).then_some(())?;
         let keys = totals.keys(columns, conditions(), table)?;
-        let may_be_stored =
-            keys.values.iter().all(|key| matches!(key.input, Input::Field { .. } | Input::Label { .. }));
+        let may_be_stored = keys
+            .values
+            .iter()
+            .all(|key| matches!(key.input, Input::Field { .. } | Input::Label { .. }) && key.input.column() != TOKENS);
         may_be_stored.then_some(Wanted { totals, keys, of_conditions: Keys::of(conditions(), table)? })
     }
 }

@@ -1,4 +1,5 @@
 //! Searches give what a plain scan gives, whatever the state of the objects and their indexes.
+mod dictionaries;
 mod released;
 mod skipping;
 mod stored_tallies;

@@ -10,6 +10,8 @@ use std::ops::Range;
 
 /// Stands for the place of a value that is null.
 const NULL: u32 = u32::MAX;
+/// The same where nothing at all is defined, as in an empty list.
+const UNDEFINED: u32 = NULL - 1;
 
 /// Consecutive pages of a column chunk.
 pub(super) struct Part<'f> {
@@ -61,7 +63,7 @@ pub(super) enum Values<'p, D> {
 }
 
 impl<D> Page<'_, D> {
-    /// The levels of one of its rows, in a column of maps.
+    /// The levels of one of its rows, in a column of maps or lists.
     pub(super) fn levels(&self, row: usize) -> Range<usize> {
         let at = row - self.rows.start;
         self.starts[at] as usize..self.starts[at + 1] as usize
@@ -71,9 +73,14 @@ impl<D> Page<'_, D> {
     pub(super) fn place(&self, level: usize) -> Option<usize> {
         match self.places.get(level) {
             None => Some(level),
-            Some(&NULL) => None,
+            Some(&(NULL | UNDEFINED)) => None,
             Some(place) => Some(*place as usize),
         }
+    }
+
+    /// True if a level is an empty list, in a column of lists that cannot be null.
+    pub(super) fn is_empty_list(&self, level: usize) -> bool {
+        self.places.get(level) == Some(&UNDEFINED)
     }
 }
 
@@ -90,7 +97,7 @@ pub(super) fn read<D>(
     for of_chunk in parts.chunk_by(|(one, _), (two, _)| std::ptr::eq(one.chunk, two.chunk)) {
         let chunk = of_chunk[0].0.chunk;
         let mut dictionary = None;
-        let is_map = chunk.column_descr().max_rep_level() > 0;
+        let is_repeated = chunk.column_descr().max_rep_level() > 0;
         let defined = chunk.column_descr().max_def_level() as u32;
         let width = (u32::BITS - defined.leading_zeros()) as usize;
         for (rows, bytes) in of_chunk.iter().filter_map(|(part, bytes)| Some((part.rows.as_ref()?, bytes))) {
@@ -108,7 +115,7 @@ pub(super) fn read<D>(
                 // A damaged header must not size the buffers.
                 (levels as i64 <= chunk.num_values()).then_some(())?;
                 // Levels are stored like a text, or not at all if they can only be 0.
-                if is_map {
+                if is_repeated {
                     hybrid::find_zeros(next_text(&mut rest)?, levels, &mut starts)?;
                     starts.push(levels as u32);
                     (starts[0] == 0).then_some(())?;
@@ -128,7 +135,7 @@ pub(super) fn read<D>(
                     _ => return None,
                 };
                 let first = row;
-                row += if is_map { starts.len() - 1 } else { levels };
+                row += if is_repeated { starts.len() - 1 } else { levels };
                 visit(Page { rows: first..row, starts: &starts, places: &places, values })?;
             }
             (row == rows.end).then_some(())?;
@@ -154,7 +161,8 @@ fn find_places(definitions: &[u8], width: usize, levels: usize, defined: u32, pl
     let mut count = 0;
     for place in places {
         let has_value = *place == defined;
-        *place = if has_value { count } else { NULL };
+        let missing = if *place == 0 { UNDEFINED } else { NULL };
+        *place = if has_value { count } else { missing };
         count += u32::from(has_value);
     }
     Some(count as usize)

@@ -5,10 +5,11 @@
 //! DataFusion then decodes the rows, or reports why it cannot.
 mod chunks;
 mod fields;
+mod lists;
 
 pub(crate) use chunks::map_texts;
 
-use super::condition::Input;
+use super::condition::{Input, TOKENS};
 use super::selection::Selection;
 use crate::scan::predicate::pattern::Needle;
 use arrow::array::{ArrayBuilder, ArrayRef, BinaryBuilder, BooleanArray, Int32Builder, StringArray};
@@ -29,6 +30,9 @@ use std::sync::Arc;
 /// The code of a text that lacks a substring.
 pub(super) const WITHOUT_SUBSTRING: u32 = 1;
 
+/// The highest definition level in a list that cannot be null, although its items can.
+const LIST_DEFINITIONS: i16 = 2;
+
 /// Parts of one leaf column, with their bytes.
 type Fetched<'f> = Vec<(Part<'f>, Bytes)>;
 
@@ -42,6 +46,8 @@ pub(super) enum Request<'i> {
     Substring(&'i Needle),
     /// All values, which are texts or else 32-bit integers.
     Labels { is_text: bool },
+    /// All values, which are lists of texts.
+    Lists,
 }
 
 impl<'i> Request<'i> {
@@ -52,6 +58,7 @@ impl<'i> Request<'i> {
             [Input::Text { needle, .. }] => needle.as_ref().map(Request::Substring),
             [Input::Exceptions { .. }] => Some(Request::Fields(Wanted::Exceptions)),
             [Input::HasValue { value, .. }] => Some(Request::Value(value)),
+            [Input::Label { column, .. }] if column == TOKENS => Some(Request::Lists),
             [Input::Label { is_text, .. }] => Some(Request::Labels { is_text: *is_text }),
             _ => inputs.iter().map(key).collect::<Option<_>>().map(|keys| Request::Fields(Wanted::Keys(keys))),
         }
@@ -81,6 +88,7 @@ pub(super) async fn load(
         Request::Value(value) => find_value(first, value, selection).map(|it| vec![it]),
         Request::Substring(needle) => find_substring(first, needle, selection).map(|it| vec![it]),
         Request::Labels { is_text } => find_labels(first, *is_text, selection).map(|it| vec![it]),
+        Request::Lists => lists::find(first, selection).map(|it| vec![it]),
     })
 }
 
@@ -115,10 +123,12 @@ fn parts<'f>(
     selection: &Selection,
 ) -> Option<Vec<Vec<Part<'f>>>> {
     let is_map = matches!(request, Request::Fields(_) | Request::Value(_));
+    let is_list = matches!(request, Request::Lists);
     let physical = if let Request::Labels { is_text: false } = request { Type::INT32 } else { Type::BYTE_ARRAY };
     let is_understood = |leaf: &ColumnDescriptor| {
         leaf.physical_type() == physical
-            && leaf.max_rep_level() == i16::from(is_map)
+            && leaf.max_rep_level() == i16::from(is_map || is_list)
+            && (!is_list || leaf.max_def_level() == LIST_DEFINITIONS)
             && matches!(leaf.converted_type(), ConvertedType::NONE | ConvertedType::UTF8 | ConvertedType::INT_32)
     };
     let leaves = footer.file_metadata().schema_descr().columns().iter().enumerate();
@@ -130,8 +140,8 @@ fn parts<'f>(
     let may_be_coded = |chunk: &ColumnChunkMetaData| {
         chunk.page_encoding_stats_mask().is_none_or(|mask| mask.is_only(Encoding::RLE_DICTIONARY))
     };
-    let is_usable =
-        !matches!(request, Request::Labels { .. }) || parts.iter().flatten().all(|it| may_be_coded(it.chunk));
+    let needs_codes = matches!(request, Request::Labels { .. } | Request::Lists);
+    let is_usable = !needs_codes || parts.iter().flatten().all(|it| may_be_coded(it.chunk));
     (is_usable && parts.len() == 1 + usize::from(is_map)).then_some(parts)
 }
 
