@@ -212,16 +212,20 @@ impl Grouped {
 
     /// A row for each bucket, if there are any, and each combination of `groups`.
     fn select(&self, length: Option<&str>, groups: &[String]) -> String {
+        self.select_from(&self.rows(":from"), length, groups)
+    }
+
+    fn select_from(&self, rows: &str, length: Option<&str>, groups: &[String]) -> String {
         let time = length.map(|length| format!("{} as time", self.events.bucket(length)));
-        self.select_values(time.into_iter().chain(groups.iter().cloned()).collect(), self.values(length))
+        self.select_values(rows, time.into_iter().chain(groups.iter().cloned()).collect(), self.values(length))
     }
 
     /// A row of `values` for each combination of `columns`.
-    fn select_values(&self, mut columns: Vec<String>, values: Vec<String>) -> String {
+    fn select_values(&self, rows: &str, mut columns: Vec<String>, values: Vec<String>) -> String {
         let grouping = group_by(columns.len());
         let values = values.into_iter().zip(self.names());
         columns.extend(values.map(|(value, name)| format!("{value} as {}", identifier(&name))));
-        format!("select {}\nfrom {}{grouping}", columns.join(",\n       "), self.rows(":from"))
+        format!("select {}\nfrom {rows}{grouping}", columns.join(",\n       "))
     }
 
     /// The keys under the names of their fields.
@@ -269,7 +273,13 @@ impl Grouped {
             return format!("select 0 as place, * from ({})", self.select(length.as_deref(), &[]));
         }
         let places = Vec::from_iter(groups.iter().map(Vec::as_slice).zip(0..));
-        self.select(length.as_deref(), &[format!("{} as place", place_sql(&self.keys(), &places, groups.len()))])
+        // In a subquery, the place is computed by the scan, and so once for each distinct value.
+        let rows = format!(
+            "(select *, {} as place from {})",
+            place_sql(&self.keys(), &places, groups.len()),
+            self.rows(":from")
+        );
+        self.select_from(&rows, length.as_deref(), &["place".to_owned()])
     }
 
     /// An alert's value for each combination of `groups`. A ratio of totals has one even without a whole, or the alert
@@ -280,7 +290,7 @@ impl Grouped {
             let part = self.measure.aggregates(self.weight().is_some(), ONLY_PART).concat();
             values = vec![format!("coalesce({}, case when {part} > 0 then 100.0 else 0.0 end)", values.concat())];
         }
-        self.select_values(groups.to_vec(), values)
+        self.select_values(&self.rows(":from"), groups.to_vec(), values)
     }
 
     pub(super) fn alert_sql(&self, is_zero_a_breach: bool) -> String {

@@ -33,6 +33,8 @@ pub(super) enum Input {
     Pattern { column: String },
     /// `exception_text(column)`, of a map.
     Exceptions { column: String },
+    /// A part of the projection that was [derived](super::derived) from another input. No condition has it.
+    Derived { column: String, nth: usize },
     /// Whether a map has this value under any key.
     HasValue { column: String, value: String },
     /// A column with few distinct values, which are texts, lists of texts, or numbers.
@@ -51,6 +53,7 @@ impl Input {
         | Input::Number { column, .. }
         | Input::Pattern { column }
         | Input::Exceptions { column }
+        | Input::Derived { column, .. }
         | Input::HasValue { column, .. }
         | Input::Label { column, .. }
         | Input::Text { column, .. }) = self;
@@ -131,9 +134,18 @@ pub(super) fn relocate(
     schema: &Schema,
     mut place: impl FnMut(Result<Input, &ColumnExpr>) -> Option<usize>,
 ) -> datafusion::error::Result<Expression> {
+    replace_by_columns(expr, |node| {
+        place(Input::of_field(node, schema).map(Ok).or_else(|| node.downcast_ref().map(Err))?)
+    })
+}
+
+/// Replaces the largest parts of an expression that have a `place` by the columns with those indices.
+pub(super) fn replace_by_columns(
+    expr: &Expression,
+    mut place: impl FnMut(&Expression) -> Option<usize>,
+) -> datafusion::error::Result<Expression> {
     let relocated = Arc::clone(expr).transform_down(|node| {
-        let leaf = Input::of_field(&node, schema).map(Ok).or_else(|| node.downcast_ref().map(Err));
-        Ok(match leaf.and_then(&mut place) {
+        Ok(match place(&node) {
             Some(at) => {
                 Transformed::new(Arc::new(ColumnExpr::new(&at.to_string(), at)) as _, true, TreeNodeRecursion::Jump)
             }

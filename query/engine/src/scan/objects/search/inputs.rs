@@ -123,7 +123,7 @@ impl Reader {
             Input::Text { column, fits_shapes: true, .. }
             | Input::Exceptions { column }
             | Input::Pattern { column } => section.column(column, None)?,
-            Input::Text { .. } | Input::Label { .. } | Input::HasValue { .. } => return None,
+            Input::Text { .. } | Input::Label { .. } | Input::HasValue { .. } | Input::Derived { .. } => return None,
         };
         if (bytes.end - bytes.start) as usize > (selection.blocks() + 1) * COLUMN_BYTES_PER_BLOCK {
             return None;

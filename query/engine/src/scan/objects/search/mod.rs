@@ -5,12 +5,14 @@
 //! 2. Each [`condition`] that can be is tested on a dictionary, from the index's columns or from the object's [`pages`].
 //! 3. The remaining rows are decoded, unless the [`output`] needs nothing more: by DataFusion if it has conditions left to
 //!    apply, or else [directly](decode). Below an aggregate, a [`tally`] of their codes may take the place of that.
+//!    Parts of the output may be [`derived`] from dictionaries.
 //!
 //! If the index has a [stored tally](stored_tally) that is fine enough for the aggregate, no step is needed.
 //!
 //! **Invariant.** Steps 1 and 2 are optional: whatever they cannot do is left to step 3, with the same result.
 mod condition;
 mod decode;
+mod derived;
 mod index;
 mod inputs;
 pub(crate) mod keys;
@@ -40,6 +42,7 @@ use datafusion::physical_expr::split_conjunction;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::{is_volatile, snapshot_generation};
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
+use derived::Derived;
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::table::Table;
 use rows::Reader;
@@ -98,7 +101,7 @@ impl Condition {
     /// The rank of its most costly input, from 0 for labels. `None` if it has no test.
     fn cost(&self) -> Option<u8> {
         let cost = |leaf: &Leaf| match leaf.input {
-            Input::Label { .. } => 0,
+            Input::Label { .. } | Input::Derived { .. } => 0,
             Input::Field { .. } | Input::Number { .. } | Input::Pattern { .. } | Input::Exceptions { .. } => 1,
             Input::Text { .. } | Input::HasValue { .. } => 2,
         };
@@ -112,6 +115,7 @@ pub(super) struct ObjectSearch {
     projection: Vec<Expression>,
     /// The fields that the projection needs.
     fields: Vec<Input>,
+    derived: Vec<Derived>,
     /// Set if one row of the output may stand for several.
     totals: Option<Totals>,
     /// Set if a stored tally may answer for a row group.
@@ -190,6 +194,9 @@ impl ObjectSearch {
         conditions.sort_by_key(|condition| condition.cost().unwrap_or(u8::MAX));
         let projection: Vec<_> = source.projection().into_iter().flat_map(|columns| columns.expr_iter()).collect();
         let fields = fields_of(&projection, &table)?;
+        // A sort for the newest rows decodes only a few of those that are selected.
+        let is_for_newest = scan.reading.newest_first_by.is_some();
+        let derived = if is_for_newest { Vec::new() } else { Derived::find_all(&projection, &table)? };
         let is_helped =
             |condition: &Condition| condition.is_sort_by_field || condition.cost().is_some_and(|cost| cost > 0);
         let is_searched = conditions.iter().any(is_helped) || !scan.reading.required.is_empty() || !fields.is_empty();
@@ -207,6 +214,7 @@ impl ObjectSearch {
             conditions,
             projection,
             fields,
+            derived,
             totals,
             stored_tally,
             uses_index,
@@ -221,6 +229,7 @@ impl ObjectSearch {
     fn needs(&self, input: &Input, first_condition: usize) -> bool {
         let mut leaves = self.conditions[first_condition..].iter().flat_map(Condition::leaves);
         self.fields.contains(input)
+            || self.derived.iter().any(|part| part.input == *input)
             || leaves.any(|leaf| leaf.input == *input || leaf.of_number.as_ref().is_some_and(|it| it.input == *input))
     }
 

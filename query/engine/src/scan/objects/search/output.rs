@@ -1,11 +1,11 @@
 //! Makes a scan's output from decoded columns and from the fields that a search has at hand.
-use super::condition::{Columns, Expression, Input, relocate};
+use super::condition::{Columns, Expression, Input, replace_by_columns};
 use crate::functions::short_circuit::guards_first;
 use crate::scan::objects::piece::ROW_NUMBER;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::{filter_record_batch, take};
-use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
+use arrow::datatypes::{Field, Int64Type, Schema, SchemaRef};
 use datafusion::common::cast::as_boolean_array;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column as ColumnExpr;
@@ -18,6 +18,7 @@ use std::sync::Arc;
 enum Source {
     /// A column of the table, by its index.
     Decoded(usize),
+    /// A field, or a part that was derived.
     Field(Input),
 }
 
@@ -55,10 +56,12 @@ impl Output {
     ) -> Result<Output> {
         let mut sources = Vec::new();
         let mut relocated = |expr: &Expression| {
-            relocate(expr, &search.table, |leaf| {
-                let source = match leaf {
-                    Ok(input) => columns.contains_key(&input).then_some(Source::Field(input))?,
-                    Err(column) => Source::Decoded(column.index()),
+            replace_by_columns(expr, |node| {
+                let derived = search.derived.iter().find(|part| Arc::ptr_eq(&part.original, node));
+                let input = derived.map(|part| part.output.clone()).or_else(|| Input::of_field(node, &search.table));
+                let source = match input {
+                    Some(input) => columns.contains_key(&input).then_some(Source::Field(input))?,
+                    None => Source::Decoded(node.downcast_ref::<ColumnExpr>()?.index()),
                 };
                 sources.iter().position(|known| *known == source).or_else(|| {
                     sources.push(source);
@@ -127,7 +130,10 @@ impl Output {
         for (at, source) in self.sources.iter().enumerate() {
             let (data_type, array) = match source {
                 Source::Decoded(column) => (self.table.field(*column).data_type().clone(), decoded.next().cloned()),
-                Source::Field(input) => (DataType::Utf8, Some(values_of(&self.columns[input], rows, count)?)),
+                Source::Field(input) => {
+                    let values = values_of(&self.columns[input], rows, count)?;
+                    (values.data_type().clone(), Some(values))
+                }
             };
             fields.push(Field::new(at.to_string(), data_type, true));
             arrays.extend(array);

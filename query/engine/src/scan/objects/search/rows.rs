@@ -267,6 +267,7 @@ impl Reader {
             if let Some(tallied) = self.tally(&row_range, &selection, &left, &mut columns).await? {
                 return Ok(tallied);
             }
+            self.derive(&row_range, &selection, &mut columns).await?;
         }
         if count <= UNFILTERED_ROWS_MAX {
             parquet_filters.retain(|condition| !passes_all(condition));

@@ -62,7 +62,7 @@ fn pick(
     selection: &Selection,
 ) -> Option<Vec<Pick>> {
     let wanted = |page: &[u8]| map_texts(page, &column);
-    let mut picks: Vec<Pick> = Vec::new();
+    let mut picks: Vec<Pick> = Vec::with_capacity(distinct.map_or(0, |_| selection.count()));
     read(
         parts,
         |dictionary| wanted(dictionary),
@@ -138,12 +138,20 @@ fn take(parts: Fetched<'_>, mut picks: &[Pick], first_row: usize, columns: &mut 
     picks.is_empty().then_some(())
 }
 
+#[derive(Clone, Copy, Default)]
+struct Recent {
+    /// The high bits of the hash, which spare most new values a comparison of texts.
+    check: u32,
+    /// 0 for none.
+    code: u32,
+}
+
 /// A column whose dictionary has few repetitions. Having none would cost too much for keys whose values are IDs.
 struct Builder {
     values: BinaryBuilder,
     codes: Vec<u32>,
-    /// Codes by the hash of their value; 0 for none.
-    recent: Vec<u32>,
+    /// By the low bits of a value's hash.
+    recent: Vec<Recent>,
     hasher: DefaultHashBuilder,
 }
 
@@ -151,19 +159,25 @@ impl Builder {
     fn new(rows: usize, values_max: usize) -> Builder {
         let mut values = BinaryBuilder::new();
         values.append_null();
-        let recent = vec![0; values_max.next_power_of_two().min(RECENT_MAX)];
+        let recent = vec![Recent::default(); values_max.next_power_of_two().min(RECENT_MAX)];
         Builder { values, codes: vec![0; rows], recent, hasher: DefaultHashBuilder::default() }
     }
 
     fn set(&mut self, row: u32, text: &[u8]) {
-        let slot = self.hasher.hash_one(text) as usize & (self.recent.len() - 1);
-        let code = self.recent[slot] as usize;
-        let offsets = self.values.offsets_slice();
-        if code == 0 || self.values.values_slice()[offsets[code] as usize..offsets[code + 1] as usize] != *text {
-            self.recent[slot] = self.values.len() as u32;
+        let hash = self.hasher.hash_one(text);
+        let check = (hash >> 32) as u32;
+        let slot = hash as usize & (self.recent.len() - 1);
+        let recent = self.recent[slot];
+        if recent.check != check || recent.code == 0 || self.text(recent.code as usize) != text {
+            self.recent[slot] = Recent { check, code: self.values.len() as u32 };
             self.values.append_value(text);
         }
-        self.codes[row as usize] = self.recent[slot];
+        self.codes[row as usize] = self.recent[slot].code;
+    }
+
+    fn text(&self, code: usize) -> &[u8] {
+        let offsets = self.values.offsets_slice();
+        &self.values.values_slice()[offsets[code] as usize..offsets[code + 1] as usize]
     }
 
     fn finish(mut self) -> Option<Column> {

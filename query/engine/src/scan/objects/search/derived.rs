@@ -1,0 +1,106 @@
+//! Computes the parts of a scan's output that depend on one field, or on the tokens, once for each distinct value.
+//!
+//! For `try_cast(fields['ms'] as double)`, the field's dictionary is parsed, and a row only looks up its number.
+//!
+//! **Invariant.** This is optional. A part that is not at hand is evaluated for each row, with the same result.
+use super::condition::{Columns, Expression, Input, TOKENS, relocate};
+use super::depends_only_on_row;
+use super::rows::{Reader, RowRange};
+use super::selection::Selection;
+use crate::functions::short_circuit::fallible::can_fail_physical;
+use arrow::array::{Array, ArrayRef, RecordBatch};
+use arrow::compute::concat;
+use arrow::datatypes::{DataType, Schema};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::physical_expr::expressions::{Column as ColumnExpr, Literal};
+use metlog_catalog::search::Column;
+use std::sync::Arc;
+
+/// Each part holds a code for every row.
+const PARTS_MAX: usize = 8;
+
+/// A part of the projection.
+pub(super) struct Derived {
+    pub(super) original: Expression,
+    /// What it is computed from.
+    pub(super) input: Input,
+    /// Its name among the columns at hand.
+    pub(super) output: Input,
+    /// The same as `original`, with the input as its only column.
+    on_values: Expression,
+}
+
+impl Derived {
+    /// The largest parts of a projection that can be computed on a dictionary.
+    pub(super) fn find_all(projection: &[Expression], table: &Schema) -> Result<Vec<Derived>> {
+        let mut parts = Vec::new();
+        for expr in projection {
+            expr.apply(|node| {
+                let Some(part) = Derived::new(node, parts.len(), table) else { return Ok(TreeNodeRecursion::Continue) };
+                parts.push(part);
+                Ok(TreeNodeRecursion::Jump)
+            })?;
+        }
+        parts.truncate(PARTS_MAX);
+        Ok(parts)
+    }
+
+    fn new(expr: &Expression, nth: usize, table: &Schema) -> Option<Derived> {
+        // Texts and lists could take any amount of memory.
+        expr.data_type(table).ok().filter(|kind| kind.is_primitive() || *kind == DataType::Boolean)?;
+        let mut inputs = Vec::new();
+        let on_values = relocate(expr, table, |leaf| {
+            inputs.push(leaf.map_or_else(|column| Input::of_label(column, table, &[TOKENS]), Some));
+            Some(0)
+        });
+        inputs.dedup();
+        let input = inputs.pop().flatten().filter(|_| inputs.is_empty())?;
+        // Such as the variable of a lambda.
+        let is_other_leaf =
+            |it: &Expression| Ok(it.children().is_empty() && !it.is::<ColumnExpr>() && !it.is::<Literal>());
+        // A dictionary also has the values of rows that a condition guards the expression from.
+        if can_fail_physical(expr, table) || !depends_only_on_row(expr) || expr.exists(is_other_leaf).ok()? {
+            return None;
+        }
+        let output = Input::Derived { column: input.column().to_owned(), nth };
+        Some(Derived { original: Arc::clone(expr), input, output, on_values: on_values.ok()? })
+    }
+
+    fn evaluate(&self, values: &ArrayRef, batch_rows: usize) -> Option<ArrayRef> {
+        let mut results = Vec::new();
+        for start in (0..values.len()).step_by(batch_rows) {
+            let count = batch_rows.min(values.len() - start);
+            let batch = RecordBatch::try_from_iter_with_nullable([("0", values.slice(start, count), true)]).ok()?;
+            results.push(self.on_values.evaluate(&batch).ok()?.into_array(count).ok()?);
+        }
+        let results: Vec<&dyn Array> = results.iter().map(|result| &**result).collect();
+        concat(&results).ok()
+    }
+}
+
+impl Reader {
+    /// Adds those parts to `columns` that cost less this way. The fields must have been loaded.
+    pub(super) async fn derive(
+        &self,
+        row_range: &RowRange,
+        selection: &Selection,
+        columns: &mut Columns,
+    ) -> Result<()> {
+        let parts = &self.search.derived;
+        if let Some(part) = parts.iter().find(|part| part.input.column() == TOKENS) {
+            self.load(&part.input, row_range, selection, columns).await?;
+        }
+        for part in parts {
+            if let Some(Column { values, codes }) = columns.get(&part.input)
+                && !codes.is_empty()
+                && values.len() <= selection.count() + 1
+                && let Some(values) = part.evaluate(values, self.batch_rows())
+            {
+                let column = Column { values, codes: codes.clone() };
+                columns.insert(part.output.clone(), column);
+            }
+        }
+        Ok(())
+    }
+}
