@@ -27,6 +27,11 @@ impl ViewError {
         if self.is_temporary { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST }
     }
 
+    /// True if a query needed more memory than it may use.
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        self.is_temporary && self.message.contains("memory")
+    }
+
     /// An error that persists until something is changed.
     pub fn new(message: impl Into<String>) -> ViewError {
         ViewError { message: message.into(), position: None, is_temporary: false }

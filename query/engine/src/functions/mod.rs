@@ -51,6 +51,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(duration::bucket()),
         Arc::new(duration::unit()),
         Arc::new(charts::funnel::function()),
+        Arc::new(charts::hash::function()),
         Arc::new(attributes::values()),
         Arc::new(attributes::names()),
         Arc::new(attributes::exception_text()),

@@ -87,6 +87,11 @@ impl Field {
         }
     }
 
+    /// A number for each user that it names. An empty text names nobody.
+    pub(super) fn user_hash(&self) -> String {
+        format!("text_hash(nullif({}, ''))", self.text())
+    }
+
     /// Null for a value that is no number.
     pub(super) fn number(&self) -> String {
         format!("try_cast({} as double)", self.value())

@@ -101,7 +101,7 @@ impl Measure {
     /// The SQL for the column `x`, which [`Measure::aggregates`] reads.
     pub(super) fn input(&self) -> Option<String> {
         Some(match self {
-            Measure::Distinct(field) => field.text(),
+            Measure::Distinct(field) => format!("text_hash({})", field.text()),
             Measure::Percentiles(field, _) => field.number(),
             // Infinity times 0 is NaN. One such value would otherwise spoil its whole group.
             _ => format!("case when not isnan({0} * 0) then {0} end", self.field()?.number()),

@@ -46,14 +46,31 @@ impl Retention {
     /// The `users` of each `cohort` in each `period`. In the cohort's own period, those are all of them.
     pub fn sql(&self) -> String {
         format!(
-            "with events as (\n  select {who} as who, {period} as period, ({first}) as is_first, \
-             ({again}) as is_again\n  \
-             from {rows} and (({first}) or ({again}))),\n\
-             cells as (\n  select unnest(cohorts(who, period, is_first, is_again)) as cell \
-             from events where who != '')\n\
-             select cell['cohort'] as cohort, cell['period'] as period, cell['users'] as users\n\
-             from cells\norder by 1, 2",
-            who = self.user.text(),
+            "with events as (\n  {}),\n\
+             visits as (\n  select who, period, bool_or(is_first) as is_first, bool_or(is_again) as is_again\n  \
+             from events group by 1, 2),\n\
+             with_cohorts as (\n  select *, min(case when is_first then period end) \
+             over (partition by who order by period) as cohort\n  from visits where who is not null)\n\
+             select cohort, period, count(*) as users\nfrom with_cohorts\n\
+             where period = cohort or (period > cohort and is_again)\ngroup by 1, 2\norder by 1, 2",
+            self.events_sql()
+        )
+    }
+
+    /// The same rows much sooner, but only if all users fit in memory.
+    pub fn in_memory_sql(&self) -> String {
+        format!(
+            "select cell['cohort'] as cohort, cell['period'] as period, cell['users'] as users\n\
+             from (select unnest(cohorts(who, period, is_first, is_again)) as cell from ({}))",
+            self.events_sql()
+        )
+    }
+
+    fn events_sql(&self) -> String {
+        format!(
+            "select {who} as who, {period} as period, ({first}) as is_first, ({again}) as is_again\n  \
+             from {rows} and (({first}) or ({again}))",
+            who = self.user.user_hash(),
             period = self.events.bucket(&interval(self.every)),
             first = self.first.to_sql(),
             again = self.again.to_sql(),

@@ -1,9 +1,8 @@
 //! `cohorts(user, period, is_first, is_again)`: of the users who began in each period, how many came back in each later
-//! one. Users are told apart by their hashes.
-use super::hash;
+//! one. A user is given as a [hash](super::hash).
 use arrow::array::{ArrayRef, Int64Array, StructArray, TimestampNanosecondArray};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
-use datafusion::common::cast::{as_binary_array, as_boolean_array, as_string_array, as_timestamp_nanosecond_array};
+use datafusion::common::cast::{as_binary_array, as_boolean_array, as_int64_array, as_timestamp_nanosecond_array};
 use datafusion::common::utils::SingleRowListArrayBuilder;
 use datafusion::common::{HashMap, ScalarValue, exec_err};
 use datafusion::error::Result;
@@ -28,7 +27,7 @@ fn cell_fields() -> Fields {
 
 pub(crate) fn function() -> AggregateUDF {
     let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Cohorts::default()) as Box<dyn Accumulator>));
-    let takes = vec![DataType::Utf8, time_type(), DataType::Boolean, DataType::Boolean];
+    let takes = vec![DataType::Int64, time_type(), DataType::Boolean, DataType::Boolean];
     let returns = Arc::new(DataType::new_list(DataType::Struct(cell_fields()), true));
     create_udaf("cohorts", takes, returns, Volatility::Immutable, new, Arc::new(vec![DataType::Binary]))
 }
@@ -70,6 +69,7 @@ impl Cohorts {
         Ok(self.periods.len() - 1)
     }
 
+    #[inline]
     fn add(&mut self, place: usize, visit: u64) {
         let user = self.users.entry(visit & USER).or_default();
         if visit & IS_FIRST != 0 && user.first().is_none_or(|first| self.periods[place] < self.periods[first]) {
@@ -87,13 +87,19 @@ fn visit(user: u64, is_first: bool, is_again: bool) -> u64 {
 
 impl Accumulator for Cohorts {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let rows = as_string_array(&values[0])?.iter().zip(as_timestamp_nanosecond_array(&values[1])?);
+        let rows = as_int64_array(&values[0])?.iter().zip(as_timestamp_nanosecond_array(&values[1])?);
         let matches = as_boolean_array(&values[2])?.iter().zip(as_boolean_array(&values[3])?);
+        let mut visits = Vec::with_capacity(values[0].len());
         for (row, (is_first, is_again)) in rows.zip(matches) {
             if let (Some(user), Some(period)) = row {
-                let place = self.place(period)?;
-                self.add(place, visit(hash(user), is_first == Some(true), is_again == Some(true)));
+                // The bits that a visit takes are the highest of the hash, so small numbers stay apart too.
+                let user = (user as u64) << USER.trailing_zeros();
+                visits.push((self.place(period)?, visit(user, is_first == Some(true), is_again == Some(true))));
             }
+        }
+        // Most lookups miss the processor's cache. In a short loop, it waits for several at once.
+        for (place, visit) in visits {
+            self.add(place, visit);
         }
         Ok(())
     }

@@ -1,10 +1,8 @@
-//! `hashed_distinct(text)`: counts distinct texts by their 64-bit hashes, in eight bytes each.
-//!
-//! Among a million texts, the chance that any two are taken for one is 3 in 100 million.
-use super::hash;
+//! `hashed_distinct(hash)`: counts distinct [hashes](super::hash). Unlike that of `count(distinct …)`, its state is one
+//! row for a group, with eight bytes for each.
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
-use datafusion::common::cast::{as_binary_array, as_string_array};
+use datafusion::common::cast::{as_binary_array, as_int64_array};
 use datafusion::common::{HashSet, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::function::AccumulatorArgs;
@@ -14,27 +12,27 @@ use std::sync::Arc;
 pub(crate) fn function() -> AggregateUDF {
     let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Hashes::default()) as Box<dyn Accumulator>));
     let state = Arc::new(vec![DataType::Binary]);
-    create_udaf("hashed_distinct", vec![DataType::Utf8], Arc::new(DataType::Int64), Volatility::Immutable, new, state)
+    create_udaf("hashed_distinct", vec![DataType::Int64], Arc::new(DataType::Int64), Volatility::Immutable, new, state)
 }
 
 #[derive(Debug, Default)]
-struct Hashes(HashSet<u64>);
+struct Hashes(HashSet<i64>);
 
 impl Accumulator for Hashes {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.0.extend(as_string_array(&values[0])?.iter().flatten().map(hash));
+        self.0.extend(as_int64_array(&values[0])?.iter().flatten());
         Ok(())
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
         for state in as_binary_array(&states[0])?.iter().flatten() {
-            self.0.extend(state.as_chunks::<8>().0.iter().copied().map(u64::from_le_bytes));
+            self.0.extend(state.as_chunks::<8>().0.iter().copied().map(i64::from_le_bytes));
         }
         Ok(())
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let hashes = Vec::from_iter(self.0.iter().copied().map(u64::to_le_bytes));
+        let hashes = Vec::from_iter(self.0.iter().copied().map(i64::to_le_bytes));
         Ok(vec![ScalarValue::Binary(Some(hashes.into_flattened()))])
     }
 

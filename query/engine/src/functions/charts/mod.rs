@@ -3,13 +3,5 @@
 pub(super) mod cohorts;
 pub(super) mod distinct;
 pub(super) mod funnel;
+pub(super) mod hash;
 pub(super) mod quantile;
-
-use std::hash::{DefaultHasher, Hasher};
-
-/// States never leave the process, so the hash may change with Rust's version.
-fn hash(text: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(text.as_bytes());
-    hasher.finish()
-}

@@ -16,7 +16,7 @@ const TOTAL: &[&str] = &[
     "empty", "ends_with", "exception_of", "exception_text", "get_field", "greatest", "isnan", "least", "left",
     "exception_fields", "exception_group", "exception_message", "log_pattern", "lower", "ltrim", "make_array",
     "map_extract", "map_keys", "map_values", "named_struct", "now", "nullif", "nvl", "octet_length", "random", "replace",
-    "duration_bucket", "right", "rtrim", "service_of", "services_of", "starts_with", "strpos", "upper",
+    "duration_bucket", "right", "rtrim", "service_of", "services_of", "starts_with", "strpos", "text_hash", "upper",
 ];
 
 /// True if an expression can fail for some rows.

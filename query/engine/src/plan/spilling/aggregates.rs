@@ -6,11 +6,14 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, NullEquality};
 use datafusion::error::Result;
+use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, WindowFunctionDefinition};
 use datafusion::logical_expr::{Aggregate, Expr, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder};
 use datafusion::logical_expr::{Distinct, ExprSchemable, Window, ident, when};
 use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
+
+const HASHED_DISTINCT: &str = "hashed_distinct";
 
 #[derive(Debug)]
 pub(super) struct JoinGroups;
@@ -133,7 +136,18 @@ fn named_as(plan: LogicalPlan, values: Vec<Expr>, schema: &DFSchemaRef) -> Resul
 }
 
 pub(super) fn is_distinct(function: &Expr) -> bool {
-    matches!(function, Expr::AggregateFunction(call) if call.params.distinct)
+    matches!(function, Expr::AggregateFunction(call) if call.params.distinct || call.func.name() == HASHED_DISTINCT)
+}
+
+/// Writes `hashed_distinct` as the distinct count that it is.
+fn as_standard(mut function: Expr) -> Expr {
+    if let Expr::AggregateFunction(call) = &mut function
+        && call.func.name() == HASHED_DISTINCT
+    {
+        call.func = count_udaf();
+        call.params.distinct = true;
+    }
+    function
 }
 
 fn has_repeats(expressions: &[Expr]) -> bool {
@@ -157,7 +171,7 @@ fn without_filter(function: Expr) -> Result<Expr> {
 fn distinct(aggregate: &Aggregate, names: &mut Names) -> Result<Option<LogicalPlan>> {
     let Aggregate { input, group_expr: keys, aggr_expr, schema, .. } = aggregate;
     let written: Vec<Expr> = aggr_expr.iter().cloned().map(Expr::unalias).collect();
-    let functions = written.iter().cloned().map(without_filter).collect::<Result<Vec<Expr>>>()?;
+    let functions = written.iter().cloned().map(as_standard).map(without_filter).collect::<Result<Vec<Expr>>>()?;
     let has_sets = keys.iter().any(|key| matches!(key, Expr::GroupingSet(_)));
     if (functions.len() < 2 && functions == written)
         || !functions.iter().any(is_distinct)

@@ -31,7 +31,11 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
     if (end - range.start) / SECOND / retention.every > PERIODS_MAX {
         return Err(ViewError::new(format!("The time range has more than {PERIODS_MAX} {period}s.")));
     }
-    let rows: Vec<Returned> = request.query_over(retention.sql(), range).await?.parse()?;
+    let found = match request.query_over(retention.in_memory_sql(), range).await {
+        Err(error) if error.is_out_of_memory() => request.query_over(retention.sql(), range).await,
+        found => found,
+    };
+    let rows: Vec<Returned> = found?.parse()?;
     let users: HashMap<[Micros; 2], u64> = rows.iter().map(|row| ([row.cohort, row.period], row.users)).collect();
     let Some(first) = users.keys().map(|[cohort, _]| *cohort).min() else {
         return Ok(block::empty("No users in this time range.", "Check the user field, or choose a longer range."));

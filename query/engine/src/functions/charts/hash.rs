@@ -1,0 +1,17 @@
+//! `text_hash(text)`: a number that stands for a user, and is cheaper than a text to copy, compare and group by.
+//!
+//! Among a million texts, the chance that any two are taken for one is 3 in 100 million.
+use crate::functions::simple;
+use arrow::array::Int64Array;
+use arrow::datatypes::DataType;
+use datafusion::common::cast::as_string_array;
+use datafusion::logical_expr::ScalarUDF;
+use std::sync::Arc;
+use twox_hash::XxHash64;
+
+pub(crate) fn function() -> ScalarUDF {
+    simple::function("text_hash", vec![DataType::Utf8], DataType::Int64, |arguments| {
+        let hash = |text: &str| XxHash64::oneshot(0, text.as_bytes()) as i64;
+        Ok(Arc::new(Int64Array::from_unary(as_string_array(&arguments[0])?, hash)))
+    })
+}
