@@ -194,6 +194,9 @@ class Reader:
                     counts[(back - first).days // length] += 1
         markup = self.show(kind="retention", first="token=open", again="token=save", every=f"{length}d")
         assert {row[:10]: [int(it) for it in row.split()[1::3]] for row in rows(markup)} == expected
+        # The file has the query that can spill.
+        in_file = [int(row["users"]) for row in table_in_file(self.metlog, markup)]
+        assert in_file == [count for first in sorted(expected) for count in expected[first] if count]
 
 
 def test_numbers_equal_plain_python_for_each_reader(start_metlog):
@@ -308,12 +311,18 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
     send(metlog, [now - 9, now - 8], fields={"plan": "pro", "user": "b", "ms": 700})
     send(metlog, [now - 7], fields={"plan": "pro", "user": "c", "ms": 5})
     send(metlog, [now - 6], fields={"plan": "pro", "user": "b"}, severity=3)
+    # Of those whose hour has passed, one in two paid. The others are too early, or still have time.
+    for user, ago in [("early", 7900), ("paid", 4600), ("lost", 4600), ("late", 900), ("later", 600)]:
+        send(metlog, [now - ago], fields={"plan": "pro", "id": user, "did": "open"})
+    send(metlog, [now - 2000], fields={"plan": "pro", "id": "paid", "did": "pay"})
+    funnel = {"kind": "funnel", "step": ["fields.did=open", "fields.did=pay"], "user": "id", "within": "1h"}
     expected = {}
     for title, keys, comparison, threshold, labels, value in [
         ("Silent", {"measure": "distinct", "field": "user", "by": "plan"}, "<", 1, {"plan": "free"}, 0),
         ("Slow", {"measure": "p95", "field": "ms", "filter": "service=shop"}, ">", 500, {"service": "shop"}, 700),
         ("Share", {"kind": "ratio", "part": "severity=3"}, ">", 20, {}, 25),
-        ("Funnel", {"kind": "funnel", "step": ["type=log", "severity=3"], "within": "1h"}, "<", 60, {}, 50),
+        ("Funnel", funnel, "<", 60, {}, 50),
+        ("Undecided", funnel | {"within": "1d"}, "<", 60, {}, None),
         ("No traffic", {"kind": "ratio", "part": "severity=6", "filter": "type=none"}, "<", 50, {}, 0),
         ("Silent share", {"kind": "ratio", "part": "severity!=3", "by": "plan"}, "<", 50, {"plan": "free"}, 0),
         ("All fail", {"kind": "ratio", "part": "severity=3", "whole": "type=none"}, ">", 5, {}, 100),
@@ -322,7 +331,7 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
         address = dict(links(result(metlog, **keys, **{"from": "-7d"})))["Alert on this"]
         rule = {"title": title, "alert.comparison": comparison, "alert.threshold": threshold}
         save(metlog, address, query_of(address) | rule)
-        expected[title] = [(labels, value)]
+        expected[title] = [] if value is None else [(labels, value)]
 
     until("they fire", lambda: alerts(metlog) == expected, 120)
 

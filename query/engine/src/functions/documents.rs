@@ -38,7 +38,11 @@ const OWN: [(&str, &str, &str); 45] = [
         "The type and place of a message's exception; empty if it has none.",
     ),
     ("exception_text", "exception_text(fields)", "The values of the fields that describe an exception, as one string."),
-    ("funnel_steps", "funnel_steps(events, within)", "How many steps were taken in order, within a time of the first."),
+    (
+        "funnel_steps",
+        "funnel_steps(events, within[, before])",
+        "How many steps were taken in order, within a time of the first.",
+    ),
     ("hashed_distinct", "hashed_distinct(hash)", "The number of distinct results of text_hash."),
     ("json_contains", "json_contains(json, key, …)", "True if the path exists."),
     ("json_get", "json_get(json, key, …)", "The value at the path: strings unquoted, everything else as JSON."),

@@ -1,42 +1,53 @@
-//! `funnel_steps(events, within)`: how many steps one user took in order, within a time of the first.
+//! `funnel_steps(events, within[, before])`: how many steps one user took in order, within a time of the first. With
+//! `before`, only attempts count that began earlier than that.
 //!
 //! An event is one number, so that `array_agg` collects it cheaply: its time times 256, plus a bit for each step that
 //! it matches, the lowest for the first step.
 use crate::functions::simple;
-use arrow::array::Int64Array;
+use arrow::array::{Array, Int64Array};
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_int64_array, as_list_array};
-use datafusion::logical_expr::ScalarUDF;
+use datafusion::logical_expr::{ScalarUDF, TypeSignature};
 use std::sync::Arc;
 
 const STEPS: usize = 8;
 
 pub(crate) fn function() -> ScalarUDF {
-    let takes = vec![DataType::new_list(DataType::Int64, true), DataType::Int64];
-    simple::function("funnel_steps", takes, DataType::Int64, |arguments| {
-        let mut found = Vec::new();
-        for row in as_list_array(&arguments[0])?.iter().zip(as_int64_array(&arguments[1])?) {
-            found.push(match row {
-                (Some(events), Some(within)) => {
-                    Some(steps_taken(as_int64_array(&events)?.iter().flatten().collect(), within))
-                }
-                _ => None,
-            });
-        }
-        Ok(Arc::new(Int64Array::from(found)))
+    let takes = [DataType::new_list(DataType::Int64, true), DataType::Int64, DataType::Int64];
+    let forms = vec![TypeSignature::Exact(takes[..2].to_vec()), TypeSignature::Exact(takes.to_vec())];
+    simple::with_forms("funnel_steps", forms, DataType::Int64, |arguments| {
+        let lists = as_list_array(&arguments[0])?;
+        let items = as_int64_array(lists.values())?;
+        let within = as_int64_array(&arguments[1])?;
+        let before = arguments.get(2).map(|times| as_int64_array(times)).transpose()?;
+        let mut events = Vec::new();
+        let found = lists.offsets().windows(2).enumerate().map(|(row, ends)| {
+            arguments.iter().all(|argument| argument.is_valid(row)).then_some(())?;
+            let places = (ends[0] as usize..ends[1] as usize).filter(|at| items.is_valid(*at));
+            events.clear();
+            events.extend(places.map(|at| items.value(at)));
+            Some(steps_taken(&mut events, within.value(row), before.map_or(i64::MAX, |times| times.value(row))))
+        });
+        Ok(Arc::new(Int64Array::from_iter(found)))
     })
 }
 
-fn steps_taken(mut events: Vec<i64>, within: i64) -> i64 {
+fn steps_taken(events: &mut [i64], within: i64, before: i64) -> i64 {
+    events.sort_unstable();
     // Events of the same time are taken in the order of their steps.
-    events.sort_unstable_by_key(|event| (event >> STEPS, event.trailing_zeros(), *event));
+    for simultaneous in events.chunk_by_mut(|one, two| one >> STEPS == two >> STEPS) {
+        simultaneous.sort_by_key(|event| event.trailing_zeros());
+    }
     // For each step, the latest start of an attempt that has reached it. That attempt has the most time left.
     let mut starts = [None::<i64>; STEPS];
-    for event in events {
+    for &event in &*events {
         let time = event >> STEPS;
         // Backwards, so that one event takes an attempt only one step further.
         for step in (0..STEPS).rev().filter(|step| event & (1 << step) != 0) {
-            let start = if step == 0 { Some(time) } else { starts[step - 1].filter(|start| time - start <= within) };
+            let start = match step {
+                0 => (time < before).then_some(time),
+                _ => starts[step - 1].filter(|start| time - start <= within),
+            };
             starts[step] = starts[step].max(start);
         }
     }

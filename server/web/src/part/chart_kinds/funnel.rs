@@ -53,7 +53,7 @@ pub(super) async fn draw(request: &RequestContext, funnel: &Funnel) -> Result<Ma
         } }
         p.note {
             "Distinct values of " code { (visible(&funnel.user.name)) } " that took the steps in this order, within "
-            (length(funnel.within)) " of the first and inside the time range. "
+            (length(funnel.within)) " of the first and inside the time range, so late starters had less time. "
             "A step leads to all matches of its search."
             @if events.source == Source::Spans { " " (ONLY_STORED) }
         }

@@ -369,7 +369,11 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
                 (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
             }
             p.note {
-                @if keys.is_some() { "Each group is measured over that whole time, and alerts by itself." }
+                @if keys.as_ref().is_some_and(|keys| keys.kind() == "funnel") {
+                    "The value is the percentage who took all steps. A user counts once the time under “Within” has "
+                    "passed, so a shorter one alerts sooner."
+                }
+                @else if keys.is_some() { "Each group is measured over that whole time, and alerts by itself." }
                 @else { "Each row beyond the threshold is an alert, labelled by its text columns." }
                 " Receivers come from the server's configuration."
             }
