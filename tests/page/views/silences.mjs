@@ -16,11 +16,14 @@ export default async function silences(browser, server) {
 
   await follow(page, page.getByRole("link", { name: "New alert" }));
   await page.locator("#alert-preview .badge").waitFor();
+  check(await page.locator("[name='query.by']").inputValue() === "service", "the example needs no SQL");
+  await follow(page, page.getByRole("link", { name: "write SQL or PromQL" }));
+  await page.locator("#alert-preview .badge").waitFor();
   check(await page.getByLabel("Notify").locator("option").allTextContents().then(String) === "nobody,chat,pager", "receivers are chosen by name");
   await page.getByLabel("Title").fill("Queue length");
   await page.getByLabel("Notify").selectOption("chat");
   await browser.judge(page, "new-alert");
-  const second = await browser.open("/alerts/new");
+  const second = await browser.open("/alerts/new?sql=up");
   await second.getByLabel("The query is PromQL").check();
   check(await second.getByLabel("When a value is").inputValue() === "any" && await second.getByLabel("Threshold").inputValue() === "", "PromQL is its own condition");
   await second.close();

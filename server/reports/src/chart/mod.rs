@@ -33,6 +33,7 @@ pub use statistic::Statistic;
 pub use template::{Template, write_out};
 
 use crate::calendar::{Calendar, DAY_SECONDS};
+use crate::incidents;
 use crate::number::iso;
 use crate::range::{Micros, Range};
 use crate::statement::{Language, Statement};
@@ -57,6 +58,8 @@ pub enum Kind {
     Scraped(Box<Scraped>),
     /// The new and regressed exceptions.
     Exceptions(Exceptions),
+    /// The incidents that have not ended.
+    Incidents,
 }
 
 impl Kind {
@@ -69,6 +72,7 @@ impl Kind {
             Kind::Metric(_) => metric::KEYS,
             Kind::Scraped(_) => scraped::KEYS,
             Kind::Exceptions(_) => exceptions::KEYS,
+            Kind::Incidents => &[],
         }
     }
 }
@@ -96,8 +100,10 @@ impl Description {
             "metric" => Kind::Metric(Metric::from_keys(keys)?.into()),
             "scraped" => Kind::Scraped(Scraped::from_keys(keys)?.into()),
             "exceptions" => Kind::Exceptions(Exceptions::from_keys(keys)),
+            "incidents" => Kind::Incidents,
             _ => {
-                let message = "must be measure, ratio, funnel, retention, list, metric, scraped or exceptions";
+                let message =
+                    "must be measure, ratio, funnel, retention, list, metric, scraped, exceptions or incidents";
                 return Err(InvalidChart::new("kind", message));
             }
         };
@@ -114,6 +120,7 @@ impl Description {
             Kind::Metric(metric) => metric.title(),
             Kind::Scraped(scraped) => scraped.title(),
             Kind::Exceptions(exceptions) => exceptions.title(),
+            Kind::Incidents => "Incidents".to_owned(),
         }
     }
 
@@ -148,6 +155,7 @@ impl Description {
             Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
             Kind::Metric(metric) => (Language::Sql, metric.sql()),
             Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
+            Kind::Incidents => (Language::Sql, incidents::RULE_SQL.to_owned()),
             Kind::Scraped(scraped) => (Language::Promql, scraped.promql()),
         };
         Statement { language, text }
@@ -166,6 +174,7 @@ impl Description {
             Kind::List(list) => (Language::Sql, list.alert_sql()),
             Kind::Metric(metric) => (Language::Sql, metric.alert_sql()),
             Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
+            Kind::Incidents => (Language::Sql, incidents::RULE_SQL.to_owned()),
             Kind::Scraped(scraped) => (Language::Promql, scraped.alert_promql(is_zero_a_breach)),
         };
         Ok(Statement { language, text })
@@ -179,7 +188,7 @@ impl Description {
             Kind::Funnel(funnel) => Some(funnel.within),
             Kind::Metric(metric) => metric.every.filter(|_| metric.is_per_interval()),
             Kind::Scraped(scraped) => Some(scraped.increase_seconds),
-            Kind::Retention(_) | Kind::List(_) | Kind::Exceptions(_) => None,
+            Kind::Retention(_) | Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents => None,
         };
         seconds.map(|seconds| seconds.max(60))
     }

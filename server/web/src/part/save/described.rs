@@ -28,6 +28,7 @@ pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
     let path = match (keys.kind(), Source::from_keys(keys)) {
         ("list", _) => "/messages",
         ("exceptions", _) => "/exceptions",
+        ("incidents", _) => metlog_incidents::PAGE,
         ("metric", _) => "/series",
         // PromQL knows OTLP's metrics by names that Metrics does not list.
         ("scraped", _) => return request.link_with_range("/series/chart", &Vec::from_iter(keys.pairs())),

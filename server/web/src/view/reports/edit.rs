@@ -27,8 +27,11 @@ pub(in crate::view) const WITHOUT_ALERT: &str = "without-alert";
 const EVALUATION_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// What a new alert starts from.
-const EXAMPLE: [(&str, &str); 4] =
-    [("sql", examples::ALERT), ("alert.comparison", ">"), ("alert.threshold", "10"), ("alert.window", form::WINDOW)];
+const EXAMPLE: [(&str, &str); 3] =
+    [("alert.comparison", ">"), ("alert.threshold", "10"), ("alert.window", form::WINDOW)];
+/// What it measures, unless the URL has a chart or a query.
+const EXAMPLE_CHART: [(&str, &str); 3] =
+    [("query.kind", "measure"), ("query.filter", "severity<=error"), ("query.by", "service")];
 
 /// The form for a new alert: an example, unless the URL has the fields.
 pub(in crate::view) async fn new_alert(library: Library, mut request: RequestContext) -> Response {
@@ -37,8 +40,9 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
         request.parameters.push((form::IS_EXAMPLE.to_owned(), "true".to_owned()));
     }
     let is_described = form::keys(&Fields(request.parameters.clone())).is_some();
-    for (name, value) in EXAMPLE {
-        if request.get(name).is_none() && !(is_described && name == "sql") {
+    let has_query = is_described || request.get("sql").or(request.get("language")).is_some();
+    for (name, value) in EXAMPLE.into_iter().chain(EXAMPLE_CHART.into_iter().filter(|_| !has_query)) {
+        if request.get(name).is_none() {
             request.parameters.insert(0, (name.to_owned(), value.to_owned()));
         }
     }
@@ -250,6 +254,12 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         Some(_) => dashboard::choice(&request, &library, &draft.fields).await,
         None => html! {},
     };
+    if draft.fields.find(form::IS_EXAMPLE).is_some() && form::keys(&draft.fields).is_some() {
+        page.now(html! { p.note {
+            "Every chart in Logs, Traces and Metrics has a button for an alert. You can also "
+            a href=(request.link(NEW_ALERT, &[("sql", examples::ALERT)])) { "write SQL or PromQL" } "."
+        } });
+    }
     page.begin("editing");
     page.now(draft.form(&request, html! { (dashboards) (form::show(&draft.fields, &receivers(&request))) }, preview));
     page.begin("previews");

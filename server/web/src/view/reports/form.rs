@@ -302,7 +302,7 @@ fn chart(fields: &Fields, keys: &Keys) -> Markup {
     html! {
         fieldset { legend { "Chart" }
             (controls::show(keys, PREFIX))
-            @if keys.kind() != "exceptions" { p.note {
+            @if !matches!(keys.kind(), "exceptions" | "incidents") { p.note {
                 "A search such as " code { "service:${service}" } " has a variable, which readers fill in and a "
                 "dashboard's panels share. Preview shows its settings."
             } }

@@ -10,7 +10,6 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_incidents::{Incident, Loss};
-use metlog_reports::incidents::RULE_SQL;
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
 
@@ -31,7 +30,8 @@ pub(in crate::view) async fn show(request: RequestContext) -> Page {
 
 /// The form for a new alert, filled in.
 fn alert_link(request: &RequestContext) -> String {
-    let report = [("title", "Incidents"), ("sql", RULE_SQL), ("from", "-5m"), ("to", ""), ("chart.type", "none")];
+    let report =
+        [("title", "Incidents"), ("query.kind", "incidents"), ("from", "-5m"), ("to", ""), ("chart.type", "none")];
     request.link(NEW_ALERT, &[&report[..], &[("alert.threshold", "0"), ("alert.window", "5m")]].concat())
 }
 
