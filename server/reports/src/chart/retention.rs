@@ -47,11 +47,9 @@ impl Retention {
     pub fn sql(&self) -> String {
         format!(
             "with events as (\n  {}),\n\
-             visits as (\n  select who, period, bool_or(is_first) as is_first, bool_or(is_again) as is_again\n  \
-             from events group by 1, 2),\n\
-             with_cohorts as (\n  select *, min(case when is_first then period end) \
-             over (partition by who order by period) as cohort\n  from visits where who is not null)\n\
-             select cohort, period, count(*) as users\nfrom with_cohorts\n\
+             firsts as (\n  select who, min(period) as cohort from events where is_first group by 1),\n\
+             visits as (\n  select who, period, bool_or(is_again) as is_again from events group by 1, 2)\n\
+             select cohort, period, count(*) as users\nfrom firsts join visits using (who)\n\
              where period = cohort or (period > cohort and is_again)\ngroup by 1, 2\norder by 1, 2",
             self.events_sql()
         )

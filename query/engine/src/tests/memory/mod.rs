@@ -100,6 +100,12 @@ async fn groups_and_distinct_counts_spill() {
             "select count(distinct payload) filter (where fields['group'] is not null) as n from messages".into(),
             json!([{"n": 26_666}]),
         ),
+        (
+            "select hashed_distinct(text_hash(n) + i) as n \
+             from (select fields['n'] as n, unnest([0, 1, 2, 3, 4, 5, 6, 7, 8, 9]) as i from messages)"
+                .into(),
+            json!([{"n": 10 * ROWS}]),
+        ),
         (format!("select {several} from messages"), json!([{"texts": ROWS, "n": ROWS, "groups": 2}])),
         (
             format!("select fields['group'] as g, {several} from messages group by 1 order by 1"),

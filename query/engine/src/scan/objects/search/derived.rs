@@ -13,7 +13,6 @@ use arrow::compute::concat;
 use arrow::datatypes::{DataType, Schema};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
-use datafusion::physical_expr::expressions::{Column as ColumnExpr, Literal};
 use metlog_catalog::search::Column;
 use std::sync::Arc;
 
@@ -56,11 +55,8 @@ impl Derived {
         });
         inputs.dedup();
         let input = inputs.pop().flatten().filter(|_| inputs.is_empty())?;
-        // Such as the variable of a lambda.
-        let is_other_leaf =
-            |it: &Expression| Ok(it.children().is_empty() && !it.is::<ColumnExpr>() && !it.is::<Literal>());
         // A dictionary also has the values of rows that a condition guards the expression from.
-        if can_fail_physical(expr, table) || !depends_only_on_row(expr) || expr.exists(is_other_leaf).ok()? {
+        if can_fail_physical(expr, table) || !depends_only_on_row(expr) {
             return None;
         }
         let output = Input::Derived { column: input.column().to_owned(), nth };

@@ -9,7 +9,7 @@ use arrow::datatypes::DataType;
 use bytes::Bytes;
 use hashbrown::HashMap;
 use metlog_catalog::search::Column;
-use metlog_model::column::list_type;
+use metlog_model::table::list_type;
 use std::sync::Arc;
 
 /// Lists that vary more than this are decoded a batch at a time instead. It counts the items of all distinct ones.
