@@ -9,6 +9,7 @@ mod exceptions;
 mod field;
 mod funnel;
 mod grouped;
+mod incidents;
 mod keys;
 mod list;
 mod measure;
@@ -23,6 +24,7 @@ pub use exceptions::Exceptions;
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
 pub use grouped::{Group, Grouped, Show};
+pub use incidents::Incidents;
 pub use keys::{InvalidChart, Keys, is_search};
 pub use list::List;
 pub use measure::{MEASURES, Measure};
@@ -33,7 +35,6 @@ pub use statistic::Statistic;
 pub use template::{Template, write_out};
 
 use crate::calendar::{Calendar, DAY_SECONDS};
-use crate::incidents;
 use crate::number::iso;
 use crate::range::{Micros, Range};
 use crate::statement::{Language, Statement};
@@ -59,7 +60,7 @@ pub enum Kind {
     /// The new and regressed exceptions.
     Exceptions(Exceptions),
     /// The incidents that have not ended.
-    Incidents,
+    Incidents(Incidents),
 }
 
 impl Kind {
@@ -72,7 +73,7 @@ impl Kind {
             Kind::Metric(_) => metric::KEYS,
             Kind::Scraped(_) => scraped::KEYS,
             Kind::Exceptions(_) => exceptions::KEYS,
-            Kind::Incidents => &[],
+            Kind::Incidents(_) => incidents::KEYS,
         }
     }
 }
@@ -100,7 +101,7 @@ impl Description {
             "metric" => Kind::Metric(Metric::from_keys(keys)?.into()),
             "scraped" => Kind::Scraped(Scraped::from_keys(keys)?.into()),
             "exceptions" => Kind::Exceptions(Exceptions::from_keys(keys)),
-            "incidents" => Kind::Incidents,
+            "incidents" => Kind::Incidents(Incidents::from_keys(keys)),
             _ => {
                 let message =
                     "must be measure, ratio, funnel, retention, list, metric, scraped, exceptions or incidents";
@@ -120,7 +121,7 @@ impl Description {
             Kind::Metric(metric) => metric.title(),
             Kind::Scraped(scraped) => scraped.title(),
             Kind::Exceptions(exceptions) => exceptions.title(),
-            Kind::Incidents => "Incidents".to_owned(),
+            Kind::Incidents(incidents) => incidents.title(),
         }
     }
 
@@ -155,7 +156,7 @@ impl Description {
             Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
             Kind::Metric(metric) => (Language::Sql, metric.sql()),
             Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
-            Kind::Incidents => (Language::Sql, incidents::RULE_SQL.to_owned()),
+            Kind::Incidents(incidents) => (Language::Sql, incidents.sql()),
             Kind::Scraped(scraped) => (Language::Promql, scraped.promql()),
         };
         Statement { language, text }
@@ -174,7 +175,7 @@ impl Description {
             Kind::List(list) => (Language::Sql, list.alert_sql()),
             Kind::Metric(metric) => (Language::Sql, metric.alert_sql()),
             Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
-            Kind::Incidents => (Language::Sql, incidents::RULE_SQL.to_owned()),
+            Kind::Incidents(incidents) => (Language::Sql, incidents.sql()),
             Kind::Scraped(scraped) => (Language::Promql, scraped.alert_promql(is_zero_a_breach)),
         };
         Ok(Statement { language, text })
@@ -188,7 +189,7 @@ impl Description {
             Kind::Funnel(funnel) => Some(funnel.within),
             Kind::Metric(metric) => metric.every.filter(|_| metric.is_per_interval()),
             Kind::Scraped(scraped) => Some(scraped.increase_seconds),
-            Kind::Retention(_) | Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents => None,
+            Kind::Retention(_) | Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => None,
         };
         seconds.map(|seconds| seconds.max(60))
     }

@@ -42,7 +42,7 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
             "metric" => (controls.metric()),
             "scraped" => (controls.scraped()),
             "exceptions" => { div.line { (controls.input("Service", "service", Takes::Text, "all")) } }
-            "incidents" => { p { "Each incident that has not ended, with the number of services that it affects." } }
+            "incidents" => { div.line { (controls.input("Incidents caused by", "cause", Takes::Text, "anything")) } }
             _ => { (controls.filter()) (controls.grouped(&MEASURES)) }
         }
     } }

@@ -29,7 +29,7 @@ pub(crate) async fn draw(request: &RequestContext, chart: &Description, style: &
         Kind::Retention(chart) => retention::draw(request, chart).await,
         Kind::Metric(chart) => metric::draw(request, chart, style).await,
         Kind::Scraped(metric) => scraped::draw(request, metric, &chart.statement(), style).await,
-        Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents => {
+        Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => {
             let rows = request.run(&chart.statement().over(&request.range)).await?;
             Ok(Table::new(&rows, chart.title()).show())
         }

@@ -150,6 +150,7 @@ fn left_out(service: &Service) -> Markup {
 fn links(service: &Service) -> Markup {
     let request = &service.request;
     let messages = service.rows("");
+    let new_alert = request.link(NEW_ALERT, &[("query.filter", &service.rows("severity<=error"))]);
     html! {
         p.actions {
             a.button href=(request.link("/messages", &[("filter", &messages)])) { "Logs" }
@@ -159,7 +160,7 @@ fn links(service: &Service) -> Markup {
             a.button href=(request.link("/traces", &[("filter", &service.rows(""))])) { "Traces" }
             a.button href=(request.link("/exceptions", &[("service", &service.name)])) { "Exceptions" }
             a.button href=(request.link("/reports", &[("service", &service.name)])) { "Reports" }
-            @if request.rights.can_edit() { a.button href=(request.link(NEW_ALERT, &[])) { "New alert" } }
+            @if request.rights.can_edit() { a.button href=(new_alert) { "New alert" } }
         }
         @if !request.rights.sees_logger(&service.name) {
             p.banner.warn { "You may not read all of this service, so only the rows of your loggers are counted here." }
