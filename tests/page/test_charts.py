@@ -261,6 +261,14 @@ def test_a_group_without_the_field_takes_no_line(start_metlog):
     assert chart(result(metlog, measure="mean", field="ms", by="route", top=1))["names"] == ["/pay"]
 
 
+def test_a_field_that_no_row_has_is_named(start_metlog):
+    metlog = start_metlog()
+    send(metlog, [time.time() - 9], fields={"route": "/pay"})
+    for typed, meant in [("host", "hostname"), ("tokens", "token"), ("message", "payload")]:
+        assert f"<code>{typed}</code>. Did you mean <code>{meant}</code>?" in result(metlog, by=["route", typed])
+    assert "None of these" not in result(metlog, by="route")
+
+
 def controls(page):
     """What a browser would send of a chart's controls, without the empty ones."""
     page = page.split('class="chart-controls"')[1]

@@ -1,6 +1,7 @@
 //! A column or field that a chart measures or groups by, named as in a search box.
 use metlog_model::sql::string;
 use metlog_model::table::Table;
+use metlog_read::error::nearest::{called_elsewhere, nearest};
 use metlog_read::filter::{self, term, typed};
 use metlog_read::service::OF_MESSAGE;
 
@@ -51,6 +52,15 @@ impl Field {
     /// True if a row can have several values.
     pub fn is_list(&self) -> bool {
         matches!(self.place, Place::Items(_))
+    }
+
+    /// The column that may have been meant by the name of a field, such as `hostname` by `host`.
+    pub fn similar_column(&self, table: Table) -> Option<String> {
+        matches!(self.place, Place::Entries(_)).then_some(())?;
+        let names = filter::names(table);
+        let columns = || names.iter().map(String::as_str).filter(|name| !name.contains('.'));
+        let synonym = called_elsewhere(&self.name).filter(|ours| columns().any(|column| column == *ours));
+        synonym.or_else(|| nearest(&self.name, columns())).map(str::to_owned)
     }
 
     /// The unit that its name tells; may be empty.

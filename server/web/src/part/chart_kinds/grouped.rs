@@ -1,6 +1,7 @@
 //! Draws a measure or a ratio: over time, as a top list, or as numbers.
 use super::ONLY_STORED;
 use super::groups::{Leading, Values};
+use crate::cell::time;
 use crate::part::bars::{link_to, track};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, SERIES_MAX, Series, Shape};
@@ -15,7 +16,7 @@ use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::time::SECOND;
 use metlog_reports::chart::{EVERY_MIN, Grouped, Measure, Show, Source, all_of};
-use metlog_reports::number::span;
+use metlog_reports::number::length;
 use metlog_reports::parameter::bucket_seconds;
 use metlog_reports::range::Micros;
 
@@ -39,7 +40,7 @@ pub(super) async fn draw(
         None => drawing.whole_range().await?,
     };
     Ok(match drawn {
-        Some(drawn) => html! { div.grouped { (drawn) (drawing.notes()) } },
+        Some(drawn) => html! { div.grouped { (drawing.missing_fields()) (drawn) (drawing.notes()) } },
         None => {
             block::empty("No data in this time range.", "Check the filter and the field, or choose a longer range.")
         }
@@ -110,6 +111,18 @@ impl Drawing<'_> {
         described::rows(request, chart.events.source, &all_of([chart.search(), group]))
     }
 
+    /// A warning for each field that divides the rows into no groups, because none has it.
+    fn missing_fields(&self) -> Markup {
+        let Leading { groups, has_others, .. } = &self.leading;
+        let is_missing = |at: usize| !has_others && !groups.is_empty() && groups.iter().all(|it| it[at].is_none());
+        html! { @for (at, field) in self.chart.by.iter().enumerate() { @if is_missing(at) { p.banner.warn {
+            "None of these rows has the field " code { (visible(&field.name)) } "."
+            @if let Some(column) = field.similar_column(self.chart.events.source.table()) {
+                " Did you mean " code { (column) } "?"
+            }
+        } } } }
+    }
+
     fn notes(&self) -> Markup {
         let chart = self.chart;
         html! { p.note {
@@ -178,7 +191,7 @@ impl Drawing<'_> {
         Ok(Some(html! {
             (drawn.show_marked(lines.len(), &links, None, &style.levels()))
             p.note {
-                "In buckets of " (span(seconds as f64))
+                "In buckets of " (length(seconds))
                 @if chart.every.is_some_and(|every| every != seconds) { ", since the chosen ones would be too many" }
                 "."
             }
@@ -229,7 +242,12 @@ impl Drawing<'_> {
         let size = |entry: &Entry| entry.value.filter(|value| *value > 0.0 && !entry.is_other);
         let most = entries.iter().filter_map(size).fold(0.0, f64::max);
         let fields = Vec::from_iter(chart.by.iter().map(|field| field.name.as_str())).join(" · ");
-        let cell = |value: Option<f64>| html! { td.n title=[value] { (self.style.format(value)) } };
+        // As in a list of when each user was last seen.
+        let is_time = matches!(&chart.measure, Measure::Min(it) | Measure::Max(it) if it.name == "timestamp");
+        let cell = |value: Option<f64>| match value {
+            Some(micros) if is_time => html! { td.n { (time(micros as Micros)) } },
+            _ => html! { td.n title=[value] { (self.style.format(value)) } },
+        };
         let colour = colour::of_chart(&chart.title(), &[""], true).concat();
         html! { div.scroll tabindex="0" role="region" aria-label=(chart.title()) { table.bars.ranked.(colour) {
             thead { tr {

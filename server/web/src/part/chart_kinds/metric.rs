@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use metlog_reports::chart::{EVERY_MIN, Metric, ROWS_MAX, Statistic};
-use metlog_reports::number::{span, with_unit};
+use metlog_reports::number::{length, span, with_unit};
 use metlog_reports::range::Range;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -56,9 +56,9 @@ pub(super) async fn draw(request: &RequestContext, metric: &Metric, style: &Styl
             (block::incomplete(request, request.range.start, &chart.times, every))
             (ends)
             p.note {
-                "In buckets of " (span(every as f64)) "."
+                "In buckets of " (length(every)) "."
                 @if metric.statistics.iter().any(|statistic| statistic.percent().is_some()) {
-                    " Percentiles are estimates: accurate to 1%, and those of a histogram only to its buckets."
+                    " Percentiles are estimates: accurate to 1 %, and those of a histogram only to its buckets."
                 }
                 @if metric.kind == "set" {
                     " A set counts distinct values within each flush interval, not across them."

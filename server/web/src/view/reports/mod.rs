@@ -64,7 +64,7 @@ async fn list(library: Library, request: RequestContext) -> Page {
         p.actions.top {
             (save::link(&request, "New report", &[]))
             span.note {
-                @if request.rights.can_edit() { "Or choose “Save as report” in Explore, Metrics or Logs." }
+                @if request.rights.can_edit() { "Or choose “Save as report” beside a search, a chart or a query." }
                 @else { "Editors can save a query, a chart or a filter as a report." }
             }
         }

@@ -54,7 +54,7 @@ pub(super) fn show(request: &RequestContext, dots: Vec<Dot>) -> Markup {
                     }
                 }
             }
-            figcaption.note { span { (clock(first)) } span { "Duration over time; errors are filled" } span { (clock(last)) } }
+            figcaption.note { span { (clock(first)) } span { "Duration over time; errors are solid red" } span { (clock(last)) } }
         }
     }
 }
