@@ -53,9 +53,12 @@ pub(crate) fn write(system: &System, diagnosis: &Diagnosis, evidence: Result<Evi
     writer.phrases
 }
 
-fn verb(symptom: Symptom, is_plural: bool, is_over: bool) -> &'static str {
-    let [one, several, one_was, several_were] = match symptom {
+fn verb(finding: &Finding, is_plural: bool, is_over: bool) -> &'static str {
+    let [one, several, one_was, several_were] = match finding.episode.symptom {
         Symptom::Failing => ["fails", "fail", "failed", "failed"],
+        Symptom::Silent if finding.trickle_max.is_some() => {
+            ["is nearly silent", "are nearly silent", "was nearly silent", "were nearly silent"]
+        }
         Symptom::Silent => ["is silent", "are silent", "was silent", "were silent"],
         Symptom::Slow => ["is slow", "are slow", "was slow", "were slow"],
         Symptom::Behind => ["is behind", "are behind", "was behind", "were behind"],
@@ -122,9 +125,10 @@ impl Writer<'_> {
     fn clauses(&mut self, troubles: &[Trouble]) {
         let mut alike: BTreeMap<_, Vec<&Trouble>> = BTreeMap::new();
         for trouble in troubles {
-            alike.entry((trouble.until().is_some(), trouble.symptoms())).or_default().push(trouble);
+            let has_trickle = trouble.current().any(|finding| finding.trickle_max.is_some());
+            alike.entry((trouble.until().is_some(), trouble.symptoms(), has_trickle)).or_default().push(trouble);
         }
-        for (at, ((is_over, symptoms), troubles)) in alike.into_iter().enumerate() {
+        for (at, ((is_over, symptoms, _), troubles)) in alike.into_iter().enumerate() {
             self.say(if at > 0 { ", and " } else { "" });
             self.subjects(&troubles);
             self.say(" ");
@@ -132,7 +136,7 @@ impl Writer<'_> {
             let shown =
                 symptoms.iter().filter_map(|symptom| troubles[0].current().find(|it| it.episode.symptom == *symptom));
             for (at, finding) in shown.enumerate() {
-                let verb = verb(finding.episode.symptom, is_plural, is_over);
+                let verb = verb(finding, is_plural, is_over);
                 self.claim(separator(at, symptoms.len()), verb, links::rows(self.system, finding, ""));
             }
         }

@@ -2,7 +2,7 @@
 use super::deploys::Deploy;
 use super::figures::{Figures, Micros, Minutes, during, merged};
 use super::rules::{self, Bad, CALM, Episode, Judged, Known, Symptom};
-use super::silence;
+use super::silence::{self, Slump};
 use super::system::{Operations, Sent, System};
 use metlog_model::time::{MINUTE, minute_of};
 use serde::{Deserialize, Serialize};
@@ -73,6 +73,8 @@ pub(crate) struct Finding {
     pub(crate) harm: f64,
     /// The share of bad requests before it. With the criteria in `outcomes`, this is its baseline.
     pub(crate) usual: f64,
+    /// For a silence with a trickle of requests, the number in a minute above which it ends.
+    pub(crate) trickle_max: Option<f64>,
     /// From when rows had been read when it was found.
     pub(crate) read_from: Micros,
     /// The deploy that an earlier judgement blamed.
@@ -91,6 +93,7 @@ impl Finding {
             outcomes: BTreeMap::new(),
             harm: 0.0,
             usual: 0.0,
+            trickle_max: None,
             read_from: 0,
             deploy: None,
         }
@@ -217,15 +220,23 @@ fn resume_silence(system: &System, sent: &Sent, earlier: &Finding) -> Option<Vec
     let mut minutes =
         if earlier.measure == Measure::Messages { sent.messages.clone() } else { merged(missed.map(|(_, it)| it)) };
     minutes.retain(|_, figures| figures.last > earlier.episode.since);
-    let until = minutes.values().next().map(|figures| figures.first);
+    let is_back = |figures: &&Figures| earlier.trickle_max.is_none_or(|most| figures.count > most);
+    let until = minutes.values().find(is_back).map(|figures| figures.first);
     if until.is_some_and(|until| until - earlier.episode.since < SETTLED) {
         return None;
     }
-    let mut episodes = vec![Episode { until, ..earlier.episode }];
+    let alike = |episode, trickle_max| Finding { episode, trickle_max, deploy: None, ..earlier.clone() };
+    let mut findings = vec![alike(Episode { until, ..earlier.episode }, earlier.trickle_max)];
     if let Some(until) = until.filter(|_| !system.is_partial) {
-        episodes.extend(silence::silent(&minutes, &(until..system.observed.end)));
+        let later = until..system.observed.end;
+        minutes.retain(|_, figures| figures.first >= until);
+        findings.extend(silence::silent(&minutes, &later).into_iter().map(|episode| alike(episode, None)));
+        if earlier.environment.is_some() {
+            let slumps = silence::slumps(&minutes, &later);
+            findings.extend(slumps.into_iter().map(|slump| alike(slump.episode, Some(slump.trickle_max))));
+        }
     }
-    Some(episodes.into_iter().map(|episode| Finding { episode, deploy: None, ..earlier.clone() }).collect())
+    Some(findings)
 }
 
 fn more_errors(service: &str, sent: &Sent, observed: &Range<Micros>, known: Option<Known>) -> Vec<Finding> {
@@ -344,10 +355,19 @@ fn silences(service: &str, sent: &Sent, observed: &Range<Micros>) -> Vec<Finding
     let mut findings = Vec::from_iter(find(Measure::Requests, &merged(sent.requests.values())));
     let beginnings = BTreeSet::from_iter(sent.requests.values().filter_map(|minutes| minutes.keys().next().copied()));
     let mut add = |environment: &String, operation: Option<&String>, minutes: &Minutes| {
-        for finding in find(Measure::Requests, minutes) {
+        let slumps = silence::slumps(minutes, observed).into_iter().map(|Slump { episode, trickle_max }| Finding {
+            trickle_max: Some(trickle_max),
+            ..Finding::new(service, Measure::Requests, episode)
+        });
+        for finding in find(Measure::Requests, minutes).chain(slumps) {
             let since = finding.episode.since;
             let is_renamed = beginnings.range(since - FIRST..since + CALM).next().is_some();
-            if !is_renamed && !findings.iter().any(|wider| wider.episode.overlaps(&finding.episode)) {
+            // A trickle has pauses, whose ends are no recovery.
+            let is_trickling = finding.trickle_max.is_some() && finding.episode.until.is_none();
+            let covers = |wider: &Finding| {
+                wider.episode.overlaps(&finding.episode) && (wider.episode.until.is_none() || !is_trickling)
+            };
+            if !is_renamed && !findings.iter().any(covers) {
                 findings.push(Finding {
                     environment: Some(environment.clone()),
                     operation: operation.cloned(),
@@ -357,11 +377,12 @@ fn silences(service: &str, sent: &Sent, observed: &Range<Micros>) -> Vec<Finding
         }
     };
     let count = |minutes: &Minutes| minutes.values().map(|figures| figures.count).sum::<f64>();
-    for (environment, mut named) in by_environment(&sent.requests).into_iter().filter(|_| sent.requests.len() > 1) {
+    for (environment, mut named) in by_environment(&sent.requests) {
         named.retain(|name, _| !is_probe(name));
         let of_users = merged(named.values().copied());
         add(environment, None, &of_users);
-        named.retain(|name, minutes| !name.is_empty() && count(minutes) >= MISSED_SHARE * count(&of_users));
+        let busy_min = MISSED_SHARE * count(&of_users);
+        named.retain(|name, minutes| !name.is_empty() && count(minutes) >= busy_min);
         named.into_iter().for_each(|(name, minutes)| add(environment, Some(name), minutes));
     }
     findings

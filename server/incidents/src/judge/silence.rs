@@ -1,4 +1,4 @@
-//! When something that used to send has stopped, judged by its own earlier pauses.
+//! When something that used to send has stopped, or nearly so, judged by its own earlier pauses and rates.
 use super::figures::{Figures, Micros, Minutes};
 use super::rules::{CALM, Episode, PERIOD_REQUESTS_MIN, Symptom};
 use metlog_model::time::{MINUTE, minute_of};
@@ -20,6 +20,11 @@ const BURST_MAX: Micros = 30 * MINUTE;
 /// Others may separate bursts.
 const OUTAGES_MAX: usize = 3;
 const OUTAGE_FRACTION: Micros = 6;
+/// Requests can slump only after they have come steadily for this long.
+const STEADY_MIN: Micros = 20 * MINUTE;
+/// A slump begins below the first share of the quietest earlier minute, and ends above the second.
+const SLUMP_SHARE: f64 = 0.1;
+const RECOVERY_SHARE: f64 = 0.5;
 
 /// The length from which a pause is a silence, given the usual ones, the longest first; `None` if they are too few.
 /// `gap` is the mean time between the last rows.
@@ -65,6 +70,45 @@ pub(super) fn silent(minutes: &Minutes, observed: &Range<Micros>) -> Vec<Episode
     let episode = |since, until| Episode { symptom: Symptom::Silent, since, until, milder_since: None };
     let earlier = outages.iter().map(|outage| episode(outage.start, Some(outage.end)));
     earlier.chain(is_silent.then(|| episode(all.last, None))).collect()
+}
+
+/// A time in which only a trickle of the usual requests came.
+pub(super) struct Slump {
+    pub(super) episode: Episode,
+    /// A minute with more requests ends it.
+    pub(super) trickle_max: f64,
+}
+
+/// The sudden falls of steady traffic. The quietest minute so far is the measure, so neither the end of a burst nor the
+/// evening's decline is one.
+pub(super) fn slumps(minutes: &Minutes, observed: &Range<Micros>) -> Vec<Slump> {
+    let Some(&first) = minutes.keys().next() else { return Vec::new() };
+    let steady_from = first + STEADY_MIN.max(first - observed.start);
+    let mut slumps = Vec::new();
+    let mut quietest = f64::INFINITY;
+    // The first minute, and those in which a slump begins or ends, have only a part of the usual requests.
+    let mut at = first + MINUTE;
+    while let Some(figures) = minutes.get(&at).filter(|_| at + MINUTE + CALM <= observed.end) {
+        let next = at + MINUTE;
+        let is_trickle = minutes.range(next..next + CALM).all(|(_, it)| it.count < SLUMP_SHARE * quietest);
+        if at >= steady_from && is_trickle {
+            let trickle_max = RECOVERY_SHARE * quietest;
+            let until = minutes.range(next..).find(|(_, it)| it.count > trickle_max).map(|(_, it)| it.first);
+            // A plain silence has at most one such minute, in which it ends.
+            if minutes.range(next..).take_while(|(_, it)| it.count <= trickle_max).count() > 1 {
+                let episode = Episode { symptom: Symptom::Silent, since: figures.last, until, milder_since: None };
+                slumps.push(Slump { episode, trickle_max });
+            }
+            let Some(until) = until else { break };
+            at = minute_of(until).max(next) + MINUTE;
+        } else if figures.stored >= PERIOD_REQUESTS_MIN {
+            quietest = quietest.min(figures.count);
+            at = next;
+        } else {
+            break;
+        }
+    }
+    slumps
 }
 
 /// When the requests of an episode stopped coming, if they have by the time `end`.

@@ -57,6 +57,22 @@ fn health_checks_hide_no_silence_and_a_renamed_route_is_none() {
 }
 
 #[test]
+fn a_trickle_of_requests_hides_no_silence() {
+    let cases = [(20, 5, &["{Silent} api"][..]), (20, 12, &["{Silent} api over"]), (4, 5, &[])];
+    for (one_in, minutes, expected) in cases {
+        for onset in onsets() {
+            let recording = traffic(onset + minutes * MINUTE, |recording, number, at| {
+                if number % one_in == 0 || !(onset..onset + 9 * MINUTE).contains(&at) {
+                    record(requests(recording, "/"), at, 5.0, false);
+                }
+            });
+            assert_eq!(found(&recording), expected, "one in {one_in}, after {minutes} minutes");
+            assert!(recording.incidents().iter().all(|it| (it.since() - onset).abs() <= MINUTE));
+        }
+    }
+}
+
+#[test]
 fn an_old_failure_that_gets_worse_is_dated_anew() {
     for onset in onsets() {
         let recording = traffic(onset + 3 * MINUTE, |recording, number, at| {

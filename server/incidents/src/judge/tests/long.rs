@@ -14,12 +14,19 @@ const SYMPTOMS: [Symptom; 4] = [Symptom::Silent, Symptom::Slow, Symptom::Failing
 struct Server {
     symptom: Symptom,
     faults: Vec<Range<Micros>>,
+    /// True if it has twice the requests, and one a minute even while it is silent.
+    has_trickle: bool,
     stored: String,
 }
 
 impl Server {
     fn new(symptom: Symptom, first: Range<Micros>) -> Server {
-        Server { symptom, faults: vec![first], stored: serde_json::to_string(&Memory::default()).unwrap() }
+        Server {
+            symptom,
+            faults: vec![first],
+            has_trickle: false,
+            stored: serde_json::to_string(&Memory::default()).unwrap(),
+        }
     }
 
     /// The last two to three hours, with a request every five seconds.
@@ -30,6 +37,9 @@ impl Server {
         recording.system.observed = start..end;
         for at in (start..end).step_by(5 * SECOND as usize) {
             let has = |symptom| self.symptom == symptom && self.faults.iter().any(|fault| fault.contains(&at));
+            if self.has_trickle && (at % MINUTE == 0 || !has(Symptom::Silent)) {
+                record(requests(&mut recording, ""), at, 30.0, false);
+            }
             if !has(Symptom::Silent) {
                 let ms = if has(Symptom::Slow) { 90.0 } else { 30.0 };
                 record(requests(&mut recording, ""), at, ms, has(Symptom::Failing));
@@ -69,6 +79,15 @@ fn an_incident_lasts_until_it_ends_and_its_relapse_is_noticed() {
         assert_eq!(server.judge(1_300), [], "{symptom:?}");
         assert_eq!(server.judge(500), [(0, None)], "{symptom:?} in the past");
     }
+}
+
+#[test]
+fn a_trickle_does_not_become_usual() {
+    let mut server = Server { has_trickle: true, ..Server::new(Symptom::Silent, ONSET..ONSET + 600 * MINUTE) };
+    for minute in [10, 35, 190, 599] {
+        assert_eq!(server.judge(minute), [(0, None)], "after {minute} minutes");
+    }
+    assert_eq!(server.judge(608), [(0, Some(600))]);
 }
 
 #[test]
