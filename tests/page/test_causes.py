@@ -119,6 +119,18 @@ def test_sentences_name_what_stands_out(start, second):
     ]
 
 
+def test_retries_count_for_the_service_that_fails(start):
+    traffic = Traffic()
+    for _, is_bad in traffic.requests(every=10):
+        for service, retries in [("web", 2 * is_bad), ("app", 6 * is_bad)]:
+            request = traffic.span(service, "GET /", 20 + 100 * retries)
+            for attempt in range(retries + 1):
+                outcome = {"fails": attempt < retries, "after_ms": 100 * attempt}
+                call = traffic.span(service, "call", 10, request, CLIENT, **outcome)
+                traffic.span("pay", "POST /", 9, call, **outcome)
+    assert traffic.sentences(start()) == ["pay fails. app and web are slow because of it."]
+
+
 def test_page_command_and_table_show_the_same_incident(start, binary):
     metlog, traffic = start(), Traffic()
     for _, is_bad in traffic.requests():

@@ -12,6 +12,8 @@ const MOST: f64 = 0.5;
 const REPEATED: f64 = 5.0;
 /// A caller may be the slow end of a call if its other calls lose this share of what that one does.
 const OTHER_CALLS_MIN: f64 = 0.15;
+/// Retries are looked for among so many of a span's children, since that is done again for each call of a long loop.
+const CHILDREN_MAX: usize = 100;
 
 /// What one part contributed to a finding.
 #[derive(Debug, Clone)]
@@ -164,22 +166,39 @@ impl<'s> Comparison<'s> {
 
     fn losses(&self, finding: &Finding, bad: &[usize]) -> Vec<Contribution> {
         let repeated = self.repeated_calls(finding, bad);
-        let mut lost: BTreeMap<&Part, Contribution> = BTreeMap::new();
+        let mut lost: BTreeMap<(&Part, Node), Contribution> = BTreeMap::new();
         for top in bad {
             self.during.walk(*top, |placed, weight| {
                 let part = &placed.part;
                 let repeats = repeated.get(part).copied();
-                // Whoever repeats a call answers for all that the callee then does.
-                let node = || if repeats.is_some() { Node::Service(part.service.clone()) } else { self.slow_end(part) };
+                let caller = placed.parent.filter(|_| repeats.is_some()).map_or(placed, |at| &self.during.spans[at]);
+                let node = match self.retried_call(caller) {
+                    Some(failed) => self.origin(failed).1,
+                    // Whoever repeats a call that works answers for all that the callee then does.
+                    None if repeats.is_some() => Node::Service(part.service.clone()),
+                    None => self.slow_end(part),
+                };
                 let ms =
                     repeats.map_or_else(|| self.lost_ms(placed), |it| placed.span.ms * (1.0 - it.usually / it.now));
-                lost.entry(part)
-                    .or_insert_with(|| Contribution { repeats, ..Contribution::new(placed, node()) })
+                lost.entry((part, node.clone()))
+                    .or_insert_with(|| Contribution { repeats, ..Contribution::new(placed, node) })
                     .amount += weight * ms;
                 repeats.is_none()
             });
         }
         lost.into_values().collect()
+    }
+
+    /// A failed call that a span made again, so that the time it lost went into further attempts and the pauses between
+    /// them.
+    fn retried_call(&self, caller: &Placed) -> Option<usize> {
+        let spans = &self.during.spans;
+        let calls = caller.children.iter().copied().take(CHILDREN_MAX).filter(|at| spans[*at].span.is_call());
+        let is_new_failure = |at: &usize| spans[*at].span.has_failed && !self.usual(&spans[*at].part).mostly_fails;
+        let failed = calls.clone().find(is_new_failure)?;
+        let attempts = Vec::from_iter(calls.filter(|at| spans[*at].part == spans[failed].part));
+        let failures = attempts.iter().filter(|at| spans[**at].span.has_failed).count();
+        (attempts.len() > 1 && 2 * failures >= attempts.len()).then_some(failed)
     }
 
     /// The calls that most bad requests make far more often than any earlier one did.
@@ -215,16 +234,21 @@ impl<'s> Comparison<'s> {
     fn failures(&self, bad: &[usize]) -> Vec<Contribution> {
         let mut began: BTreeMap<(&Part, Node), Contribution> = BTreeMap::new();
         for top in bad {
-            let deepest = std::iter::successors(Some(*top), |at| self.failed_child(*at)).last().unwrap_or(*top);
-            let failed = &self.during.spans[deepest];
-            let (placed, node) = match (self.held_up_by(deepest), &failed.part.callee) {
-                (Some(slow), _) => (slow, self.slow_end(&slow.part)),
-                (None, Some(callee)) => (failed, callee.clone()),
-                (None, None) => (failed, Node::Service(failed.span.service.clone())),
-            };
+            let (placed, node) = self.origin(*top);
             began.entry((&placed.part, node.clone())).or_insert_with(|| Contribution::new(placed, node)).amount += 1.0;
         }
         began.into_values().collect()
+    }
+
+    /// Where a span's failure began, and who answers for it.
+    fn origin(&self, top: usize) -> (&'s Placed, Node) {
+        let deepest = std::iter::successors(Some(top), |at| self.failed_child(*at)).last().unwrap_or(top);
+        let failed = &self.during.spans[deepest];
+        match (self.held_up_by(deepest), &failed.part.callee) {
+            (Some(slow), _) => (slow, self.slow_end(&slow.part)),
+            (None, Some(callee)) => (failed, callee.clone()),
+            (None, None) => (failed, Node::Service(failed.span.service.clone())),
+        }
     }
 
     /// The last span to fail below a failed one. Steps in between often have no status. A call that has always failed
