@@ -131,6 +131,16 @@ def test_retries_count_for_the_service_that_fails(start):
     assert traffic.sentences(start()) == ["pay fails. app and web are slow because of it."]
 
 
+def test_rare_routes_are_slow_only_if_they_have_been_quick(start):
+    traffic = Traffic()
+    for n, is_bad in traffic.requests(every=10):
+        traffic.span("admin", f"GET /{n % 10}", 9)
+        if is_bad:
+            traffic.span("admin", "GET /export", 900)
+        traffic.span("wiki", f"GET /{n % 10}", 900 if is_bad else 9)
+    assert traffic.sentences(start()) == ["wiki is slow."]
+
+
 def test_page_command_and_table_show_the_same_incident(start, binary):
     metlog, traffic = start(), Traffic()
     for _, is_bad in traffic.requests():

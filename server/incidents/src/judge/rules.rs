@@ -20,7 +20,7 @@ const SLOWER_MIN: f64 = 20.0;
 /// their limit by this share of it: one in ten by as much again, say.
 const EXCESS_MIN: f64 = 0.1;
 /// Fewer bad requests are no incident.
-pub(super) const BAD_MIN: f64 = 3.0;
+pub(crate) const BAD_MIN: f64 = 3.0;
 /// No share is taken to be usually lower than this, however long it has been 0.
 const USUAL_MIN: f64 = 0.001;
 /// The [`surprise`] that begins an episode: chance explains it less than once in a million times.

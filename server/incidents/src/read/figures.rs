@@ -3,10 +3,12 @@
 //! answered from their stored tallies, as long as the keys are among those that the warehouse's writer tallies by.
 use super::operations::Chosen;
 use super::warehouse::{Error, Row};
-use crate::judge::figures::{Bin, Figures, Micros};
+use crate::judge::figures::{Bin, Figures, Micros, Minutes};
+use crate::judge::rules::{BAD_MIN, slow_ms};
 use crate::judge::system::{Operation, Operations};
 use crate::version::ENVIRONMENT_OF_SPAN;
 use metlog_model::time::SECOND;
+use std::collections::BTreeMap;
 
 /// The columns that [`sql`] needs, for a span. Its name and duration count only if it meets a condition.
 pub(super) fn of_span(is_timed: &str, chosen: &Chosen) -> String {
@@ -53,6 +55,8 @@ pub(super) fn sql(rows: &str, keys: &[&str], chosen: &Chosen, bucket: Micros) ->
 pub(super) struct Counted {
     pub(super) service: String,
     pub(super) operation: Operation,
+    /// The name of its spans, if they are too rare to be an operation of their own.
+    pub(super) rare_name: String,
     pub(super) at: Micros,
     pub(super) figures: Figures,
 }
@@ -73,12 +77,38 @@ impl Counted {
             bins: row.text("bins")?.split(' ').filter_map(bin).collect(),
         };
         let service = row.text("service")?;
-        let name = Some(row.text("span_name")?).filter(|name| chosen.contains(&service, name)).unwrap_or_default();
+        let mut name = row.text("span_name")?;
+        let rare_name = if chosen.contains(&service, &name) { String::new() } else { std::mem::take(&mut name) };
         let operation = Operation { environment: row.text("environment")?, name };
-        Ok(Counted { service, operation, at: row.time("at")?, figures })
+        Ok(Counted { service, operation, rare_name, at: row.time("at")?, figures })
     }
 
     pub(super) fn add_to(&self, operations: &mut Operations) {
         operations.entry(self.operation.clone()).or_default().entry(self.at).or_default().add(&self.figures);
+    }
+}
+
+/// Makes an operation of each rare name whose requests have never been quick. Among the other rare ones, a few exports
+/// in a row would look like a slowdown.
+pub(super) fn separate_slow_names<'r>(requests: impl Iterator<Item = &'r mut Counted>) {
+    let mut pools: BTreeMap<(String, Operation), Vec<&mut Counted>> = BTreeMap::new();
+    for row in requests.filter(|row| !row.rare_name.is_empty()) {
+        pools.entry((row.service.clone(), row.operation.clone())).or_default().push(row);
+    }
+    for mut pool in pools.into_values() {
+        let mut minutes = Minutes::new();
+        for row in &pool {
+            minutes.entry(row.at).or_default().add(&row.figures);
+        }
+        let Some(limit) = slow_ms(&minutes, Micros::MIN) else { continue };
+        pool.sort_unstable_by(|one, two| one.rare_name.cmp(&two.rare_name));
+        for rows in pool.chunk_by_mut(|one, two| one.rare_name == two.rare_name) {
+            let all = Figures::sum(rows.iter().map(|row| &row.figures));
+            if all.stored >= BAD_MIN && all.bins.iter().all(|bin| bin.ms > limit) {
+                for row in rows {
+                    row.operation.name = std::mem::take(&mut row.rare_name);
+                }
+            }
+        }
     }
 }

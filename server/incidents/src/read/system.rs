@@ -105,6 +105,7 @@ pub(crate) async fn read<'w>(
     for operations in peers.iter_mut().flat_map(|peer| peer.calls.values_mut()) {
         operations.values_mut().for_each(|minutes| minutes.retain(|at, _| *at < end));
     }
+    figures::separate_slow_names(spans.iter_mut().filter(|row| row.is_request).map(|row| &mut row.counted));
 
     let deploys_from = |from: Micros| deploys::between(&senders(&spans, from), &senders(&messages, from), from);
     let mut system = System { read_from: start, peers, deploys: deploys_from(start), ..System::default() };
