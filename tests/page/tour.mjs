@@ -9,6 +9,7 @@ import { Server } from "./server.mjs";
 const QUERY = `select time_bucket(:bucket, timestamp) as time, service, count(*) as spans
 from spans where timestamp >= :from and timestamp < :to
 group by 1, 2 order by 1`;
+const LIVE_ROWS = 12;
 
 /** Each picture's name, with the path of its view. */
 async function views(server, page) {
@@ -19,13 +20,18 @@ async function views(server, page) {
   const [{ id }] = await server.sql("select fields['trace_id'] as id from messages where exception_of(payload, fields) like '%PoolTimeout%' and fields['trace_id'] in (select trace_id from spans) order by timestamp desc limit 1");
   return {
     overview: "/",
+    incident: await link("/services?service=shop.payments", "Details"),
+    compare: await link("/services?service=shop.payments", "Compare"),
     service: "/services?service=shop.payments",
     exceptions: await link("/exceptions", "PoolTimeout"),
     logs: `/messages?filter=${encodeURIComponent("severity<=warning")}`,
-    traces: "/traces",
+    chart: "/messages/chart?filter=type%3Dpage&measure=distinct&field=user&by=plan&every=1h&from=-24h",
+    funnel: await link("/reports", "Purchase funnel"),
+    live: "/live",
+    traces: "/traces?service=shop.payments",
     trace: `/traces/${id}`,
     map: "/traces/map",
-    metrics: `/series?stat=p95&name=${await busiestTimer(server)}`,
+    metrics: "/series?stat=p95&name=shop.checkout&name=shop.page",
     explore: `/explore?sql=${encodeURIComponent(QUERY)}`,
     reports: "/reports",
     dashboard: await link("/dashboards", "Demo shop"),
@@ -35,14 +41,12 @@ async function views(server, page) {
   };
 }
 
-async function busiestTimer(server) {
-  const [{ name }] = await server.sql("select name from metrics where kind = 'timer' group by name order by sum(count) desc limit 1");
-  return name;
-}
-
 /** A PNG with a palette, which is a fraction of the size. */
 async function picture(page, url) {
-  const response = await page.goto(url, { waitUntil: "networkidle" });
+  // The live view's connection never rests.
+  const isLive = url.endsWith("/live");
+  const response = await page.goto(url, { waitUntil: isLive ? "load" : "networkidle" });
+  if (isLive) await page.locator("#live tbody tr").nth(LIVE_ROWS - 1).waitFor();
   const faults = await page.locator(".fault:visible").allInnerTexts();
   check(response.ok() && faults.length === 0, `${url}: status ${response.status()} ${faults}`);
   return execFileSync("pngquant", ["--nofs", "--strip", "128", "-"], { input: await page.screenshot() });
