@@ -59,7 +59,7 @@ pub(super) fn select(source: Source, condition: &str) -> String {
         Source::Spans => format!(
             "select timestamp, received_at, service, {} as version, coalesce(resource_attributes['host.name'], '') as host, \
              trace_id as trace, true as is_error, '' as payload, exception_fields(events) as fields \
-             from spans where status = 'error' and {condition}",
+             from spans where status = 'error' and {condition} and cardinality(events) > 0",
             version::OF_SPAN
         ),
     }
