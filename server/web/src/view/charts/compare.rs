@@ -65,6 +65,7 @@ async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewE
         p.note {
             (counted(all.selected, &format!("selected {}", plural.trim_end_matches('s')))) ", "
             (counted(all.rest, "other")) "."
+            @if listed.is_empty() { " No value sets them apart." }
             @if is_sample {
                 " Shares come from random samples of " (grouped(seen.selected)) " and " (grouped(seen.rest)) "."
             }

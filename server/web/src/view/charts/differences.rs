@@ -96,7 +96,9 @@ pub(super) async fn read(
     );
     let rows: Vec<Counted> = request.query(&sql).await?.parse()?;
     let seen = rows.first().map(|row| Sides { selected: row.all_selected, rest: row.all_rest });
-    let listed = rows.into_iter().map(|Counted { key, value, selected, rest, .. }| Difference {
+    // Without a rest, the list still tells what the selected rows have.
+    let differs = |it: &Counted| it.all_rest == 0 || it.selected * it.all_rest != it.rest * it.all_selected;
+    let listed = rows.into_iter().filter(differs).map(|Counted { key, value, selected, rest, .. }| Difference {
         is_column: key.starts_with(COLUMN),
         key: key.trim_start_matches(COLUMN).to_owned(),
         value,
