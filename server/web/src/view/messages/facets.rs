@@ -1,8 +1,10 @@
 //! Counts the values of the columns, tokens and fields of the messages that meet a condition.
 //!
 //! Fields are counted in the newest messages only, since a field may have as many values as there are messages.
+use crate::cell::Cell;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use arrow::array::{Array, AsArray};
 use futures::future::try_join_all;
 use metlog_read::service::OF_MESSAGE;
 use serde::Deserialize;
@@ -36,12 +38,10 @@ struct Count {
     n: u64,
 }
 
-/// A value `v` of the field `k` and its messages, with the totals of that field.
+/// The totals of the field `k`.
 #[derive(Deserialize)]
-struct FieldValue {
+struct FieldTotals {
     k: String,
-    v: String,
-    n: u64,
     different: u64,
     total: u64,
     all_fields: u64,
@@ -99,25 +99,33 @@ pub(super) async fn fields(
     condition: &str,
     limit: usize,
 ) -> Result<(Vec<Facet>, u64), ViewError> {
+    // Sorting a list for each field takes less time than ranking the values with window functions.
     let sql = format!(
         "with newest as (select fields from messages where {condition} order by timestamp desc limit {SAMPLE}), \
          counted as (select entry['key'] as k, entry['value'] as v, count(*) as n \
-           from (select unnest(map_entries(fields)) as entry from newest) group by 1, 2), \
-         ranked as (select *, row_number() over (partition by k order by n desc, v) as place, \
-           count(*) over (partition by k) as different, sum(n) over (partition by k) as total from counted) \
-         select *, count(case when place = 1 then 1 end) over () as all_fields from ranked \
-         where place <= {VALUES_MAX} order by total desc, k, place limit {}",
-        limit * VALUES_MAX
+           from (select unnest(map_entries(fields)) as entry from newest) group by 1, 2) \
+         select array_slice(array_sort(array_agg(struct(-n, v))), 1, {VALUES_MAX}) as frequent, \
+           k, count(*) as different, sum(n) as total, count(*) over () as all_fields \
+         from counted group by k order by total desc, k limit {limit}"
     );
-    let rows: Vec<FieldValue> = request.query(&sql).await?.parse()?;
-    let facets = rows.chunk_by(|one, two| one.k == two.k).take(limit).map(|rows| Facet {
-        column: format!("fields.{}", rows[0].k),
-        values: rows.iter().map(|row| (row.v.clone(), row.n)).collect(),
-        distinct: rows[0].different,
-        total: rows[0].total,
+    let rows = request.query(&sql).await?;
+    let totals: Vec<FieldTotals> = rows.parse()?;
+    let lists = rows.batches.iter().flat_map(|batch| batch.column(0).as_list::<i32>().iter());
+    let facets = totals.iter().zip(lists).map(|(field, list)| Facet {
+        column: format!("fields.{}", field.k),
+        values: list.map(|list| values_with_counts(list.as_ref())).unwrap_or_default(),
+        distinct: field.different,
+        total: field.total,
         is_cut: false,
     });
-    Ok((facets.collect(), rows.first().map_or(0, |row| row.all_fields)))
+    Ok((facets.collect(), totals.first().map_or(0, |field| field.all_fields)))
+}
+
+/// Reads structs of a negated count and a value.
+fn values_with_counts(pairs: &dyn Array) -> Vec<(String, u64)> {
+    let pairs = pairs.as_struct();
+    let count = |row| Cell::of(pairs.column(0), row).number().unwrap_or_default().abs() as u64;
+    (0..pairs.len()).map(|row| (Cell::of(pairs.column(1), row).text(), count(row))).collect()
 }
 
 /// The messages `n` for each bucket, `at`, and each value of a column; and the number of all.
