@@ -151,7 +151,7 @@ def test_page_command_and_table_show_the_same_incident(start, binary):
 
     offered = dict(links(listed(metlog, f"/services?service=cart&{traffic.range}")))
     assert "between web and cart call 250 ms" in text(metlog.get(offered["Details"]).decode())
-    assert "75 selected spans, 15 others" in text(metlog.get(offered["Compare"]).decode())
+    assert "75 selected spans, 225 others" in text(metlog.get(offered["Compare"]).decode())
     command = [binary, "incidents", "--server", f"127.0.0.1:{metlog.http}", "--from", "-3h", "--to", str(PAST)]
     since = time.strftime("%H:%M", time.gmtime(PAST - 300))
     assert subprocess.check_output(command, text=True) == f"slow: Since {since} UTC, {sentence}\n"

@@ -6,10 +6,12 @@ use crate::read::traces::is_bad;
 use crate::read::warehouse::iso;
 use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 use metlog_filter::term;
-use metlog_model::time::{MINUTE, minute_of};
+use metlog_model::time::{MINUTE, SECOND, minute_of};
 
 /// A link to what fell silent shows this much before it.
 const BEFORE_SILENCE: i64 = 10 * MINUTE;
+/// A comparison includes this much of the good past, since nearly all spans of an incident may be bad.
+const BEFORE_COMPARISON: i64 = 15 * MINUTE;
 
 /// A view of the web UI.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,11 +35,16 @@ pub(super) fn during(
     path: &'static str,
     mut parameters: Vec<(&'static str, String)>,
 ) -> Link {
-    let episode = finding.episode;
-    let lead = if episode.symptom == Symptom::Silent { BEFORE_SILENCE } else { MINUTE };
-    parameters.push(("from", iso(minute_of(episode.since) - lead)));
-    parameters.push(("to", iso(episode.until.unwrap_or(system.observed.end))));
+    let lead = if finding.episode.symptom == Symptom::Silent { BEFORE_SILENCE } else { MINUTE };
+    parameters.extend(time_range(system, finding, lead));
     Link { path, parameters, fragment: "" }
+}
+
+/// The parameters for a finding's time and a `lead` before it, in whole seconds.
+fn time_range(system: &System, finding: &Finding, lead: i64) -> [(&'static str, String); 2] {
+    let start = minute_of(finding.episode.since) - lead;
+    let end = finding.episode.until.unwrap_or(system.observed.end);
+    [("from", iso(start)), ("to", iso((end + SECOND - 1).div_euclid(SECOND) * SECOND))]
 }
 
 /// The calls to a peer. `more` is empty, or SQL that begins with `and`.
@@ -100,5 +107,7 @@ pub(super) fn comparison(system: &System, finding: &Finding) -> Option<Link> {
         Bad::Failed => "status=error".to_owned(),
         Bad::SlowerThan(ms) => format!("duration_nanos>{:.0}", ms * 1e6),
     };
-    Some(during(system, finding, "/traces/compare", vec![("base", filter(finding, &[kind])), ("filter", bad)]))
+    let mut parameters = vec![("base", filter(finding, &[kind])), ("filter", bad)];
+    parameters.extend(time_range(system, finding, BEFORE_COMPARISON));
+    Some(Link { path: "/traces/compare", parameters, fragment: "" })
 }
