@@ -10,6 +10,9 @@ async function sweepLastMinute(server) {
     const found = incidents.map(({ cause, state }) => `${cause} ${state}`).join(", ");
     check(found === "Redis slow, shop.payments recovered", `the incidents at second ${second}: ${found}`);
   }
+  const details = await (await fetch(`${server.base}/incidents?cause=shop.payments&to=${at + 11 * 60}`)).text();
+  const timeline = />deploy of shop\.payments .*"fill bad".*>rollback to shop\.payments /s;
+  check(timeline.test(details), "the timeline has the failures between the deploy and the rollback");
 }
 
 export default async function demo(browser, shared) {

@@ -2,6 +2,7 @@
 use super::links::{self, Link};
 use super::sentence::Phrase;
 use crate::judge::blame::Contribution;
+use crate::judge::deploys::Deploy;
 use crate::judge::figures::Micros;
 use crate::judge::incidents::{Diagnosis, Trouble};
 use crate::judge::rules::Symptom;
@@ -28,6 +29,10 @@ pub struct Incident {
     pub until: Option<Micros>,
     /// Its cause, and then the services that it affects.
     pub members: Vec<Member>,
+    /// The deploy that brought it.
+    pub deploy: Option<Deploy>,
+    /// The rollback with which it ended.
+    pub rollback: Option<Deploy>,
     /// What it is, in words.
     pub sentence: Vec<Phrase>,
     /// Where an average slow request lost its time, the most first.
@@ -80,6 +85,8 @@ impl Incident {
             since: diagnosis.since(),
             until: diagnosis.until(),
             members: diagnosis.troubles().map(member).collect(),
+            deploy: diagnosis.deploy(system).cloned(),
+            rollback: diagnosis.rollback(system).cloned(),
             sentence,
             losses: listed.map(|contribution| Loss::new(system, contribution)).collect(),
             comparison: links::comparison(system, &origin.worst().finding),

@@ -1,5 +1,5 @@
 //! The page of incidents: for each, its sentence, its timeline, and where the time went.
-use super::sentence::{badge, clock};
+use super::sentence::{badge, class, clock};
 use super::{Health, list};
 use crate::part::bars::{Bar, bars};
 use crate::part::block;
@@ -9,9 +9,13 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
+use metlog_incidents::deploys::Deploy;
 use metlog_incidents::{Incident, Loss};
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
+
+/// The width of a moment on a timeline, in per cent.
+const MARK_WIDTH: f64 = 0.6;
 
 pub(in crate::view) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Incidents");
@@ -57,24 +61,38 @@ async fn content(request: RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-/// When each member was in trouble, as a bar across some time.
+/// When each member was in trouble, as a bar across some time, between the deploy and the rollback.
 fn timeline(incident: &Incident, time: std::ops::Range<Micros>) -> Markup {
     let percent =
         |at: Micros| (100.0 * (at - time.start) as f64 / (time.end - time.start).max(1) as f64).clamp(0.0, 100.0);
+    let track = |from: Micros, to: Micros, colour: &str| {
+        let left = percent(from).min(100.0 - MARK_WIDTH);
+        let width = (percent(to) - left).max(MARK_WIDTH);
+        html! { td.track aria-hidden="true" { svg.track viewBox="0 0 100 8" preserveAspectRatio="none" {
+            rect class={ "fill " (colour) } x=(format!("{left:.2}")) y="0" width=(format!("{width:.2}")) height="8" {}
+        } } }
+    };
+    let release = |lead: &str, deploy: &Deploy| {
+        html! { tr {
+            th scope="row" { (lead) (visible(&deploy.service)) " " (visible(&deploy.to)) }
+            td.n { (clock(deploy.at)) }
+            (track(deploy.at, deploy.at, "moment"))
+        } }
+    };
     html! { div.scroll tabindex="0" { table.bars {
         thead { tr { th scope="col" { "timeline" } th.n scope="col" { "when" } th aria-hidden="true" {} } }
-        tbody { @for member in &incident.members { tr {
-            @let left = percent(member.since);
-            @let width = percent(member.until.unwrap_or(time.end)) - left;
-            th scope="row" { (visible(&member.name)) " " (badge(Some(member.symptom))) }
-            td.n { @match member.until {
-                Some(until) => { (clock(member.since)) " to " (clock(until)) }
-                None => { "since " (clock(member.since)) }
+        tbody {
+            @if let Some(deploy) = &incident.deploy { (release("deploy of ", deploy)) }
+            @for member in &incident.members { tr {
+                th scope="row" { (visible(&member.name)) " " (badge(Some(member.symptom))) }
+                td.n { @match member.until {
+                    Some(until) => { (clock(member.since)) " to " (clock(until)) }
+                    None => { "since " (clock(member.since)) }
+                } }
+                (track(member.since, member.until.unwrap_or(time.end), class(member.symptom)))
             } }
-            td.track aria-hidden="true" { svg.track viewBox="0 0 100 8" preserveAspectRatio="none" {
-                rect.fill x=(format!("{left:.2}")) y="0" width=(format!("{width:.2}")) height="8" {}
-            } }
-        } } }
+            @if let Some(rollback) = &incident.rollback { (release("rollback to ", rollback)) }
+        }
     } } }
 }
 

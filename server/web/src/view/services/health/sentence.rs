@@ -15,7 +15,8 @@ pub(super) fn clock(at: Micros) -> Markup {
     html! { time datetime=(iso(at)) { (of_day) } }
 }
 
-fn class(symptom: Symptom) -> &'static str {
+/// The class that gives a symptom its colour.
+pub(super) fn class(symptom: Symptom) -> &'static str {
     if symptom.is_outage() { "bad" } else { "warn" }
 }
 
