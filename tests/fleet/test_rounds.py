@@ -8,7 +8,7 @@ from metlog_process import until
 from stub_store import RemoteMetlog, StubStore
 
 RULES = 30
-SETTINGS = '[warehouse]\ncompactor = "none"\n[fleet]\ntimeout = "30s"\n'
+SETTINGS = 'store_wait = "30s"\n[warehouse]\ncompactor = "none"\n[fleet]\ntimeout = "30s"\n'
 
 
 class SlowStore(StubStore):
