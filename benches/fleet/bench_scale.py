@@ -66,16 +66,19 @@ class Fleet:
 
     def logs_page(self, title: str, days: range, count: int) -> None:
         """The range begins within an hour, as one that ends now does."""
-        path = f"/messages?from={days.start * 86400 + 600}&to={days.stop * 86400}"
         with self.measured(title) as server:
-            url = f"http://127.0.0.1:{server.http}{path}"
-            page = urllib.request.urlopen(url, timeout=PATIENCE_SECONDS).read().decode()
-        assert f"{count:,} messages" in page and 'class="fault"' not in page, f"{title}: not {count:,} messages"
+            load_logs(server, f"from={days.start * 86400 + 600}&to={days.stop * 86400}", count)
 
     def compact(self) -> None:
         with self.server() as server:
             _, output = server.run("compact")
         assert self.bucket.keys("warehouse/catalog/status"), output
+
+
+def load_logs(server: RemoteMetlog, parameters: str, count: int) -> None:
+    url = f"http://127.0.0.1:{server.http}/messages?{parameters}"
+    page = urllib.request.urlopen(url, timeout=PATIENCE_SECONDS).read().decode()
+    assert f"{count:,} messages" in page and 'class="fault"' not in page, f"the Logs page lacks {count:,} messages"
 
 
 def count_between(start: int, end: int) -> str:
@@ -134,6 +137,16 @@ def fill(listener: RemoteMetlog, rows: int) -> None:
     until("the rows arrive", lambda: listener.ledger()["received"] == rows)
 
 
+@contextlib.contextmanager
+def sent_by(peers: list[RemoteMetlog], fleet: Fleet, title: str) -> Iterator[RemoteMetlog]:
+    """Like `Fleet.measured`, with another row for what the peers send."""
+    with fleet.measured(title, '[fleet]\ntimeout = "60s"\n') as server:
+        before = sum(map(bytes_written, peers))
+        yield server
+        sent = sum(map(bytes_written, peers)) - before
+    print(f"| for that, they send {sent / 1e6:.1f} MB | | | | |")
+
+
 def listeners(fleet: Fleet) -> None:
     store = fleet.bucket.url, fleet.bucket.options()
     options = {"command": "listen", "roll": "1h", "extra": '[warehouse]\ncompactor = "none"\n'}
@@ -143,12 +156,10 @@ def listeners(fleet: Fleet) -> None:
             folder = stack.enter_context(tempfile.TemporaryDirectory())
             peers.append(stack.enter_context(RemoteMetlog(fleet.binary, folder, *store, name=f"h{number}", **options)))
             fill(peers[-1], 10_000)
-        before = sum(map(bytes_written, peers))
-        patience = '[fleet]\ntimeout = "60s"\n'
-        with fleet.measured("50 listeners with 10,000 unstored rows each: the newest 100", patience) as server:
+        with sent_by(peers, fleet, "50 listeners with 10,000 unstored rows each: the newest 100") as server:
             assert len(server.sql("select * from messages order by timestamp desc limit 100")) == 100
-            sent = sum(map(bytes_written, peers)) - before
-        print(f"| for that, they send {sent / 1e6:.1f} MB | | | | |")
+        with sent_by(peers, fleet, "their Logs page") as server:
+            load_logs(server, "", len(peers) * 10_000)
 
 
 def rules(fleet: Fleet) -> None:
