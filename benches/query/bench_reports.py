@@ -8,7 +8,7 @@ metlog is measured twice: as configured by default, where a repeated report find
 `cache = false`, which is what the first run of a report costs. DuckDB has no sketches, so reports
 with percentiles are left out.
 """
-import argparse, datetime, json, os, pathlib, re, shutil, statistics, subprocess, tempfile, time, tomllib, urllib.error, urllib.request
+import argparse, collections, datetime, json, os, pathlib, re, shutil, statistics, subprocess, tempfile, time, tomllib, urllib.error, urllib.request
 from metlog_process import free_port, running, until
 
 REPORTS = pathlib.Path(__file__).parents[2] / "server/web/reports"
@@ -148,7 +148,7 @@ def medians(queries, turns):
 
 
 def numbers(rows, columns):
-    return sorted(tuple(round(float(row[column]), 6) for column in columns) for row in rows)
+    return collections.Counter(tuple(row[column] and round(float(row[column]), 6) for column in columns) for row in rows)
 
 
 def reports(binary, folder, now, turns):
