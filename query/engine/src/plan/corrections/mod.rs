@@ -71,7 +71,10 @@ impl ExprPlanner for OperandTypes {
 pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|mut node| {
         let has_changed = match &mut node {
-            Expr::ScalarSubquery(subquery) => scalar_subqueries::correct(subquery)?,
+            Expr::ScalarSubquery(subquery) => match scalar_subqueries::without_having(subquery)? {
+                Some(value) => return Ok(Transformed::yes(value)),
+                None => scalar_subqueries::correct(subquery)?,
+            },
             Expr::ScalarFunction(call) if call.name() == "concat_ws" => hive::join_lists(&mut call.args, schema),
             other => comparisons::correct(other, schema)? | times::correct(other, schema),
         };

@@ -5,8 +5,8 @@ use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    Aggregate, Expr, FetchType, Filter, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Projection, SkipType,
-    SortExpr, Subquery, ident, lit, try_cast, when,
+    Aggregate, Distinct, Expr, FetchType, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Projection, SkipType,
+    SortExpr, Subquery, ident, lit, scalar_subquery, try_cast, when,
 };
 use std::sync::Arc;
 
@@ -28,10 +28,6 @@ pub(super) fn correct(subquery: &mut Subquery) -> Result<bool> {
             LogicalPlanBuilder::from(Arc::clone(rows)).aggregate(Vec::<Expr>::new(), [first_value(value, order)])?;
         let value = Expr::from(first.schema().qualified_field(0));
         first.project([value.alias(name)])?
-    } else if let Some((value, having)) = total_with_having(plan).filter(|_| is_correlated) {
-        // DataFusion loses a `HAVING` that is true of no rows, such as `count(*) < 3`.
-        let value = when(having.predicate.clone(), value.clone().unalias_nested().data).end()?;
-        LogicalPlanBuilder::from(Arc::clone(&having.input)).project([value.alias(name)])?
     } else if field.is_nullable() || always_has_a_row(plan) {
         return Ok(false);
     } else if is_correlated {
@@ -77,13 +73,32 @@ pub(super) fn is_correlated(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty())
 }
 
-/// The value and the `HAVING` of an aggregate without `GROUP BY`, if that condition reads nothing else.
-fn total_with_having(plan: &LogicalPlan) -> Option<(&Expr, &Filter)> {
-    let LogicalPlan::Projection(projection) = plan else { return None };
-    let LogicalPlan::Filter(having) = projection.input.as_ref() else { return None };
-    let reads_more = |part: &Expr| matches!(part, Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_));
-    let is_plain = always_has_a_row(&having.input) && !any_expression(&projection.input, reads_more);
-    is_plain.then_some((projection.expr.first()?, having))
+/// Makes `CASE WHEN (SELECT count(*) …) < 3 THEN (SELECT max(x) …) END` of a correlated subquery with `HAVING` but no
+/// `GROUP BY`. DataFusion confuses the outer rows that fail this condition with those that match nothing.
+pub(super) fn without_having(subquery: &Subquery) -> Result<Option<Expr>> {
+    let plan = match subquery.subquery.as_ref() {
+        LogicalPlan::Distinct(Distinct::All(input)) => input.as_ref(),
+        other => other,
+    };
+    let LogicalPlan::Projection(projection) = plan else { return Ok(None) };
+    let ([value], LogicalPlan::Filter(having)) = (&projection.expr[..], projection.input.as_ref()) else {
+        return Ok(None);
+    };
+    if subquery.outer_ref_columns.is_empty() || !always_has_a_row(&having.input) {
+        return Ok(None);
+    }
+    let from_outside = |expr: &Expr| {
+        expr.clone().unalias_nested().data.transform_up(|part| match part {
+            Expr::Column(_) => {
+                let total =
+                    LogicalPlanBuilder::from(Arc::clone(&having.input)).project([part.alias("value of total")])?;
+                Ok(Transformed::yes(scalar_subquery(Arc::new(total.build()?))))
+            }
+            Expr::OuterReferenceColumn(_, column) => Ok(Transformed::yes(Expr::Column(column))),
+            other => Ok(Transformed::no(other)),
+        })
+    };
+    when(from_outside(&having.predicate)?.data, from_outside(value)?.data).end().map(Some)
 }
 
 /// The rows and the order of a query that ends with `LIMIT 1`.
@@ -116,7 +131,7 @@ pub(super) fn has_other_correlation(node: &LogicalPlan) -> bool {
     })
 }
 
-fn always_has_a_row(plan: &LogicalPlan) -> bool {
+pub(super) fn always_has_a_row(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => always_has_a_row(&projection.input),
         LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),

@@ -1,5 +1,5 @@
 //! The subqueries that DataFusion turns into the wrong joins.
-use super::scalar_subqueries::has_other_correlation;
+use super::scalar_subqueries::{always_has_a_row, has_other_correlation};
 use super::{any_expression, any_node, map_expressions, refused};
 use crate::error::message::root_of;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -10,7 +10,7 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::utils::disjunction;
 use datafusion::logical_expr::{
     BinaryExpr, Distinct, Expr, ExprSchemable, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType,
-    Subquery, ident, lit, scalar_subquery,
+    Subquery, binary_expr, ident, lit, scalar_subquery, when,
 };
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ fn has_rows(rows: LogicalPlanBuilder) -> Result<Expr> {
 pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Subquery(subquery) = &node {
         check_above_correlation(&subquery.subquery)?;
-        return node.map_children(without_idle_sorts);
+        return node.map_children(|plan| without_idle_sorts(plan)?.transform_data(|it| it.transform_up(keep_total)));
     }
     if let LogicalPlan::Join(join) = &node {
         check_lateral(join)?;
@@ -119,6 +119,26 @@ fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     }
 }
 
+/// For an outer row that matches nothing, DataFusion works out the result of an aggregate such as `count(*)` by itself.
+/// It does not look through `DISTINCT`, and makes null of any column that does not read the aggregate.
+fn keep_total(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match &node {
+        LogicalPlan::Distinct(Distinct::All(input)) if always_has_a_row(input) => {
+            Ok(Transformed::yes(LogicalPlan::clone(input)))
+        }
+        LogicalPlan::Projection(projection) if is_ungrouped(&projection.input) && is_correlated(&projection.input) => {
+            map_expressions(node, |column, schema| {
+                let Some(total) = schema.iter().next().filter(|_| !column.any_column_refs()).map(Expr::from) else {
+                    return Ok(Transformed::no(column));
+                };
+                let always = binary_expr(total.clone(), Operator::IsNotDistinctFrom, total);
+                when(always, column.unalias()).end().map(Transformed::yes)
+            })
+        }
+        _ => Ok(Transformed::no(node)),
+    }
+}
+
 /// Refuses a plan with a subquery that the optimiser could not turn into a join. Nothing could execute it.
 pub(super) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
     if any_node(plan, |node| matches!(node, LogicalPlan::Subquery(it) if is_correlated(&it.subquery))) {
@@ -147,8 +167,6 @@ fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
             LogicalPlan::Distinct(Distinct::On(_)) => "DISTINCT ON",
             LogicalPlan::Aggregate(it) if matches!(it.group_expr[..], [Expr::GroupingSet(_)]) => "a grouping set",
             LogicalPlan::Aggregate(it) if has_total(&it.input)? => "an aggregate of an aggregate",
-            LogicalPlan::Distinct(_) if has_total(node)? => "DISTINCT of an aggregate",
-            LogicalPlan::Filter(_) if has_total(node)? => "HAVING without GROUP BY",
             LogicalPlan::Join(_) if has_total(node)? => "a join of an aggregate",
             LogicalPlan::Join(it) if matches!(it.join_type, Left | LeftAnti | Full) && is_correlated(&it.right) => {
                 "an outer join"
@@ -170,14 +188,15 @@ fn check_lateral(join: &Join) -> Result<()> {
         other => other,
     };
     let LogicalPlan::Subquery(lateral) = right else { return Ok(()) };
+    let is_inner = join.join_type == JoinType::Inner;
     let checked = lateral.subquery.apply(|node| {
         let is_unequal = || node.exists(|below| Ok(has_other_correlation(below)));
         let what = match node {
             _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
             LogicalPlan::Distinct(_) if is_unequal()? => "DISTINCT",
             LogicalPlan::Aggregate(it) if it.aggr_expr.is_empty() && is_unequal()? => "GROUP BY",
-            LogicalPlan::Projection(it) if !it.expr.iter().all(Expr::any_column_refs) && has_total(node)? => {
-                "a constant beside an aggregate"
+            LogicalPlan::Filter(it) if (is_inner || it.predicate.contains_outer()) && has_total(node)? => {
+                "HAVING without GROUP BY"
             }
             LogicalPlan::Join(it) if is_correlated(&it.left) && any_node(&it.right, is_ungrouped) => {
                 "a join of an aggregate"
