@@ -10,6 +10,7 @@ from random_sql import COMPARISONS, ZONES
 
 COLUMNS = ["k", "s", "n", "m", "t"]
 JOINS = ["join", "left join", "right join", "full join"]
+PATTERNS = "(select unnest(['1%', 'a%', '%n']) as pattern)"
 
 
 def select(table: str = "", **changed: str) -> str:
@@ -53,6 +54,11 @@ class Chains:
         )
         return self.add(f"select {columns} from messages where {condition}")
 
+    def matches(self) -> str:
+        """Joins the scan itself to patterns, with no step between them that would notice a second execution."""
+        columns = select(k="pattern", s="payload", n="pid % 7", m="severity::bigint", t="timestamp")
+        return self.add(f"select {columns} from messages join {PATTERNS} on payload like pattern")
+
     def few(self) -> str:
         rows = self.messages("logger = 'few'")
         return self.source.choice([self.group, self.group, self.distinct, self.compute, self.window, str])(rows)
@@ -82,7 +88,7 @@ class Chains:
             f"({local} < date '2026-03-29' + interval '5 hours')",
             f"({local}::date - date '2026-03-01')",
         )
-        time = self.pick("t", "date_trunc('hour', t)", "t + interval '90 minutes'")
+        time = self.pick("t", "date_trunc('hour', t)", "t + interval '90 minutes'", "t + n % 9 * interval '1 hour'")
         return self.add(f"select {select(n=f'{number}::bigint', t=time)} from {rows}")
 
     def group(self, rows: str) -> str:
@@ -121,7 +127,7 @@ class Chains:
 
     def patterns(self, rows: str) -> str:
         """A join without an equality, to a short list whose size no statistics tell."""
-        sides = self.source.sample([rows, "(select unnest(['1%', 'a%', '%n']) as pattern)"], 2)
+        sides = self.source.sample([rows, PATTERNS], 2)
         joined = f"{sides[0]} {self.pick(*JOINS)} {sides[1]} on s like pattern"
         return self.add(f"select {select(k='pattern')} from {joined}")
 
@@ -175,7 +181,7 @@ class Chains:
 
     def unnest(self, rows: str) -> str:
         joined = f"select {select(m='item')} from {rows} cross join unnest([n, m]) as items (item)"
-        return self.add(self.pick(joined, f"select {select(m='unnest([n, 1])')} from {rows}"))
+        return self.add(self.pick(joined, f"select {select(n='-n', m='unnest([n, 1])')} from {rows}"))
 
     def page(self, rows: str) -> str:
         count = self.source.randrange(1, 9000 if self.is_large else 30)
@@ -193,9 +199,28 @@ class Chains:
             f"a.n < (select max(b.n) from {other} b)",
         )
         first = f"b.n {matching} order by {self.order(table='b.')} limit 1"
-        value = self.pick(f"count(*) {matching}", f"max(b.n) {matching}", first)
+        having = self.pick("", f" having count(*) {self.pick(*COMPARISONS)} 2")
+        value = self.pick(f"count(*) {matching}{having}", f"max(b.n) {matching}{having}", first)
         computed = select("a.", m=f"(select {value})")
         return self.add(self.pick(f"select * from {rows} a where {condition}", f"select {computed} from {rows} a"))
+
+    def membership(self, rows: str) -> str:
+        """Uses `in` and `exists` as values."""
+        other = self.few()
+        matching = f"from {other} b where b.k = a.k"
+        test = self.pick("", "not ") + self.pick(
+            f"exists (select 1 {matching})", f"a.n in (select b.n {matching})", f"a.k in (select k from {other})"
+        )
+        each = select("a.", m=f"({test})::bigint")
+        counted = select("a.", s="max(a.s)", n="count(*)", m=f"count(*) filter (where {test})", t="min(a.t)")
+        return self.add(self.pick(f"select {each} from {rows} a", f"select {counted} from {rows} a group by a.k"))
+
+    def lists(self, rows: str) -> str:
+        """Collects the values of each group in two orders."""
+        keys = f"string_agg(distinct r.k, '' order by r.k {self.pick('asc', 'desc')})"
+        order = f"r.t {self.pick('asc', 'desc')} nulls last, r.m nulls last"
+        columns = select("r.", k=keys, s=f"string_agg(r.m::text, '' order by {order})", m="count(*)", t="min(r.t)")
+        return self.add(f"select {columns} from {rows} r group by r.n")
 
     def combine(self, rows: str) -> str:
         other = self.source.choice([self.filter, self.compute])(rows)
@@ -205,9 +230,11 @@ class Chains:
     def query(self) -> str:
         """It ends with `limit`, and its rows have one order."""
         self.steps = []
-        rows = self.messages(self.pick("true", "pid % 5 > 0", "logger <> 'few'"))
+        condition = self.pick("true", "pid % 5 > 0", "logger <> 'few'")
+        rows = self.matches() if self.source.random() < 0.1 else self.messages(condition)
         kinds = [self.filter, self.compute, self.times, self.distinct, self.unnest, self.page, self.subquery, self.path]
-        kinds += [self.cohorts, self.ranking, self.flags] + [self.patterns] * (3 if self.is_large else 1)
+        kinds += [self.cohorts, self.ranking, self.flags, self.membership, self.lists]
+        kinds += [self.patterns] * (3 if self.is_large else 1)
         kinds += [self.combine, self.window, self.window, self.group, self.group, self.join, self.join, self.join]
         for step in self.source.sample(
             kinds, self.source.randint(1, 2) if self.is_large else self.source.randint(2, 4)
