@@ -321,14 +321,14 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
     send(metlog, [now - 6], fields={"plan": "pro", "user": "b"}, severity=3)
     # Of those whose hour has passed, one in two paid. The others are too early, or still have time.
     for user, ago in [("early", 7900), ("paid", 4600), ("lost", 4600), ("late", 900), ("later", 600)]:
-        send(metlog, [now - ago], fields={"plan": "pro", "id": user, "did": "open"})
-    send(metlog, [now - 2000], fields={"plan": "pro", "id": "paid", "did": "pay"})
+        send(metlog, [now - ago], fields={"plan": "pro", "id": user, "did": "open"}, type="step")
+    send(metlog, [now - 2000], fields={"plan": "pro", "id": "paid", "did": "pay"}, type="step")
     funnel = {"kind": "funnel", "step": ["fields.did=open", "fields.did=pay"], "user": "id", "within": "1h"}
     expected = {}
     for title, keys, comparison, threshold, labels, value in [
         ("Silent", {"measure": "distinct", "field": "user", "by": "plan"}, "<", 1, {"plan": "free"}, 0),
         ("Slow", {"measure": "p95", "field": "ms", "filter": "service=shop"}, ">", 500, {"service": "shop"}, 700),
-        ("Share", {"kind": "ratio", "part": "severity=3"}, ">", 20, {}, 25),
+        ("Share", {"kind": "ratio", "part": "severity=3", "filter": "type=log"}, ">", 20, {}, 25),
         ("Funnel", funnel, "<", 60, {}, 50),
         ("Undecided", funnel | {"within": "1d"}, "<", 60, {}, None),
         ("No traffic", {"kind": "ratio", "part": "severity=6", "filter": "type=none"}, "<", 50, {}, 0),
