@@ -38,13 +38,14 @@ pub(super) fn decide(plan: &mut Plan, messages: &[Observed], named: &Keys, clock
 }
 
 /// The keys for lines of text whose only times are in pairs. A sentence may quote a pair, so its key must name a time,
-/// and most lines must have one.
+/// and most lines must have one unless that name is beyond doubt.
 pub(super) fn for_pairs(messages: &[Observed], clock: Clock<'_>) -> Vec<Choice<String>> {
     let undated = Vec::from_iter(messages.iter().filter_map(|it| it.pairs.as_ref()));
     let mut keys = for_time(undated.clone(), undated.len(), clock);
     keys.retain(|key| names::fit_for_time(&key.value) != Some(Fit::Unknown));
     let dated = undated.iter().filter(|line| keys.iter().any(|key| line.fields.get(&key.value).is_some())).count();
-    if dated * 2 > undated.len() && dated * 10 >= messages.len() { keys } else { Vec::new() }
+    let is_evident = dated >= 2 && keys.iter().all(|key| !key.is_guess);
+    if (is_evident || dated * 2 > undated.len()) && dated * 10 >= messages.len() { keys } else { Vec::new() }
 }
 
 /// The keys and values of these lines, except the items of lists.

@@ -75,6 +75,8 @@ fn a_time_that_a_line_only_mentions_is_not_taken() {
     let read = planned(r#"{"flowStart":"2025-03-04T05:06:07Z","flowEnd":"2025-03-04T05:09:00Z"}"#);
     assert!(read.records[0].timestamp == TIME && read.remarks.contains("--time-key"));
     assert_eq!(planned(r#"{"id":{"time":"2025-03-04T05:06:07Z"}}"#).records[0].timestamp, TIME);
+    let some_have_none = "CEF:0|Shop|Gate|1|7|up|1|rt=1741064767000\nCEF:0|Shop|Gate|1|7|up|1|src=a\n".repeat(2);
+    assert_eq!(Vec::from_iter(planned(&some_have_none).records.iter().map(|it| it.timestamp)), [TIME; 4]);
 }
 
 #[test]
