@@ -4,6 +4,7 @@
 //! can hide the constant, and its final check would then refuse the query.
 use super::corrections::physical::AddFences;
 use super::corrections::physical::joins::HoldOtherSides;
+use super::corrections::physical::namesakes::StopAtNamesakes;
 use crate::scan::objects::estimate::{EstimateGenerated, RemoveEstimates};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -29,6 +30,7 @@ pub(crate) fn rules() -> Vec<Rule> {
             name if name == JoinSelection::new().name() => {
                 vec![Arc::new(EstimateGenerated), rule, Arc::new(RemoveEstimates)]
             }
+            name if name.starts_with("FilterPushdown") => vec![Arc::new(StopAtNamesakes(rule))],
             _ => vec![rule],
         }
     };

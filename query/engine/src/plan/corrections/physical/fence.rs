@@ -1,6 +1,6 @@
 //! A plan node that passes its rows on unchanged, and through which no optimisation moves anything.
 use crate::scan::started::Started;
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Statistics, resources_err};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -20,6 +20,8 @@ pub(super) enum Fence {
     Opaque,
     /// It answers a second execution with a lack of memory, which is what makes a join attempt one.
     Once,
+    /// It only keeps filters from moving down.
+    Filters,
 }
 
 impl Fence {
@@ -32,6 +34,14 @@ impl Fence {
                 Arc::new(PlanProperties::new(nothing, partitions, properties.emission_type, properties.boundedness));
         }
         Arc::new(FenceExec { fence: self, input, properties, started: Started::default() })
+    }
+
+    pub(super) fn remove_all(self, plan: Plan) -> Result<Plan> {
+        let removed = plan.transform_up(|node| match node.downcast_ref::<FenceExec>() {
+            Some(found) if found.fence == self => Ok(Transformed::yes(Arc::clone(&found.input))),
+            _ => Ok(Transformed::no(node)),
+        });
+        Ok(removed?.data)
     }
 }
 

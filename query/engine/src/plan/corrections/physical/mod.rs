@@ -2,6 +2,7 @@
 //! move them to where they choose other rows.
 mod fence;
 pub(crate) mod joins;
+pub(crate) mod namesakes;
 
 use datafusion::common::JoinType;
 use datafusion::common::config::ConfigOptions;
@@ -164,12 +165,16 @@ fn misleads(plan: &Plan, consumer: Consumer) -> bool {
     }
     if plan.is::<UnnestExec>() {
         // It confuses the columns of two tables if they have the same name.
-        let schema = plan.schema();
-        let names: HashSet<&String> = schema.fields().iter().map(|field| field.name()).collect();
-        return names.len() < schema.fields().len();
+        return repeats_a_name(plan);
     }
     // Grouping sets add nulls too.
     grouping_sets(plan).is_some() || windows(plan).iter().any(claims_to_rise_or_fall)
+}
+
+fn repeats_a_name(plan: &Plan) -> bool {
+    let schema = plan.schema();
+    let names: HashSet<&String> = schema.fields().iter().map(|field| field.name()).collect();
+    names.len() < schema.fields().len()
 }
 
 /// A running `min`, `max` or `count` is taken to be sorted, even if it begins with nulls or its frame slides.
