@@ -16,7 +16,7 @@ export default async function silences(browser, server) {
 
   await follow(page, page.getByRole("link", { name: "New alert" }));
   await page.locator("#alert-preview .badge").waitFor();
-  check(await page.locator("[name='query.by']").inputValue() === "service", "the example needs no SQL");
+  check(await page.getByLabel("By", { exact: true }).inputValue() === "service", "the example needs no SQL");
   await follow(page, page.getByRole("link", { name: "write SQL or PromQL" }));
   await page.locator("#alert-preview .badge").waitFor();
   check(await page.getByLabel("Notify").locator("option").allTextContents().then(String) === "nobody,chat,pager", "receivers are chosen by name");
