@@ -27,7 +27,9 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &s
     loop {
         match plan_within_depth(state, statement).await {
             Ok(plan) if !form.names_casts && any_node(&plan, groups_by_column_and_cast) => form.names_casts = true,
-            Ok(plan) if !form.separates_aliases && any_node(&plan, cannot_sort) => form.separates_aliases = true,
+            Ok(plan) if !form.separates_aliases && any_node(&plan, |it| cannot_sort(it) || may_mistake_alias(it)) => {
+                form.separates_aliases = true
+            }
             Err(error) if !form.names_casts && is_collision(&error) => form.names_casts = true,
             Err(error) if !form.names_sort_keys && is_ungrouped(&error, "ORDER BY") => form.names_sort_keys = true,
             Err(error) if !form.separates_aliases && (is_collision(&error) || is_unselected(&error)) => {
@@ -72,6 +74,21 @@ fn cannot_sort(node: &LogicalPlan) -> bool {
             || subqueries::is_test(part)
     };
     matches!(node, LogicalPlan::Sort(_)) && any_expression(node, needs_select)
+}
+
+/// True for a sort by a column whose input is named like another column. That other one may have been meant.
+fn may_mistake_alias(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Sort(sort) = node else { return false };
+    let LogicalPlan::Projection(projection) = sort.input.as_ref() else { return false };
+    projection.expr.iter().zip(projection.schema.fields()).any(|(column, field)| {
+        let value = if let Planned::Alias(alias) = column { alias.expr.as_ref() } else { column };
+        let Some(input) = value.try_as_col().filter(|input| input.relation.is_none()) else { return false };
+        // A cast among the keys of a group is named `table.column`.
+        let name = input.name.rsplit('.').next().unwrap_or_default();
+        name != field.name()
+            && projection.schema.has_column_with_unqualified_name(name)
+            && any_expression(node, |part| part.try_as_col().is_some_and(|key| key.name == *field.name()))
+    })
 }
 
 /// True if planning has failed because a sort key was not found among the distinct columns.

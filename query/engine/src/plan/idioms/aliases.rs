@@ -8,7 +8,6 @@ use datafusion::sql::sqlparser::ast::{
     Query, Select, SelectItem, SetExpr, Value, Visit, WildcardAdditionalOptions, visit_expressions,
     visit_expressions_mut,
 };
-use std::mem::replace;
 use std::ops::ControlFlow;
 
 /// Sorts by columns of the `SELECT`, instead of by the keys that DataFusion cannot compute after it. Any column that
@@ -17,30 +16,66 @@ pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
     let SetExpr::Select(select) = query.body.as_mut() else { return };
     let Some(OrderByKind::Expressions(keys)) = query.order_by.as_mut().map(|order| &mut order.kind) else { return };
     let aliases = aliases(select);
-    // Another column would make other groups.
+    // Only the copy of a column leaves the groups as they are.
     let has_fixed_columns =
         matches!(select.distinct, Some(Distinct::Distinct)) || matches!(select.group_by, GroupByExpr::All(_));
+    let confusable = confusable(&select.projection);
     let mut added = Vec::new();
+    let mut add = |expr: Expr| {
+        let alias = Ident::with_quote('"', format!("sort key {}", added.len()));
+        added.push((expr, alias.clone()));
+        Expr::Identifier(alias)
+    };
+    let copies: Vec<(String, Expr)> = confusable.into_iter().map(|(name, value)| (name, add(value))).collect();
+    let copy_of = |alias: &Ident| copies.iter().find(|(name, _)| *name == normalized(alias)).map(|it| it.1.clone());
     for key in keys.iter_mut().map(|key| &mut key.expr) {
-        if position(key).is_some() || reads_alias(key, &aliases, state) {
-            continue;
-        }
-        if has_fixed_columns {
-            if let Some(at) = leading_columns(&select.projection).position(|column| column == &*key) {
-                *key = Expr::value(Value::Number((at + 1).to_string(), false));
+        if let Some(at) = position(key) {
+            if leading_columns(&select.projection).nth(at).is_some()
+                && let SelectItem::ExprWithAlias { alias, .. } = &select.projection[at]
+                && let Some(copy) = copy_of(alias)
+            {
+                *key = copy;
             }
-        } else if find(&*key, |part| is_subquery(part) || is_named_like(part, &aliases)).is_some() {
-            let alias = Ident::with_quote('"', format!("sort key {}", added.len()));
-            let expr = replace(key, Expr::Identifier(alias.clone()));
-            added.push(ObjectName::from(vec![alias.clone()]));
-            select.projection.push(SelectItem::ExprWithAlias { expr, alias });
+        } else if reads_alias(key, &aliases, state) {
+            _ = visit_expressions_mut(key, |part| {
+                if let Expr::Identifier(name) = part
+                    && let Some(copy) = copy_of(name)
+                {
+                    *part = copy;
+                }
+                ControlFlow::<()>::Continue(())
+            });
+        } else {
+            let is_needed = match has_fixed_columns {
+                true => leading_columns(&select.projection).any(|column| column == &*key),
+                false => {
+                    !copies.is_empty() || find(&*key, |it| is_subquery(it) || is_named_like(it, &aliases)).is_some()
+                }
+            };
+            if is_needed {
+                *key = add(key.clone());
+            }
         }
     }
     if !added.is_empty() {
-        let opt_exclude = Some(ExcludeSelectItem::Multiple(added));
+        let names = added.iter().map(|(_, alias)| ObjectName::from(vec![alias.clone()]));
+        let opt_exclude = Some(ExcludeSelectItem::Multiple(names.collect()));
+        select.projection.extend(added.into_iter().map(|(expr, alias)| SelectItem::ExprWithAlias { expr, alias }));
         let others = SelectItem::Wildcard(WildcardAdditionalOptions { opt_exclude, ..Default::default() });
         query.pipe_operators.insert(0, PipeOperator::Select { exprs: vec![others] });
     }
+}
+
+/// The aliases, with their values, that another column reads as an input: the `x` of `x::date AS day, max(x) AS x`.
+/// `ORDER BY x` would sort by that other column.
+fn confusable(columns: &[SelectItem]) -> Vec<(String, Expr)> {
+    let with_value = |column: &SelectItem| {
+        let SelectItem::ExprWithAlias { expr, alias } = column else { return None };
+        let names = [normalized(alias)];
+        let reads_it = |other: &SelectItem| other != column && find(other, |it| is_named_like(it, &names)).is_some();
+        columns.iter().any(reads_it).then(|| (normalized(alias), expr.clone()))
+    };
+    columns.iter().filter_map(with_value).collect()
 }
 
 /// DataFusion computes a column after `unnest`, away from the inputs, only if the column has that call in it. So each
