@@ -119,6 +119,19 @@ def test_recipes_agree_with_duckdb(load):
     assert [difference(metlog, reference, sql, recipes.for_duckdb) for sql in recipes.RECIPES.values()] == [None] * 5
 
 
+def test_a_filter_does_not_move_to_another_column_of_its_name(load):
+    triples = "messages a join messages b on a.fields['n'] = b.fields['n'] join messages c on c.pid = b.severity"
+    has_later = "exists (select 1 from messages b where b.severity = a.pid and b.pid > a.pid and b.pid > 200)"
+    key = "select pid as key from messages where"
+    statements = [
+        f"select sum(b.pid) from {triples} join ({key} logger = 'few' and pid = 150) on a.pid = key",
+        f"select count(*) from ({key} pid = 3) join (select pid from messages a where {has_later}) on pid = key",
+    ]
+    messages = random_sql.messages(SEED, 300, payload_bytes=16)
+    messages[150]["fields"]["n"] = "1"
+    check(*load(messages), statements)
+
+
 @pytest.mark.parametrize("is_merged", [False, True], ids=["fresh", "merged"])
 def test_chains_of_steps_agree_with_duckdb(load, generate, is_merged):
     chains = Chains(2 * SEED + is_merged, is_large=False)

@@ -48,7 +48,8 @@ class Chains:
         columns = select(
             k=self.pick("fields['user']", "fields['user']", "logger"),
             s="payload" if self.is_large else self.pick("fields['mixed']", "fields['user']"),
-            n=self.pick("fields['n']::bigint", "pid % 7"),
+            # A cast that can fail keeps a join from passing its keys to the scan.
+            n=self.pick("fields['n']::bigint", "try_cast(fields['n'] as bigint)", "pid % 7"),
             m=self.pick("severity::bigint", "try_cast(fields['mixed'] as bigint)", "1"),
             t="timestamp",
         )
