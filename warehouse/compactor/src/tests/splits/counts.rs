@@ -114,7 +114,7 @@ async fn size_cap_counts_tallies_and_shards() {
         Parquet::new(Config::default(), fleet.warehouse.store.clone()).write(&batch).await.unwrap();
     }
     fleet.warehouse.compact(Mode::Complete, &fleet.settings).await;
-    assert!(fleet.warehouse.keys("trace_index").await[0].contains("metlog.shard"));
+    assert!(fleet.warehouse.keys("trace_index").await.iter().any(|key| key.contains("metlog.shard")));
     let untallied = fleet.warehouse.bytes_except(&[]).await;
     fleet.settings.max_bytes = Some(untallied);
     assert_eq!(fleet.tally().await, untallied, "no tally has room");
@@ -129,5 +129,8 @@ async fn size_cap_counts_tallies_and_shards() {
     assert!(capped < tallied);
     assert_eq!(fleet.warehouse.bytes_except(&[]).await, capped);
     assert_eq!(fleet.manifest().await.tallies.len(), 1);
-    assert_eq!(fleet.warehouse.glob("trace_index", "trace_id").await.len(), 17);
+    // An entry may be in several objects.
+    let mut indexed = fleet.warehouse.glob("trace_index", "trace_id").await;
+    indexed.dedup();
+    assert_eq!(indexed.len(), 17);
 }
