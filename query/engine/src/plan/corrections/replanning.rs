@@ -79,7 +79,11 @@ fn cannot_sort(node: &LogicalPlan) -> bool {
 /// True for a sort by a column whose input is named like another column. That other one may have been meant.
 fn may_mistake_alias(node: &LogicalPlan) -> bool {
     let LogicalPlan::Sort(sort) = node else { return false };
-    let LogicalPlan::Projection(projection) = sort.input.as_ref() else { return false };
+    let selected = match sort.input.as_ref() {
+        LogicalPlan::Distinct(distinct) => distinct.input().as_ref(),
+        other => other,
+    };
+    let LogicalPlan::Projection(projection) = selected else { return false };
     projection.expr.iter().zip(projection.schema.fields()).any(|(column, field)| {
         let value = if let Planned::Alias(alias) = column { alias.expr.as_ref() } else { column };
         let Some(input) = value.try_as_col().filter(|input| input.relation.is_none()) else { return false };

@@ -126,7 +126,7 @@ fn keep_total(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         LogicalPlan::Distinct(Distinct::All(input)) if always_has_a_row(input) => {
             Ok(Transformed::yes(LogicalPlan::clone(input)))
         }
-        LogicalPlan::Projection(projection) if is_ungrouped(&projection.input) && is_correlated(&projection.input) => {
+        LogicalPlan::Projection(it) if always_has_a_row(&it.input) && is_correlated(&it.input) => {
             map_expressions(node, |column, schema| {
                 let Some(total) = schema.iter().next().filter(|_| !column.any_column_refs()).map(Expr::from) else {
                     return Ok(Transformed::no(column));
