@@ -120,16 +120,14 @@ def test_recipes_agree_with_duckdb(load):
 
 
 def test_a_filter_does_not_move_to_another_column_of_its_name(load):
-    triples = "messages a join messages b on a.fields['n'] = b.fields['n'] join messages c on c.pid = b.severity"
+    pairs = "messages a right join messages b on a.pid = b.severity"
     has_later = "exists (select 1 from messages b where b.severity = a.pid and b.pid > a.pid and b.pid > 200)"
-    key = "select pid as key from messages where"
+    key = "(select pid as key from messages where pid = 3)"
     statements = [
-        f"select sum(b.pid) from {triples} join ({key} logger = 'few' and pid = 150) on a.pid = key",
-        f"select count(*) from ({key} pid = 3) join (select pid from messages a where {has_later}) on pid = key",
+        f"select a.pid as x, b.pid as y from {pairs} where a.fields['mixed'] <> '10' and b.fields['n']::int > 3",
+        f"select count(*) from {key} join (select pid from messages a where {has_later}) on pid = key",
     ]
-    messages = random_sql.messages(SEED, 300, payload_bytes=16)
-    messages[150]["fields"]["n"] = "1"
-    check(*load(messages), statements)
+    check(*load(random_sql.messages(SEED, 300, payload_bytes=16)), statements)
 
 
 @pytest.mark.parametrize("is_merged", [False, True], ids=["fresh", "merged"])
