@@ -141,6 +141,8 @@ pub(super) struct Chosen {
     /// The names of each service.
     operations: BTreeMap<String, BTreeSet<String>>,
     services_with_ids: Vec<String>,
+    /// True if any other service has such spans. Even their rare names are read.
+    has_names: bool,
     /// True if a query would return too many rows unless it added up the other operations itself.
     is_crowded: bool,
     /// The number of producers' and consumers' spans.
@@ -157,6 +159,7 @@ impl Chosen {
         }
         names.retain(|_, count| *count > NAMES_MAX);
         counted.retain(|it| !names.contains_key(&it.service));
+        let has_names = !counted.is_empty();
         let is_crowded = is_cut
             || counted.iter().any(|it| it.name.len() > NAME_BYTES_MAX)
             || counted.iter().map(|it| it.rows()).sum::<u64>() > ROWS_MAX;
@@ -174,7 +177,7 @@ impl Chosen {
                 operations.entry(it.service.clone()).or_default().insert(it.name.clone());
             }
         }
-        Chosen { operations, services_with_ids: names.into_keys().cloned().collect(), is_crowded, jobs }
+        Chosen { operations, services_with_ids: names.into_keys().cloned().collect(), has_names, is_crowded, jobs }
     }
 
     pub(super) fn contains(&self, service: &str, name: &str) -> bool {
@@ -183,7 +186,7 @@ impl Chosen {
 
     /// The SQL for the name by which spans are first counted. It rarely changes, so those counts stay cached.
     pub(super) fn span_name(&self) -> String {
-        if self.operations.is_empty() {
+        if !self.has_names {
             return "''".to_owned();
         }
         format!("case when {} then '' else name end", one_of("service", &self.services_with_ids))
