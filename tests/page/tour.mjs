@@ -46,10 +46,16 @@ async function picture(page, url) {
   // The live view's connection never rests.
   const isLive = url.endsWith("/live");
   const response = await page.goto(url, { waitUntil: isLive ? "load" : "networkidle" });
-  if (isLive) await page.locator("#live tbody tr").nth(LIVE_ROWS - 1).waitFor();
+  if (isLive) {
+    await page.locator("#live tbody tr").nth(LIVE_ROWS - 1).waitFor();
+    await page.locator(".counts", { hasText: /all [1-9]/ }).waitFor();
+  }
   const faults = await page.locator(".fault:visible").allInnerTexts();
   check(response.ok() && faults.length === 0, `${url}: status ${response.status()} ${faults}`);
-  return execFileSync("pngquant", ["--nofs", "--strip", "128", "-"], { input: await page.screenshot() });
+  const { width, height } = page.viewportSize();
+  const content = await page.locator("main").boundingBox();
+  const clip = { x: 0, y: 0, width, height: Math.min(height, Math.ceil(content.y + content.height)) };
+  return execFileSync("pngquant", ["--nofs", "--strip", "128", "-"], { input: await page.screenshot({ clip }) });
 }
 
 const [binary, modules, directory] = process.argv.slice(2);
