@@ -49,12 +49,15 @@ fn qualify(key: &mut Expr, input: &LogicalPlan) {
     }
 }
 
-/// DataFusion computes the range of each part of a key. That fails for `length(payload) > 5`, because the range of a call,
-/// a `CASE` or a `TRY_CAST` has no type, and it then denies that rows which it has just sorted are in order. Returns whether
-/// the key was such a one.
+/// DataFusion computes the range of each part of a key. That fails for `length(payload) > 5`, because the range of a
+/// call, a `CASE`, a `TRY_CAST` or most operators has no type, and it then denies that rows which it has just sorted
+/// are in order. Returns whether the key was such a one.
 fn seal_sort_key(key: &mut Expr, schema: &DFSchema, props: &ExecutionProps) -> bool {
-    use Operator::{And, Gt, GtEq, Lt, LtEq, Or};
-    let has_range = |it: &Expr| matches!(it, Expr::Column(_) | Expr::Literal(..) | Expr::Cast(_) | Expr::BinaryExpr(_));
+    use Operator::{And, Gt, GtEq, Lt, LtEq, Minus, Or, Plus};
+    let has_range = |part: &Expr| match part {
+        Expr::BinaryExpr(binary) => matches!(binary.op, Plus | Minus | Lt | LtEq | Gt | GtEq | And | Or),
+        other => matches!(other, Expr::Column(_) | Expr::Literal(..) | Expr::Cast(_)),
+    };
     let lacks_range = |expr: &Expr| expr.exists(|part| Ok(!has_range(part)));
     let needs_range = |part: &Expr| match part {
         Expr::BinaryExpr(binary) if matches!(binary.op, Lt | LtEq | Gt | GtEq | And | Or) => lacks_range(part),
