@@ -166,8 +166,10 @@ def main() -> None:
             }
             if name == "access.log":
                 commands["lnav"] = ["lnav", "-n", "-c", f";{LNAV_SQL}", "-c", ":write-csv-to -", str(log)]
-            for program, command in commands.items():
-                costs = [run(command, expected) for _ in range(options.turns)]
+            # The programs alternate, because the speed of a shared machine changes from minute to minute.
+            turns = [[run(command, expected) for command in commands.values()] for _ in range(options.turns)]
+            for at, program in enumerate(commands):
+                costs = [turn[at] for turn in turns]
                 cost = Cost(*(statistics.median(values) for values in zip(*costs, strict=True)))
                 rows.append(
                     f"| {name} | {program} | {cost.seconds:.1f} | {cost.cpu_seconds:.1f} | {cost.peak_mib:.0f} |"
