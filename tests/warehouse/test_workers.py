@@ -106,10 +106,17 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
         until("one server merges for the other", has_helped, 120)
         until("all is replaced", lambda: not list(root.glob("messages/*/*/web-0000000000[0-4]*")), 120)
         until("no guard is left", lambda: not list(root.glob("messages/*/*/*guard*")))
-        assert (
-            duckdb.sql(f"select count(*) from '{root}/messages/**/*.parquet'").fetchall()[0][0]
-            == 144_000 * len(days) + 1
-        )
+
+        def count_between_replacements():
+            """A replacement may be repeated, and its guards then make DuckDB fail, as they should."""
+            try:
+                return duckdb.sql(f"select count(*) from '{root}/messages/**/*.parquet'").fetchall()
+            except duckdb.Error as error:
+                if "metlog.guard-" in str(error) or "No such file" in str(error):
+                    return None
+                raise
+
+        assert until("DuckDB reads the table", count_between_replacements) == [(144_000 * len(days) + 1,)]
 
     def status():
         return json.loads(host.get("/api/warehouse"))
