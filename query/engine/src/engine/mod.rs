@@ -12,6 +12,7 @@ use crate::output::Batches;
 use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::AggregateCache;
 use crate::plan::corrections::dependencies::WithoutKeys;
+use crate::plan::corrections::qualifiers::Requalify;
 use crate::plan::corrections::{Corrections, OperandTypes};
 use crate::plan::fields::PushDownFields;
 use crate::plan::idioms::lateral::UnnestPerRow;
@@ -329,7 +330,7 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
     let mut builder = functions::allowed(SessionStateBuilder::new_with_default_features())
         .with_config(config)
         .with_runtime_env(runtime)
-        .with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(WithoutKeys)])
+        .with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify), Arc::new(WithoutKeys)])
         .with_analyzer_rule(Arc::new(WindowFields))
         .with_analyzer_rule(Arc::new(Corrections))
         .with_physical_optimizer_rules(orderings::rules())

@@ -1,10 +1,11 @@
 //! The calls of single functions that DataFusion computes wrongly.
 use super::{groups, refused};
+use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrameBound, WindowFrameUnits};
 
 /// How the names of the aggregates begin that count duplicates in spite of `DISTINCT`.
 const IGNORING_DISTINCT: [&str; 6] = ["approx_percentile_cont", "corr", "covar", "nth_value", "regr_", "sketch_merge"];
@@ -27,6 +28,30 @@ pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema)
         groups::drop_shortcuts(&mut call.func);
     }
     groups::correct(&mut call.func, &call.params.args, call.params.distinct, schema);
+}
+
+/// Corrects the offsets of a `RANGE` as they were written, and returns whether that has changed anything. DataFusion
+/// ignores them for a text such as `dt`, and takes a plain number for months.
+pub(super) fn correct_range(call: &mut WindowFunction, schema: &DFSchema) -> Result<bool> {
+    let frame = &mut call.params.window_frame;
+    let key = call.params.order_by.first().and_then(|key| key.expr.get_type(schema).ok());
+    let (WindowFrameUnits::Range, Some(key)) = (frame.units, key) else { return Ok(false) };
+    let mut has_changed = false;
+    for bound in [&mut frame.start_bound, &mut frame.end_bound] {
+        let (WindowFrameBound::Preceding(offset) | WindowFrameBound::Following(offset)) = bound else { continue };
+        let ScalarValue::Utf8(Some(offset)) = offset else { continue };
+        let lacks_unit = offset.parse::<f64>().is_ok_and(|number| number != 0.0);
+        if key == DataType::Date32 && lacks_unit {
+            offset.push_str(" days");
+            has_changed = true;
+        } else if key.is_temporal() && lacks_unit {
+            return Err(refused("a RANGE of times without a unit", "write one, as in INTERVAL '5 minutes'").into());
+        } else if !key.is_temporal() && !key.is_numeric() {
+            let what = "a RANGE with an offset over anything but numbers and times";
+            return Err(refused(what, "cast the key, as in ORDER BY dt::date").into());
+        }
+    }
+    Ok(has_changed)
 }
 
 /// Refuses a `DISTINCT` that the optimiser has not turned into groups, if its function would ignore it.

@@ -92,6 +92,12 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
             check_window(&call)?;
             if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
                 groups::correct(function, &call.params.args, call.params.distinct, schema);
+                // A frame that only grows may be computed backwards, and then loses rows too.
+                let frame = &call.params.window_frame;
+                let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
+                if !call.params.distinct && !is_whole {
+                    groups::correct_sliding(function, &call.params.args, schema);
+                }
             }
             guard_by_filter(call.params.args.iter_mut(), &mut call.params.filter, schema);
             Expr::WindowFunction(call)

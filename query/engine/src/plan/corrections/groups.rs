@@ -6,6 +6,7 @@
 //!   (datafusion#24432).
 //! - `array_agg` and `string_agg` share one sort of their input, forwards or backwards. That fails for two orders, and
 //!   reverses a result with `DISTINCT` (datafusion#26440).
+use super::sliding::Frame;
 use arrow::array::{ArrowNativeTypeOp, ArrowPrimitiveType};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
 use datafusion::common::DFSchema;
@@ -28,6 +29,14 @@ pub(super) fn correct(function: &mut Arc<AggregateUDF>, arguments: &[Expr], is_d
         _ => false,
     };
     if is_faulty {
+        drop_shortcuts(function);
+    }
+}
+
+/// Replaces the function of a sliding window without `DISTINCT`, if a [`Frame`] can compute it.
+pub(super) fn correct_sliding(function: &mut Arc<AggregateUDF>, arguments: &[Expr], schema: &DFSchema) {
+    let is_double = |argument: &Expr| matches!(argument.get_type(schema), Ok(DataType::Float64));
+    if Frame::from_function(function.name()).is_some() && arguments.iter().all(is_double) {
         drop_shortcuts(function);
     }
 }
@@ -66,7 +75,10 @@ impl AggregateUDFImpl for SoundGroups {
     }
 
     fn create_sliding_accumulator(&self, call: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        self.0.create_sliding_accumulator(call)
+        match Frame::from_function(self.name()) {
+            Some(frame) => Ok(Box::new(frame)),
+            None => self.0.create_sliding_accumulator(call),
+        }
     }
 
     /// Each group sorts its own values, so the input may have any order.

@@ -11,12 +11,15 @@ mod groups;
 mod ignored;
 mod intervals;
 pub(crate) mod keys;
+mod lateral;
 mod literals;
 pub(crate) mod physical;
+pub(crate) mod qualifiers;
 pub(crate) mod replanning;
 pub(crate) mod rules;
 mod scalar_subqueries;
 mod similar;
+mod sliding;
 pub(crate) mod stale_schemas;
 mod subqueries;
 mod sums;
@@ -76,6 +79,7 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transform
                 None => scalar_subqueries::correct(subquery)?,
             },
             Expr::ScalarFunction(call) if call.name() == "concat_ws" => hive::join_lists(&mut call.args, schema),
+            Expr::WindowFunction(call) => calls::correct_range(call, schema)?,
             other => comparisons::correct(other, schema)? | times::correct(other, schema),
         };
         Ok(Transformed::new_transformed(node, has_changed))
@@ -93,6 +97,7 @@ pub(crate) fn as_written(mut plan: LogicalPlan) -> Result<LogicalPlan> {
     let corrected = plan.transform_up_with_subqueries(|node| {
         let node = map_expressions(node, before_coercion)?;
         match node.data {
+            LogicalPlan::Join(_) => node.transform_data(lateral::correct),
             LogicalPlan::Window(_) => node.transform_data(|window| map_expressions(window, keys::frames_as_groups)),
             LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) => {
                 node.transform_data(subqueries::tests_as_counts)?.transform_data(scalar_subqueries::before_aggregate)

@@ -1,6 +1,7 @@
 //! Plans a valid statement again, in another form, if DataFusion has rejected it.
 //!
 //! Those forms give some columns other names. Programs rely on the names, so no other statement is changed.
+use super::qualifiers::{self, Requalify};
 use super::{any_expression, any_node, dependencies, scalar_subqueries, subqueries};
 use crate::error::Error;
 use crate::error::message::root_of;
@@ -38,7 +39,8 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &s
             Err(error) if is_ungrouped(&error, "") => {
                 // A column need not be in `GROUP BY` if the keys of its subquery are.
                 let with_keys = SessionStateBuilder::new_from_existing(state.clone());
-                let with_keys = Box::new(with_keys.with_relation_planners(vec![Arc::new(UnnestPerRow)]).build());
+                let with_keys = with_keys.with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify)]);
+                let with_keys = Box::new(with_keys.build());
                 let plan = Box::pin(plan_within_depth(&with_keys, form.parse(sql)?)).await?;
                 return if dependencies::are_sound(&plan) { Ok(plan) } else { Err(error) };
             }
@@ -48,7 +50,10 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &s
     }
 }
 
-async fn plan_within_depth(state: &SessionState, statement: Statement) -> Result<LogicalPlan> {
+async fn plan_within_depth(state: &SessionState, mut statement: Statement) -> Result<LogicalPlan> {
+    if let Some(query) = dialect::query_in(&mut statement) {
+        qualifiers::mark(query, state);
+    }
     let plan = state.statement_to_plan(statement).await?;
     depth::check_plan(&plan)?;
     Ok(plan)
@@ -141,6 +146,7 @@ impl VisitorMut for Form<'_> {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         if self.separates_aliases {
+            aliases::separate_later_sorts(query);
             aliases::select_sort_keys(query, self.state);
         }
         if self.names_sort_keys

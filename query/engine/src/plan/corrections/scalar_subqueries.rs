@@ -119,16 +119,19 @@ fn first_row(plan: &LogicalPlan) -> Option<(&Arc<LogicalPlan>, Vec<SortExpr>)> {
     })
 }
 
-/// True for a filter that compares its rows with the outer query in any other way than by equal keys.
-pub(super) fn has_other_correlation(node: &LogicalPlan) -> bool {
-    let LogicalPlan::Filter(filter) = node else { return false };
+fn has_other_correlation(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Filter(it) if split_conjunction(&it.predicate).into_iter().any(is_other_correlation))
+}
+
+/// True for a condition that compares rows with the outer query in any other way than by equal keys.
+pub(super) fn is_other_correlation(condition: &Expr) -> bool {
     let reads_both = |expr: &Expr| expr.contains_outer() && expr.any_column_refs();
-    split_conjunction(&filter.predicate).into_iter().any(|condition| match condition {
+    match condition {
         Expr::BinaryExpr(it) if matches!(it.op, Operator::Eq | Operator::IsNotDistinctFrom) => {
             reads_both(&it.left) || reads_both(&it.right)
         }
         other => reads_both(other),
-    })
+    }
 }
 
 pub(super) fn always_has_a_row(plan: &LogicalPlan) -> bool {

@@ -1,5 +1,5 @@
 //! The subqueries that DataFusion turns into the wrong joins.
-use super::scalar_subqueries::{always_has_a_row, has_other_correlation};
+use super::scalar_subqueries::always_has_a_row;
 use super::{any_expression, any_node, map_expressions, refused};
 use crate::error::message::root_of;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -7,10 +7,10 @@ use datafusion::common::{DFSchema, DataFusionError, ExprSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::count;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::utils::disjunction;
+use datafusion::logical_expr::utils::{disjunction, split_conjunction};
 use datafusion::logical_expr::{
-    BinaryExpr, Distinct, Expr, ExprSchemable, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType,
-    Subquery, binary_expr, ident, lit, scalar_subquery, when,
+    BinaryExpr, Distinct, Expr, ExprSchemable, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType, Subquery,
+    Window, binary_expr, ident, lit, scalar_subquery, when,
 };
 use std::sync::Arc;
 
@@ -65,9 +65,6 @@ pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         check_above_correlation(&subquery.subquery)?;
         return node.map_children(|plan| without_idle_sorts(plan)?.transform_data(|it| it.transform_up(keep_total)));
     }
-    if let LogicalPlan::Join(join) = &node {
-        check_lateral(join)?;
-    }
     if matches!(node, LogicalPlan::Window(_)) && any_expression(&node, is_test) {
         return Err(refused("IN or EXISTS with a subquery inside a window", "compute it in a WITH step").into());
     }
@@ -105,7 +102,7 @@ fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr
 }
 
 /// A lateral subquery within the plan refers only to its neighbours, so it is not searched.
-fn is_correlated(plan: &LogicalPlan) -> bool {
+pub(super) fn is_correlated(plan: &LogicalPlan) -> bool {
     !matches!(plan, LogicalPlan::Subquery(_))
         && (plan.contains_outer_reference() || plan.inputs().into_iter().any(is_correlated))
 }
@@ -120,7 +117,7 @@ fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 }
 
 /// For an outer row that matches nothing, DataFusion works out the result of an aggregate such as `count(*)` by itself.
-/// It does not look through `DISTINCT`, and makes null of any column that does not read the aggregate.
+/// It does not look through `DISTINCT`, and makes null of any column that, once simplified, reads no aggregate.
 fn keep_total(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match &node {
         LogicalPlan::Distinct(Distinct::All(input)) if always_has_a_row(input) => {
@@ -128,7 +125,7 @@ fn keep_total(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         }
         LogicalPlan::Projection(it) if always_has_a_row(&it.input) && is_correlated(&it.input) => {
             map_expressions(node, |column, schema| {
-                let Some(total) = schema.iter().next().filter(|_| !column.any_column_refs()).map(Expr::from) else {
+                let Some(total) = schema.iter().next().filter(|_| may_become_constant(&column)).map(Expr::from) else {
                     return Ok(Transformed::no(column));
                 };
                 let always = binary_expr(total.clone(), Operator::IsNotDistinctFrom, total);
@@ -136,6 +133,14 @@ fn keep_total(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
             })
         }
         _ => Ok(Transformed::no(node)),
+    }
+}
+
+fn may_become_constant(column: &Expr) -> bool {
+    match column {
+        Expr::Alias(alias) => may_become_constant(&alias.expr),
+        Expr::Cast(cast) => may_become_constant(&cast.expr),
+        other => other.try_as_col().is_none(),
     }
 }
 
@@ -163,7 +168,7 @@ fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
         use JoinType::{Full, Left, LeftAnti, Right, RightAnti};
         let what = match node {
             _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
-            LogicalPlan::Window(_) => "a window",
+            LogicalPlan::Window(it) if !has_whole_partitions(it) => "a window",
             LogicalPlan::Distinct(Distinct::On(_)) => "DISTINCT ON",
             LogicalPlan::Aggregate(it) if matches!(it.group_expr[..], [Expr::GroupingSet(_)]) => "a grouping set",
             LogicalPlan::Aggregate(it) if has_total(&it.input)? => "an aggregate of an aggregate",
@@ -181,43 +186,43 @@ fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
     checked.map(|_| ())
 }
 
-/// The same for a `LATERAL` subquery, in which the number of rows matters too.
-fn check_lateral(join: &Join) -> Result<()> {
-    let right = match join.right.as_ref() {
-        LogicalPlan::SubqueryAlias(alias) => alias.input.as_ref(),
-        other => other,
-    };
-    let LogicalPlan::Subquery(lateral) = right else { return Ok(()) };
-    let is_inner = join.join_type == JoinType::Inner;
-    let checked = lateral.subquery.apply(|node| {
-        let is_unequal = || node.exists(|below| Ok(has_other_correlation(below)));
-        let what = match node {
-            _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
-            LogicalPlan::Distinct(_) if is_unequal()? => "DISTINCT",
-            LogicalPlan::Aggregate(it) if it.aggr_expr.is_empty() && is_unequal()? => "GROUP BY",
-            LogicalPlan::Filter(it) if (is_inner || it.predicate.contains_outer()) && has_total(node)? => {
-                "HAVING without GROUP BY"
-            }
-            LogicalPlan::Join(it) if is_correlated(&it.left) && any_node(&it.right, is_ungrouped) => {
-                "a join of an aggregate"
-            }
-            _ => return Ok(TreeNodeRecursion::Continue),
-        };
-        Err(refused_over_correlation(what))
-    });
-    checked.map(|_| ())
+/// True if the outer query only chooses among the partitions of a window.
+fn has_whole_partitions(window: &Window) -> bool {
+    window.window_expr.iter().all(|function| {
+        matches!(function.clone().unalias_nested().data, Expr::WindowFunction(call)
+            if reads_only_keys(&window.input, &call.params.partition_by, Expr::contains_outer))
+    })
 }
 
-fn is_ungrouped(node: &LogicalPlan) -> bool {
+/// True if the chosen conditions of a correlated plan read no other columns than these of its result.
+pub(super) fn reads_only_keys(plan: &LogicalPlan, keys: &[Expr], is_chosen: fn(&Expr) -> bool) -> bool {
+    let among = |sources: Vec<Expr>| -> Vec<Expr> {
+        let columns = plan.schema().iter().map(Expr::from).zip(sources);
+        columns.filter(|(column, _)| keys.contains(column)).map(|(_, source)| source.unalias()).collect()
+    };
+    let reads_others = |condition: &Expr| {
+        is_chosen(condition) && condition.column_refs().into_iter().any(|it| !keys.contains(&Expr::Column(it.clone())))
+    };
+    let below = match plan {
+        _ if !is_correlated(plan) => return true,
+        LogicalPlan::Filter(it) if split_conjunction(&it.predicate).into_iter().any(reads_others) => return false,
+        LogicalPlan::Projection(it) => among(it.expr.clone()),
+        LogicalPlan::SubqueryAlias(it) => among(it.input.schema().iter().map(Expr::from).collect()),
+        _ => keys.to_vec(),
+    };
+    plan.inputs().into_iter().all(|input| reads_only_keys(input, &below, is_chosen))
+}
+
+pub(super) fn is_ungrouped(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty())
 }
 
 /// True if a plan has an aggregate that gives one row for each outer row, even if nothing matches it.
-fn has_total(plan: &LogicalPlan) -> Result<bool> {
+pub(super) fn has_total(plan: &LogicalPlan) -> Result<bool> {
     plan.exists(|node| Ok(is_ungrouped(node) && is_correlated(node)))
 }
 
-fn refused_over_correlation(what: &str) -> DataFusionError {
+pub(super) fn refused_over_correlation(what: &str) -> DataFusionError {
     let what = format!("{what} over rows that depend on the outer query");
     refused(&what, "compute it for all keys in a WITH step, and join that").into()
 }

@@ -9,7 +9,7 @@ use arrow::datatypes::{DataType, IntervalMonthDayNanoType, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::functions::datetime::to_local_time;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, cast, lit};
+use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, TryCast, cast, lit};
 use std::mem::take;
 use std::sync::Arc;
 
@@ -43,6 +43,15 @@ pub(super) fn correct(expr: &mut Expr, schema: &DFSchema) -> bool {
                 _ => return false,
             };
             true
+        }
+        // The result would be the time in UTC, although a cast to a date or a time of day is local.
+        Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field }) => {
+            let drops_zone = matches!(field.data_type(), DataType::Timestamp(_, None))
+                && value.get_type(schema).is_ok_and(|kind| is_local(&kind));
+            if drops_zone {
+                **value = to_local_time().call(vec![take(value.as_mut())]);
+            }
+            drops_zone
         }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) => share_zone(vec![left, right], schema),
         Expr::ScalarFunction(call) => {

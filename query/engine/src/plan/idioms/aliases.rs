@@ -66,6 +66,72 @@ pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
     }
 }
 
+/// Selects `*` before the sorts of `(SELECT …) ORDER BY` and `|> ORDER BY`, so that they see only the result.
+pub(crate) fn separate_later_sorts(query: &mut Query) {
+    let select_all = || PipeOperator::Select { exprs: vec![SelectItem::Wildcard(Default::default())] };
+    if query.order_by.is_some()
+        && let SetExpr::Query(inner) = query.body.as_mut()
+    {
+        inner.pipe_operators.push(select_all());
+    }
+    for operator in std::mem::take(&mut query.pipe_operators) {
+        if matches!(operator, PipeOperator::OrderBy { .. }) {
+            query.pipe_operators.push(select_all());
+        }
+        query.pipe_operators.push(operator);
+    }
+}
+
+/// The aliases that `HAVING` or `QUALIFY` names in a place where an input of that name comes first.
+pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String> {
+    let clauses: Vec<Expr> = select.having.iter().chain(&select.qualify).map(without_subqueries).collect();
+    let keys = match &select.group_by {
+        GroupByExpr::Expressions(keys, _) => keys.as_slice(),
+        GroupByExpr::All(_) => &[],
+    };
+    let is_grouped = select.having.is_some() || !keys.is_empty() || matches!(select.group_by, GroupByExpr::All(_));
+    let hiding = |column: &SelectItem| {
+        let SelectItem::ExprWithAlias { expr: value, alias } = column else { return None };
+        let names = [normalized(alias)];
+        let is_name = |part: &Expr| matches!(part, Expr::Identifier(_)) && is_named_like(part, &names);
+        let reads_inputs = |part: &Expr| match is_grouped {
+            true => {
+                is_aggregate(part, state)
+                    || keys.iter().chain(leading_columns(&select.projection)).any(|key| has_key(key, part))
+            }
+            // The purpose of `QUALIFY` is to test a window, so the alias of one keeps its meaning.
+            false => is_window(part) || find(value, is_window).is_none(),
+        };
+        let place = find(&clauses, |part| find(part, is_name).is_some() && reads_inputs(part));
+        (place.is_some() && !is_name(value)).then(|| normalized(alias))
+    };
+    select.projection.iter().filter_map(hiding).collect()
+}
+
+fn has_key(group: &Expr, key: &Expr) -> bool {
+    match (group, key) {
+        (Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets), _) => {
+            sets.iter().flatten().any(|member| has_key(member, key))
+        }
+        (Expr::Nested(inner), _) => has_key(inner, key),
+        (Expr::Identifier(one), Expr::Identifier(other)) => normalized(one) == normalized(other),
+        _ => group == key,
+    }
+}
+
+fn without_subqueries(clause: &Expr) -> Expr {
+    let mut own = clause.clone();
+    _ = visit_expressions_mut(&mut own, |part| {
+        if let Expr::InSubquery { expr, .. } = part {
+            *part = Expr::Nested(expr.clone());
+        } else if is_subquery(part) {
+            *part = Expr::value(Value::Null);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    own
+}
+
 /// The aliases, with their values, that another column reads as an input: the `x` of `x::date AS day, max(x) AS x`.
 /// `ORDER BY x` would sort by that other column.
 fn confusable(columns: &[SelectItem]) -> Vec<(String, Expr)> {
@@ -109,10 +175,7 @@ fn aliases(select: &Select) -> Vec<String> {
 fn reads_alias(key: &Expr, aliases: &[String], state: &SessionState) -> bool {
     let mut without_aggregates = key.clone();
     _ = visit_expressions_mut(&mut without_aggregates, |part| {
-        if let Expr::Function(call) = part
-            && call.over.is_none()
-            && state.aggregate_functions().contains_key(&calls::name(call))
-        {
+        if is_aggregate(part, state) {
             *part = Expr::value(Value::Null);
         }
         ControlFlow::<()>::Continue(())
@@ -127,6 +190,15 @@ fn is_named_like(expr: &Expr, aliases: &[String]) -> bool {
         _ => None,
     };
     name.is_some_and(|name| aliases.contains(&normalized(name)))
+}
+
+fn is_aggregate(expr: &Expr, state: &SessionState) -> bool {
+    let Expr::Function(call) = expr else { return false };
+    call.over.is_none() && state.aggregate_functions().contains_key(&calls::name(call))
+}
+
+fn is_window(expr: &Expr) -> bool {
+    matches!(expr, Expr::Function(call) if call.over.is_some())
 }
 
 fn is_subquery(expr: &Expr) -> bool {

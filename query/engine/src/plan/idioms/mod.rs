@@ -9,8 +9,8 @@ pub(crate) mod replace;
 use crate::error::Error;
 use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, GroupByExpr, GroupByWithModifier, Ident, LimitClause, NamedWindowDefinition, NamedWindowExpr,
-    PipeOperator, Query, Select, SelectFlavor, SelectItem, Value, VisitMut, VisitorMut, WindowSpec, WindowType,
-    visit_expressions_mut,
+    PipeOperator, Query, Select, SelectFlavor, SelectItem, SetExpr, Value, VisitMut, VisitorMut, WindowSpec,
+    WindowType, visit_expressions_mut,
 };
 use std::mem::take;
 use std::ops::ControlFlow;
@@ -39,7 +39,7 @@ fn leading_columns(projection: &[SelectItem]) -> impl Iterator<Item = &Expr> {
 }
 
 /// A name as DataFusion looks it up.
-fn normalized(name: &Ident) -> String {
+pub(crate) fn normalized(name: &Ident) -> String {
     if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
 }
 
@@ -65,6 +65,9 @@ impl VisitorMut for Idioms {
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
         translate_fetch(query);
+        if has_sorted_distinct_on(query) {
+            aliases::separate_later_sorts(query);
+        }
         for operator in &mut query.pipe_operators {
             if let PipeOperator::Select { exprs } | PipeOperator::Extend { exprs } = operator {
                 stop_on_error(exprs.iter_mut().try_for_each(replace::translate))?;
@@ -75,6 +78,15 @@ impl VisitorMut for Idioms {
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         stop_on_error(calls::translate(expr))
+    }
+}
+
+/// DataFusion would let a second sort choose the rows of such a query.
+fn has_sorted_distinct_on(query: &Query) -> bool {
+    match query.body.as_ref() {
+        SetExpr::Query(inner) => has_sorted_distinct_on(inner),
+        SetExpr::Select(select) => query.order_by.is_some() && matches!(select.distinct, Some(Distinct::On(_))),
+        _ => false,
     }
 }
 

@@ -1,0 +1,89 @@
+//! The `LATERAL` subqueries that DataFusion turns into the wrong joins. Unlike in `EXISTS`, each of their rows counts.
+use super::scalar_subqueries::{always_has_a_row, is_other_correlation};
+use super::subqueries::{has_total, is_correlated, is_ungrouped, reads_only_keys, refused_over_correlation};
+use super::{any_node, refused};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, TableReference};
+use datafusion::error::Result;
+use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Subquery};
+use std::sync::Arc;
+
+/// Corrects a join as it was written.
+pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Join(join) = &node else { return Ok(Transformed::no(node)) };
+    let (right, table) = match join.right.as_ref() {
+        LogicalPlan::SubqueryAlias(alias) => (alias.input.as_ref(), Some(&alias.alias)),
+        other => (other, None),
+    };
+    let LogicalPlan::Subquery(lateral) = right else { return Ok(Transformed::no(node)) };
+    // These keys would be ignored.
+    if !join.on.is_empty() {
+        return Err(refused("LATERAL with USING or NATURAL", "join with ON").into());
+    }
+    if let Some(rewritten) = having_as_condition(join, lateral, table)? {
+        return Ok(Transformed::yes(rewritten));
+    }
+    check(&lateral.subquery, join)?;
+    Ok(Transformed::no(node))
+}
+
+/// Moves a `HAVING` without `GROUP BY` into the join's `ON`.
+fn having_as_condition(join: &Join, lateral: &Subquery, table: Option<&TableReference>) -> Result<Option<LogicalPlan>> {
+    let LogicalPlan::Projection(selected) = lateral.subquery.as_ref() else { return Ok(None) };
+    let LogicalPlan::Filter(having) = selected.input.as_ref() else { return Ok(None) };
+    if !always_has_a_row(&having.input) || !mistakes_having(join, &having.predicate) || !has_total(&having.input)? {
+        return Ok(None);
+    }
+    check(&having.input, join)?;
+    let mut columns = selected.expr.clone();
+    let condition = having.predicate.clone().unalias_nested().data.transform_up(|part| match part {
+        Expr::Column(_) => {
+            let name = format!("total {}", columns.len());
+            columns.push(part.alias(&name));
+            Ok(Transformed::yes(Expr::Column(Column::new(table.cloned(), name))))
+        }
+        Expr::OuterReferenceColumn(_, column) => Ok(Transformed::yes(Expr::Column(column))),
+        other => Ok(Transformed::no(other)),
+    })?;
+    let totals = LogicalPlanBuilder::from(Arc::clone(&having.input)).project(columns)?.build()?;
+    let outer_ref_columns = totals.all_out_ref_exprs();
+    let subquery = Subquery { subquery: Arc::new(totals), outer_ref_columns, spans: lateral.spans.clone() };
+    let mut right = LogicalPlanBuilder::from(LogicalPlan::Subquery(subquery));
+    if let Some(table) = table {
+        right = right.alias(table.clone())?;
+    }
+    LogicalPlanBuilder::from(Arc::clone(&join.left))
+        .join_on(right.build()?, join.join_type, [condition.data].into_iter().chain(join.filter.clone()))?
+        .project(join.schema.iter().map(Expr::from))?
+        .build()
+        .map(Some)
+}
+
+/// True if DataFusion would treat the outer rows that fail this condition like those that match nothing.
+fn mistakes_having(join: &Join, condition: &Expr) -> bool {
+    join.join_type == JoinType::Inner || condition.contains_outer()
+}
+
+fn check(subquery: &LogicalPlan, join: &Join) -> Result<()> {
+    // The columns that are compared with the outer query become further keys.
+    let splits_groups = |rows: &LogicalPlan, keys: &[Expr]| !reads_only_keys(rows, keys, is_other_correlation);
+    let columns = |rows: &LogicalPlan| Vec::from_iter(rows.schema().iter().map(Expr::from));
+    let checked = subquery.apply(|node| {
+        let what = match node {
+            _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
+            LogicalPlan::Distinct(Distinct::All(rows)) if splits_groups(rows, &columns(rows)) => "DISTINCT",
+            LogicalPlan::Aggregate(it) if it.aggr_expr.is_empty() && splits_groups(&it.input, &it.group_expr) => {
+                "GROUP BY"
+            }
+            LogicalPlan::Filter(it) if mistakes_having(join, &it.predicate) && has_total(node)? => {
+                "HAVING without GROUP BY"
+            }
+            LogicalPlan::Join(it) if is_correlated(&it.left) && any_node(&it.right, is_ungrouped) => {
+                "a join of an aggregate"
+            }
+            _ => return Ok(TreeNodeRecursion::Continue),
+        };
+        Err(refused_over_correlation(what))
+    });
+    checked.map(|_| ())
+}
