@@ -109,6 +109,7 @@ pub const GRAPHITE: Tool = Python("graphite");
 pub const NOTEBOOK: Tool = Python("notebook");
 const PYTEST: Tool = Python("pytest");
 const CURL: Tool = Tool::System("curl", "curl");
+const OPENSSL: Tool = Tool::System("openssl", "openssl");
 const RSYNC: Tool = Tool::System("rsync", "rsync");
 const RCLONE: Tool = Tool::System("rclone", "rclone");
 const FAKETIME: Tool = Tool::System("faketime", "faketime");
@@ -169,7 +170,7 @@ pub const STAGES: &[Stage] = &[
     ci("statsd", System, &[GRAPHITE, Node("statsd")], statsd),
     ci("notebook", System, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
 
-    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER, HELM, KUBERNETES, Tool::Go("shippers"), Tool::System("openssl", "openssl")], pytest::full),
+    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER, HELM, KUBERNETES, Tool::Go("shippers"), OPENSSL], pytest::full),
     full("manual-full", Alone, &[PYTEST, SEAWEEDFS, RCLONE, HELM], |it| manual(it, "full")),
     full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
     full("trino", Alone, engines::TRINO_NEEDS, engines::trino),

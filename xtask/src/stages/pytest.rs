@@ -1,5 +1,5 @@
 //! The system tests named `test_*.py`: which stage runs which directories, and what these need.
-use super::{Context, FAKETIME, JOURNAL_REMOTE, PYTEST, page, pytest_command};
+use super::{Context, FAKETIME, JOURNAL_REMOTE, OPENSSL, PYTEST, page, pytest_command};
 use crate::TaskResult;
 use crate::command::run;
 use crate::tools::Tool::{self, Jars, Node, Python, System};
@@ -29,6 +29,7 @@ pub const LOGS: Area = Area {
         System("/usr/share/doc/rsyslog-gnutls", "rsyslog-gnutls"),
         System("/usr/share/doc/rsyslog-elasticsearch", "rsyslog-elasticsearch"),
         JOURNAL_REMOTE,
+        OPENSSL,
         Python("shippers"),
         Node("shippers"),
         Jars("shippers"),
@@ -37,16 +38,23 @@ pub const LOGS: Area = Area {
         CHROMIUM,
     ],
 };
-pub const FLEET: Area = Area { stage: "fleet", directories: &["tests/fleet", "tests/reload"], needs: &[PYTEST] };
+pub const FLEET: Area = Area {
+    stage: "fleet",
+    directories: &["tests/fleet", "tests/reload"],
+    needs: &[PYTEST, OPENSSL, System("systemd-socket-activate", "systemd")],
+};
 pub const WAREHOUSE: Area =
     Area { stage: "warehouse", directories: &["tests/warehouse", "tests/stores"], needs: &[PYTEST, FAKETIME] };
 pub const QUERIES: Area = Area {
     stage: "queries",
     directories: &["tests/query", "tests/graphite"],
-    needs: &[PYTEST, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")],
+    needs: &[PYTEST, OPENSSL, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")],
 };
-pub const METRICS: Area =
-    Area { stage: "metrics", directories: &["tests/metrics", "tests/prometheus"], needs: &[PYTEST, Node("otlp")] };
+pub const METRICS: Area = Area {
+    stage: "metrics",
+    directories: &["tests/metrics", "tests/prometheus"],
+    needs: &[PYTEST, OPENSSL, Node("otlp")],
+};
 const AREAS: [Area; 6] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS];
 
 impl Area {
