@@ -224,8 +224,10 @@ def run(checks, binary):
     """Runs each, prints a line for each and the counts; the exit code is 1 where one failed."""
     passed = failed = 0
     for check in checks:
+        start = time.monotonic()
         try:
-            print(f"pass  {check.__name__}: {check(os.path.abspath(binary))}", flush=True)
+            result = check(os.path.abspath(binary))
+            print(f"pass  {check.__name__}: {result} ({time.monotonic() - start:.1f} s)", flush=True)
             passed += 1
         except Exception as error:  # what cannot run has failed
             traceback.print_tb(error.__traceback__)
