@@ -18,7 +18,7 @@ pub(crate) mod listed;
 pub(crate) mod of_others;
 pub(crate) mod operators;
 mod percentile;
-mod regex;
+pub(crate) mod regex;
 mod regex_list;
 pub(crate) mod short_circuit;
 pub(crate) mod simple;

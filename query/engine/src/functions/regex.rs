@@ -1,7 +1,8 @@
 //! `regexp_extract(text, pattern[, group])`: the text captured by a group, or the whole match if none is given. Null if
-//! there is no match.
-use super::documents;
-use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder};
+//! there is no match. Also the corrected forms of DataFusion's own functions for regular expressions.
+use super::listed::Growth;
+use super::{documents, growth, simple};
+use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{ScalarValue, exec_datafusion_err, exec_err};
 use datafusion::error::Result;
@@ -71,6 +72,24 @@ impl ScalarUDFImpl for Like {
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         self.inner.invoke_with_args(call)
     }
+}
+
+/// `regexp_match` for a constant pattern, with a null for each group that took no part in the match.
+pub(crate) fn all_groups() -> Arc<ScalarUDF> {
+    let list = DataType::new_list(DataType::Utf8, true);
+    let function = simple::function("regexp_match", vec![DataType::Utf8; 2], list, |arguments| {
+        let pattern = arguments[1].as_string::<i32>().iter().next().flatten().unwrap_or_default();
+        let regex = compile("regexp_match", pattern)?;
+        let mut lists = ListBuilder::new(StringBuilder::new());
+        for text in arguments[0].as_string::<i32>() {
+            match text.and_then(|text| regex.captures(text)) {
+                Some(groups) => lists.append_value(groups.iter().skip(1).map(|group| group.map(|it| it.as_str()))),
+                None => lists.append_null(),
+            }
+        }
+        Ok(Arc::new(lists.finish()))
+    });
+    growth::guarded(Arc::new(function), Growth::Text)
 }
 
 pub(super) fn extract() -> ScalarUDF {

@@ -4,6 +4,7 @@
 //! them right. The workaround can then go, if the cases of `tests/corrections.txt` pass without it.
 mod calls;
 mod comparisons;
+mod constants;
 mod correlation;
 pub(crate) mod dependencies;
 mod expressions;
@@ -18,6 +19,7 @@ pub(crate) mod qualifiers;
 pub(crate) mod replanning;
 pub(crate) mod rules;
 mod scalar_subqueries;
+mod scalars;
 mod similar;
 mod sliding;
 pub(crate) mod stale_schemas;
@@ -70,9 +72,12 @@ impl ExprPlanner for OperandTypes {
 /// Corrects an expression as it was written. Once its types are coerced, DataFusion's casts look like the user's own.
 ///
 /// # Errors
-/// If a comparison with the name of a severity probably means the opposite of what was intended.
+/// If it probably does not mean what was intended, as `severity > 'error'` does not.
 pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|mut node| {
+        if let Some(replacement) = scalars::replacement(&node, schema)? {
+            return Ok(Transformed::yes(replacement));
+        }
         let has_changed = match &mut node {
             Expr::ScalarSubquery(subquery) => match scalar_subqueries::without_having(subquery)? {
                 Some(value) => return Ok(Transformed::yes(value)),
@@ -80,7 +85,11 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transform
             },
             Expr::ScalarFunction(call) if call.name() == "concat_ws" => hive::join_lists(&mut call.args, schema),
             Expr::WindowFunction(call) => calls::correct_range(call, schema)?,
-            other => comparisons::correct(other, schema)? | times::correct(other, schema),
+            other => {
+                constants::correct(other, schema)?
+                    | comparisons::correct(other, schema)?
+                    | times::correct(other, schema)
+            }
         };
         Ok(Transformed::new_transformed(node, has_changed))
     })

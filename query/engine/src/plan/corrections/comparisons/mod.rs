@@ -52,7 +52,7 @@ pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
     };
     let mut values = operands(node);
     let mut has_changed = values.iter_mut().fold(false, |any, value| any | with_default(value, schema));
-    let integers: Vec<&Expr> = values.iter().map(|value| &**value).filter(|value| is_integer(value, schema)).collect();
+    let integers: Vec<&Expr> = values.iter().map(|value| &**value).filter(|value| is_coarse(value, schema)).collect();
     if integers.is_empty() {
         return Ok(has_changed);
     }
@@ -88,6 +88,11 @@ pub(super) fn is_comparison(operator: Operator) -> bool {
 
 fn is_integer(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|kind| kind.is_integer())
+}
+
+/// True for an integer, and for a short decimal, to whose digits a text would be rounded. `rank() + 1` is one.
+fn is_coarse(expr: &Expr, schema: &DFSchema) -> bool {
+    expr.get_type(schema).is_ok_and(|kind| kind.is_integer() || matches!(kind, DataType::Decimal128(..=21, ..=17)))
 }
 
 /// Corrects `coalesce(fields['took'], 0)` and its like, and returns whether that has changed anything.

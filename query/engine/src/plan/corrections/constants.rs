@@ -1,0 +1,69 @@
+//! Comparisons with a constant that would not be read as it was meant, such as `dt < '2026-3-1'`.
+use super::comparisons::operands;
+use super::literals::text;
+use super::refused;
+use arrow::datatypes::DataType;
+use chrono::NaiveDate;
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, lit};
+
+/// Corrects the outermost operation of an expression as it was written, and returns whether that has changed anything.
+pub(super) fn correct(expr: &mut Expr, schema: &DFSchema) -> Result<bool> {
+    let values = operands(expr);
+    let is_date = |value: &Expr| matches!(value.get_type(schema), Ok(DataType::Date32));
+    if values.iter().any(|value| is_unquoted_date(value)) && values.iter().any(|value| is_date(value)) {
+        return Err(refused("comparing a date with a number", "put the date in quotes, as in '2026-12-28'").into());
+    }
+    if values.iter().any(|value| is_json(value)) {
+        let texts: Vec<&str> = values.iter().filter_map(|value| text(value)).collect();
+        let never_matches = |text: &str| !text.is_empty() && serde_json::from_str::<serde_json::Value>(text).is_err();
+        if !texts.is_empty() && texts.into_iter().all(never_matches) {
+            return Err(refused("comparing the JSON that -> gives with a plain text", "use ->>").into());
+        }
+    }
+    let mut has_changed = false;
+    if values.iter().any(|value| is_partition_day(value, schema)) {
+        for value in values {
+            let Some(day) = text(value).and_then(respelled_day) else { continue };
+            *value = lit(day);
+            has_changed = true;
+        }
+    }
+    Ok(has_changed)
+}
+
+/// True for `20261228` and `2026-12-28`, which would count the days since 1970.
+fn is_unquoted_date(value: &Expr) -> bool {
+    match value {
+        Expr::Literal(ScalarValue::Int64(Some(10_000_000..=99_999_999)), _) => true,
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, .. }) => {
+            matches!(left.as_literal(), Some(ScalarValue::Int64(Some(1_000..=9_999)))) || is_unquoted_date(left)
+        }
+        _ => false,
+    }
+}
+
+fn is_json(value: &Expr) -> bool {
+    matches!(value, Expr::ScalarFunction(call) if call.name() == "json_get_json")
+}
+
+/// True for a table's `dt`. The columns beside it tell it from a user's own `dt`, which may have any form.
+fn is_partition_day(value: &Expr, schema: &DFSchema) -> bool {
+    let Expr::Column(column) = value else { return false };
+    let is_beside = |name: &str| schema.has_column(&Column::new(column.relation.clone(), name));
+    column.name == "dt" && ["hour", "timestamp", "hostname"].into_iter().all(is_beside)
+}
+
+/// A day or its midnight in the form of `dt`, if it was written in another.
+fn respelled_day(written: &str) -> Option<String> {
+    let (day, time) = written.split_once([' ', 'T']).unwrap_or((written, ""));
+    let starts_with_year = day.bytes().take(4).all(|byte| byte.is_ascii_digit());
+    let is_midnight = time.chars().all(|letter| "0:.+Z".contains(letter));
+    if !starts_with_year || !is_midnight {
+        return None;
+    }
+    let parse = |format: &str| NaiveDate::parse_from_str(day, format).ok();
+    let day = ["%Y-%m-%d", "%Y/%m/%d", "%Y%m%d"].into_iter().find_map(parse)?.to_string();
+    (day != written).then_some(day)
+}
