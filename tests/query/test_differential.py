@@ -130,6 +130,13 @@ def test_a_filter_does_not_move_to_another_column_of_its_name(load):
     check(*load(random_sql.messages(SEED, 300, payload_bytes=16)), statements)
 
 
+def test_a_limit_does_not_cut_the_total_beside_a_running_sum(load):
+    counts = "(select severity, count(*) as n from messages group by 1)"
+    sums = "sum(n) over (order by severity) as running, sum(n) over () as total"
+    statement = f"select severity, {sums} from {counts} order by severity limit 3"
+    check(*load(random_sql.messages(SEED, 300, payload_bytes=16)), [statement])
+
+
 @pytest.mark.parametrize("is_merged", [False, True], ids=["fresh", "merged"])
 def test_chains_of_steps_agree_with_duckdb(load, generate, is_merged):
     chains = Chains(2 * SEED + is_merged, is_large=False)

@@ -90,6 +90,12 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         }
         Expr::WindowFunction(mut call) => {
             check_window(&call)?;
+            // Adding 0 keeps -0 from having a partition or a rank of its own.
+            let order = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+            for key in call.params.partition_by.iter_mut().chain(order).filter(|key| is_float(key)) {
+                let zero = ScalarValue::new_zero(&key.get_type(schema)?)?;
+                *key = std::mem::take(key) + lit(zero);
+            }
             if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
                 groups::correct(function, &call.params.args, call.params.distinct, schema);
                 // A frame that only grows may be computed backwards, and then loses rows too.

@@ -205,11 +205,10 @@ pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) 
         options.optimizer.enable_join_dynamic_filter_pushdown = false;
     }
     // A limit below a window cuts off the rows that a negative `lag` or `IGNORE NULLS` looks ahead to
-    // (datafusion#25472).
+    // (datafusion#25472), and those of one frame that looks ahead to the results of another.
     options.optimizer.enable_window_limits = !any_node(plan, |node| {
-        let shifts =
-            |it: &Expr| Ok(matches!(it, Expr::WindowFunction(call) if matches!(call.fun.name(), "lag" | "lead")));
-        matches!(node, LogicalPlan::Window(window) if window.window_expr.iter().any(|it| it.exists(shifts).unwrap_or(true)))
+        let may_look_ahead = |it: &Expr| matches!(it, Expr::WindowFunction(call) if call.fun.name() != "row_number");
+        matches!(node, LogicalPlan::Window(_)) && any_expression(node, may_look_ahead)
     });
 }
 

@@ -65,6 +65,9 @@ impl VisitorMut for Idioms {
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
         translate_fetch(query);
+        if let SetExpr::Select(select) = query.body.as_ref() {
+            resolve_windows(&mut query.order_by, &select.named_window);
+        }
         if has_sorted_distinct_on(query) {
             aliases::separate_later_sorts(query);
         }
@@ -139,7 +142,7 @@ fn resolve_positions(select: &mut Select) -> Result<(), Error> {
     Ok(())
 }
 
-/// Copies the keys of `w` into each `(w ORDER BY …)`.
+/// Copies the keys of `w` into each `OVER w` and `(w ORDER BY …)`.
 fn extend_windows(select: &mut Select) {
     if select.named_window.is_empty() {
         return;
@@ -150,24 +153,36 @@ fn extend_windows(select: &mut Select) {
             extend_window(window, earlier);
         }
     }
-    let extend = |expr: &mut Expr| {
-        if let Expr::Function(call) = expr
-            && let Some(WindowType::WindowSpec(window)) = &mut call.over
+    resolve_windows(&mut select.projection, &select.named_window);
+    resolve_windows(&mut select.qualify, &select.named_window);
+}
+
+/// DataFusion ignores `OVER w` in `QUALIFY` and `ORDER BY`, and gives a subquery the `w` of the outer query.
+fn resolve_windows(clause: &mut impl VisitMut, named: &[NamedWindowDefinition]) {
+    _ = visit_expressions_mut(clause, |expr| {
+        let Expr::Function(call) = expr else { return ControlFlow::<()>::Continue(()) };
+        if let Some(WindowType::WindowSpec(window)) = &mut call.over {
+            extend_window(window, named);
+        } else if let Some(WindowType::NamedWindow(name)) = &call.over
+            && let Some(window) = definition(name, named)
         {
-            extend_window(window, &select.named_window);
+            call.over = Some(WindowType::WindowSpec(window.clone()));
         }
-        ControlFlow::<()>::Continue(())
-    };
-    _ = visit_expressions_mut(&mut select.projection, extend);
-    _ = visit_expressions_mut(&mut select.qualify, extend);
+        ControlFlow::Continue(())
+    });
+}
+
+fn definition<'w>(name: &Ident, named: &'w [NamedWindowDefinition]) -> Option<&'w WindowSpec> {
+    match &named.iter().find(|it| normalized(&it.0) == normalized(name))?.1 {
+        NamedWindowExpr::WindowSpec(window) if calls::may_be_copied(window) => Some(window),
+        _ => None,
+    }
 }
 
 fn extend_window(window: &mut WindowSpec, named: &[NamedWindowDefinition]) {
-    let Some(name) = &window.window_name else { return };
-    let definition = named.iter().find(|definition| definition.0.value.eq_ignore_ascii_case(&name.value));
-    let Some(NamedWindowDefinition(_, NamedWindowExpr::WindowSpec(base))) = definition else { return };
+    let Some(base) = window.window_name.as_ref().and_then(|name| definition(name, named)) else { return };
     let overrides = !window.partition_by.is_empty() || (!window.order_by.is_empty() && !base.order_by.is_empty());
-    if !overrides && calls::may_be_copied(base) {
+    if !overrides {
         let order_by = [base.order_by.clone(), take(&mut window.order_by)].concat();
         let window_frame = window.window_frame.take().or_else(|| base.window_frame.clone());
         *window = WindowSpec { order_by, window_frame, ..base.clone() };

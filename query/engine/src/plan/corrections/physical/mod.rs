@@ -129,6 +129,10 @@ fn misuses_order(plan: &Plan) -> bool {
         // It would finish groups early (datafusion#24422).
         return *aggregate.input_order_mode() != InputOrderMode::Linear || may_be_ordered(aggregate.input());
     }
+    if plan.is::<SortExec>() && plan.fetch().is_some() {
+        // If one window has sorted the rows already, the limit moves below the next, such as `sum(n) OVER ()`.
+        return plan.exists(|node| Ok(!windows(node).is_empty())).unwrap_or(true);
+    }
     // To save a sort, a window runs backwards. `array_agg` then collects its values backwards too.
     let mut ordered = windows(plan).iter().filter(|window| !window.order_by().is_empty()).filter_map(aggregate_in);
     ordered.any(|function| matches!(function.fun().reverse_udf(), ReversedUDAF::Reversed(_)))
