@@ -8,6 +8,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
 use arrow::buffer::NullBuffer;
 use arrow::compute::take;
 use arrow::datatypes::DataType;
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::utils::list_ndims;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
@@ -33,8 +34,8 @@ pub(super) fn guarded(function: Arc<ScalarUDF>, growth: Growth) -> Arc<ScalarUDF
         ("regexp_like", _) => regex::like(function),
         // The guard hides their simplifications, such as `log(x, x)` to 1, which hold only for some numbers.
         ("log" | "power", _) => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),
-        (_, Growth::Fixed) => function,
-        (_, Growth::Text | Growth::Pairs) => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),
+        (name, Growth::Fixed) if !name.starts_with("to_timestamp") => function,
+        _ => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),
     }
 }
 
@@ -97,8 +98,18 @@ impl ScalarUDFImpl for Guarded {
         normalize(self.name(), &mut call.args)?;
         match self.name() {
             "array_has_all" | "array_has_any" => null_for_null_lists(&self.inner, call),
+            // For a column of texts, these promise a time in UTC but return one without a zone.
+            name if name.starts_with("to_timestamp") => {
+                let promised = call.return_field.data_type().clone();
+                self.inner.invoke_with_args(call)?.cast_to(&promised, None)
+            }
             _ => self.inner.invoke_with_args(call),
         }
+    }
+
+    fn with_updated_config(&self, config: &ConfigOptions) -> Option<ScalarUDF> {
+        let inner = self.inner.inner().with_updated_config(config)?;
+        Some(ScalarUDF::new_from_impl(Guarded::new(Arc::new(inner), self.growth)))
     }
 
     fn documentation(&self) -> Option<&Documentation> {

@@ -52,7 +52,10 @@ fn is_json(value: &Expr) -> bool {
 fn is_partition_day(value: &Expr, schema: &DFSchema) -> bool {
     let Expr::Column(column) = value else { return false };
     let is_beside = |name: &str| schema.has_column(&Column::new(column.relation.clone(), name));
-    column.name == "dt" && ["hour", "timestamp", "hostname"].into_iter().all(is_beside)
+    column.name == "dt"
+        && is_beside("hour")
+        && is_beside("timestamp")
+        && (is_beside("hostname") || is_beside("trace_id"))
 }
 
 /// A day or its midnight in the form of `dt`, if it was written in another.
