@@ -148,6 +148,16 @@ def test_chains_that_spill_agree_with_duckdb(load, generate):
     check(metlog, reference, generate(5, Chains(SEED, is_large=True).query))
 
 
+def test_any_and_an_earlier_range_need_not_hold_all_rows(load):
+    few = "(select nullif(severity, 2) from messages where logger = 'few')"
+    earlier = "order by fields['n']::int nulls last range between 3 preceding and 1 preceding"
+    statements = [
+        f"select right(payload, 8) from messages where severity <> any {few} or pid % 5 > 0",
+        f"select right(payload, 8), count(*) over ({earlier}) from messages",
+    ]
+    check(*load(random_sql.messages(SEED, 6_000, payload_bytes=4_000), settings='memory = "16MiB"\n'), statements)
+
+
 def test_generated_queries_agree_with_duckdb(load, generate):
     queries = random_sql.Queries(SEED)
     check(*load(random_sql.messages(SEED, 400, payload_bytes=16)), generate(90, lambda: queries.query(is_large=False)))

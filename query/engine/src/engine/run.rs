@@ -14,6 +14,7 @@ use crate::memory::pool::QueryMemory;
 use crate::memory::spill::SpillSpace;
 use crate::output::batch_bytes;
 use crate::permissions::Permissions;
+use crate::plan::corrections::physical::joins::HeldSides;
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::{aggregate_cache, corrections, explain, guards, iox};
 use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
@@ -62,8 +63,8 @@ pub(super) struct Run {
     batch: Arc<BatchSize>,
     /// True once it uses the plan that spills.
     prefers_spilling: bool,
-    /// True once its joins without an equality hold the side that seemed larger.
-    holds_other_sides: bool,
+    /// `None` while its joins without an equality hold the sides that seemed smaller.
+    held_sides: Option<HeldSides>,
     has_returned_rows: bool,
     /// How often it may still start again for the store's sake.
     restarts: usize,
@@ -101,7 +102,7 @@ impl Run {
             plan: CurrentPlan::default(),
             batch: BatchSize::first(memory_bytes / partitions),
             prefers_spilling,
-            holds_other_sides: false,
+            held_sides: None,
             has_returned_rows: false,
             restarts: RESTARTS_MAX,
         }
@@ -202,7 +203,7 @@ impl Run {
         let plan = state.query_planner().create_physical_plan(&optimized, &state).await?;
         let plan = self.batch.limit_filters(plan)?;
         let plan = corrections::physical::joins::without_second_execution(plan)?;
-        let plan = corrections::physical::with_whole_ranges(plan)?;
+        let plan = corrections::physical::null_ranges::apply(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
         let plan = window_batches::apply(plan)?;
@@ -215,8 +216,8 @@ impl Run {
     fn spilling_state(&self) -> SessionState {
         let runtime = Arc::clone(self.engine.state.runtime_env());
         let mut builder = spilling::install(super::state(runtime, self.engine.config.memory_bytes));
-        if self.holds_other_sides {
-            orderings::hold_other_sides(&mut builder);
+        if let Some(sides) = self.held_sides {
+            orderings::hold_sides(&mut builder, sides);
         }
         builder.build()
     }
@@ -289,8 +290,11 @@ impl Run {
         if !self.prefers_spilling {
             self.prefers_spilling = true;
             self.memory.settle_on_plan();
-        } else if self.memory.has_refused_loop() && !self.holds_other_sides {
-            self.holds_other_sides = true;
+        } else if self.memory.has_refused_loop()
+            && let Some(sides) = self.plan.get().and_then(|plan| HeldSides::after(self.held_sides, &plan))
+        {
+            self.held_sides = Some(sides);
+            self.memory.settle_on_plan();
         } else if self.memory.has_spilled() && self.batch.rows > LAST_BATCH_ROWS {
             self.batch = self.batch.with_rows(LAST_BATCH_ROWS);
         } else {

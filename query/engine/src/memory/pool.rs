@@ -78,7 +78,7 @@ impl QueryMemory {
     pub(crate) fn settle_on_plan(&self) {
         let mut state = self.state();
         state.is_last_plan = true;
-        // A hash join of the first plan may have taken the memory.
+        // The refusal was of an earlier plan, in which a hash join may have taken the memory.
         state.has_refused_loop = false;
     }
 

@@ -3,7 +3,7 @@
 //! DataFusion leaves a key out of a sort if a filter makes it constant. Moving a projection into that filter afterwards
 //! can hide the constant, and its final check would then refuse the query.
 use super::corrections::physical::AddFences;
-use super::corrections::physical::joins::HoldOtherSides;
+use super::corrections::physical::joins::HeldSides;
 use super::corrections::physical::namesakes::StopAtNamesakes;
 use crate::scan::objects::estimate::{EstimateGenerated, RemoveEstimates};
 use datafusion::common::config::ConfigOptions;
@@ -39,11 +39,11 @@ pub(crate) fn rules() -> Vec<Rule> {
     rules
 }
 
-/// Makes a session choose the other side of each join without an equality, after the first choice did not fit.
-pub(crate) fn hold_other_sides(builder: &mut SessionStateBuilder) {
+/// Makes a session choose these sides of the joins without an equality, after the first choice did not fit.
+pub(crate) fn hold_sides(builder: &mut SessionStateBuilder, sides: HeldSides) {
     let rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
     if let Some(at) = rules.iter().position(|rule| rule.name() == RemoveEstimates.name()) {
-        rules.insert(at, Arc::new(HoldOtherSides));
+        rules.insert(at, Arc::new(sides));
     }
 }
 

@@ -6,9 +6,9 @@
 use super::Plan;
 use super::fence::Fence;
 use arrow::datatypes::{Field, Schema};
-use datafusion::common::JoinSide;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
@@ -30,21 +30,62 @@ pub(crate) fn without_second_execution(plan: Plan) -> Result<Plan> {
     Ok(guarded?.data)
 }
 
-/// Swaps the sides of each join without an equality, if the size of its left one was only estimated.
-#[derive(Debug)]
-pub(crate) struct HoldOtherSides;
+/// The sides that joins without an equality hold, after those that seemed smaller did not fit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum HeldSides {
+    /// Those that seemed larger, where the size was only estimated.
+    Others,
+    /// The subquery of each `EXISTS`, `ANY` and `ALL`.
+    Subqueries,
+    /// The rows that those test.
+    TestedRows,
+}
 
-impl PhysicalOptimizerRule for HoldOtherSides {
+impl HeldSides {
+    /// What to try after this plan could not hold its sides.
+    ///
+    /// One `ANY` becomes several joins, and the estimate of the tested rows shrinks from each to the next. If only
+    /// some of them have chosen the wrong side, swapping all does not help.
+    pub(crate) fn after(tried: Option<HeldSides>, plan: &Plan) -> Option<HeldSides> {
+        let has_test = || plan.exists(|node| Ok(holds_subquery(node).is_some())).unwrap_or(false);
+        match tried {
+            None => Some(HeldSides::Others),
+            Some(HeldSides::Others) => has_test().then_some(HeldSides::Subqueries),
+            Some(HeldSides::Subqueries) => Some(HeldSides::TestedRows),
+            Some(HeldSides::TestedRows) => None,
+        }
+    }
+
+    fn swaps(self, join: &Plan) -> bool {
+        match self {
+            HeldSides::Others => is_estimated(join.children()[0]),
+            HeldSides::Subqueries => holds_subquery(join) == Some(false),
+            HeldSides::TestedRows => holds_subquery(join) == Some(true),
+        }
+    }
+}
+
+fn is_estimated(side: &Plan) -> bool {
+    let statistics = StatisticsContext::new().compute(side.as_ref(), &StatisticsArgs::new());
+    !statistics.is_ok_and(|it| it.num_rows.is_exact() == Some(true))
+}
+
+/// `None` unless the node is a join without an equality that tests rows against a subquery.
+fn holds_subquery(node: &Plan) -> Option<bool> {
+    match node.downcast_ref::<NestedLoopJoinExec>()?.join_type() {
+        JoinType::RightMark | JoinType::RightSemi | JoinType::RightAnti => Some(true),
+        JoinType::LeftMark | JoinType::LeftSemi | JoinType::LeftAnti => Some(false),
+        _ => None,
+    }
+}
+
+impl PhysicalOptimizerRule for HeldSides {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let is_estimated = |side: &Plan| {
-            let statistics = StatisticsContext::new().compute(side.as_ref(), &StatisticsArgs::new());
-            !statistics.is_ok_and(|it| it.num_rows.is_exact() == Some(true))
-        };
         let swapped = plan.transform_up(|plan| {
-            if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>().filter(|join| is_estimated(join.left())) {
+            if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>().filter(|_| self.swaps(&plan)) {
                 return join.swap_inputs().map(Transformed::yes);
             }
-            match plan.downcast_ref::<CrossJoinExec>().filter(|join| is_estimated(join.left())) {
+            match plan.downcast_ref::<CrossJoinExec>().filter(|_| self.swaps(&plan)) {
                 Some(join) => join.swap_inputs().map(Transformed::yes),
                 None => Ok(Transformed::no(plan)),
             }
@@ -53,7 +94,7 @@ impl PhysicalOptimizerRule for HoldOtherSides {
     }
 
     fn name(&self) -> &str {
-        "HoldOtherSides"
+        "HeldSides"
     }
 
     fn schema_check(&self) -> bool {

@@ -3,12 +3,13 @@
 mod fence;
 pub(crate) mod joins;
 pub(crate) mod namesakes;
+pub(crate) mod null_ranges;
 
 use datafusion::common::JoinType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
-use datafusion::logical_expr::{ReversedUDAF, SetMonotonicity, WindowFrameBound, WindowFrameUnits};
+use datafusion::logical_expr::{ReversedUDAF, SetMonotonicity};
 use datafusion::physical_expr::AcrossPartitions;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr};
@@ -64,29 +65,6 @@ fn is_above_whole_sort(projection: &ProjectionExec) -> bool {
     let input = projection.input();
     (input.is::<SortExec>() && input.fetch().is_none())
         || input.downcast_ref::<ProjectionExec>().is_some_and(is_above_whole_sort)
-}
-
-/// Makes the windows of an optimised plan wait for all rows if their `RANGE` ends before the current one. The frame of
-/// a null has all nulls, but would end with its batch (datafusion#25860).
-///
-/// # Errors
-/// Only if DataFusion rejects a rebuilt node, which would be a defect.
-pub(crate) fn with_whole_ranges(plan: Plan) -> Result<Plan> {
-    let rebuilt = plan.transform_up(|plan| {
-        let Some(bounded) = plan.downcast_ref::<BoundedWindowAggExec>() else { return Ok(Transformed::no(plan)) };
-        let ends_early = |window: &Arc<dyn WindowExpr>| {
-            let frame = window.get_window_frame();
-            frame.units == WindowFrameUnits::Range
-                && matches!(frame.end_bound, WindowFrameBound::Preceding(_))
-                && window.order_by().iter().any(|key| key.expr.nullable(&plan.schema()).unwrap_or(true))
-        };
-        if !bounded.window_expr().iter().any(ends_early) {
-            return Ok(Transformed::no(plan));
-        }
-        let whole = WindowAggExec::try_new(bounded.window_expr().to_vec(), Arc::clone(bounded.input()), true)?;
-        Ok(Transformed::yes(Arc::new(whole) as Plan))
-    });
-    Ok(rebuilt?.data)
 }
 
 /// A node that acts on what is known about the order of its input.
