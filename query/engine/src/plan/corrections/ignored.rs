@@ -3,8 +3,8 @@
 //! Those that cannot change a result are allowed: hints in comments, `MATERIALIZED`, and `GLOBAL` before a join.
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, GroupByExpr,
-    NamedWindowExpr, PipeOperator, Query, Select, SelectItem, TableAlias, TableFactor, WindowType,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
+    GroupByExpr, NamedWindowExpr, PipeOperator, Query, Select, SelectItem, TableAlias, TableFactor, WindowType,
 };
 
 /// A clause, and what to write instead.
@@ -98,6 +98,12 @@ fn in_call(call: &Function, state: &SessionState) -> Option<Refusal> {
             if matches!(list.args[..], [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_))]) =>
         {
             return Some(("table.* as an argument", "use *, or a column of that table"));
+        }
+        FunctionArguments::List(list)
+            if list.duplicate_treatment == Some(DuplicateTreatment::Distinct)
+                && matches!(list.args[..], [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]) =>
+        {
+            return Some(("DISTINCT * as an argument", "use SELECT DISTINCT * in a subquery"));
         }
         FunctionArguments::List(list) => (&list.clauses[..], list.duplicate_treatment.is_some()),
         FunctionArguments::Subquery(_) => return Some(("a query as an argument", "use (SELECT array_agg(…) …)")),

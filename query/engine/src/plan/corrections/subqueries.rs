@@ -7,10 +7,10 @@ use datafusion::common::{DFSchema, DataFusionError, ExprSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::count;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::utils::{disjunction, split_conjunction};
+use datafusion::logical_expr::utils::{conjunction, disjunction, split_conjunction};
 use datafusion::logical_expr::{
-    BinaryExpr, Distinct, Expr, ExprSchemable, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, SkipType, Subquery,
-    Window, binary_expr, ident, lit, scalar_subquery, when,
+    BinaryExpr, Distinct, Expr, ExprSchemable, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator,
+    SkipType, Subquery, Window, binary_expr, ident, lit, scalar_subquery, when,
 };
 use std::sync::Arc;
 
@@ -68,9 +68,59 @@ pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if matches!(node, LogicalPlan::Window(_)) && any_expression(&node, is_test) {
         return Err(refused("IN or EXISTS with a subquery inside a window", "compute it in a WITH step").into());
     }
+    if let Some(corrected) = correct_join(&node)? {
+        return Ok(Transformed::yes(corrected));
+    }
     let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
     let schema = Arc::clone(filter.input.schema());
     node.map_expressions(|predicate| visit(predicate, Place::Positive, &schema))
+}
+
+/// Corrects the subqueries of `ON` in a filter: after an inner join, or on the side that an outer join pads with nulls.
+fn correct_join(node: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+    let LogicalPlan::Join(join) = node else { return Ok(None) };
+    let Some(on) = &join.filter else { return Ok(None) };
+    let is_moved = |condition: &Expr| match join.join_type {
+        _ if !may_need_correction(condition) => false,
+        JoinType::Left => reads_only(condition, join.right.schema()),
+        JoinType::Right => reads_only(condition, join.left.schema()),
+        other => other == JoinType::Inner,
+    };
+    let (moved, kept): (Vec<Expr>, Vec<Expr>) = split_conjunction(on).into_iter().cloned().partition(is_moved);
+    let Some(tests) = conjunction(moved) else { return Ok(None) };
+    let filtered = |input: Arc<LogicalPlan>| -> Result<LogicalPlan> {
+        Ok(correct(LogicalPlan::Filter(Filter::try_new(tests, input)?))?.data)
+    };
+    let mut join = Join { filter: conjunction(kept), ..join.clone() };
+    match join.join_type {
+        JoinType::Left => join.right = Arc::new(filtered(join.right)?),
+        JoinType::Right => join.left = Arc::new(filtered(join.left)?),
+        _ => return filtered(Arc::new(LogicalPlan::Join(join))).map(Some),
+    }
+    Ok(Some(LogicalPlan::Join(join)))
+}
+
+fn may_need_correction(condition: &Expr) -> bool {
+    match condition {
+        Expr::InSubquery(test) => test.negated,
+        other => other.exists(|it| Ok(matches!(it, Expr::InSubquery(_) | Expr::SetComparison(_)))).unwrap_or(true),
+    }
+}
+
+/// True if a condition and its subqueries read no other side of a join than this.
+fn reads_only(condition: &Expr, side: &DFSchema) -> bool {
+    let reads_others = |part: &Expr| {
+        let subquery = match part {
+            Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => return !side.has_column(column),
+            Expr::Exists(test) => &test.subquery,
+            Expr::InSubquery(test) => &test.subquery,
+            Expr::SetComparison(test) => &test.subquery,
+            Expr::ScalarSubquery(subquery) => subquery,
+            _ => return false,
+        };
+        !subquery.outer_ref_columns.iter().all(|column| reads_only(column, side))
+    };
+    !condition.exists(|part| Ok(reads_others(part))).unwrap_or(true)
 }
 
 fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr>> {

@@ -4,13 +4,14 @@
 pub(crate) mod aliases;
 mod calls;
 pub(crate) mod lateral;
+mod recursion;
 pub(crate) mod replace;
 
 use crate::error::Error;
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, GroupByExpr, GroupByWithModifier, Ident, LimitClause, NamedWindowDefinition, NamedWindowExpr,
-    PipeOperator, Query, Select, SelectFlavor, SelectItem, SetExpr, Value, VisitMut, VisitorMut, WindowSpec,
-    WindowType, visit_expressions_mut,
+    BinaryOperator, Distinct, Expr, GroupByExpr, GroupByWithModifier, Ident, LimitClause, NamedWindowDefinition,
+    NamedWindowExpr, PipeOperator, Query, Select, SelectFlavor, SelectItem, SetExpr, Value, VisitMut, VisitorMut,
+    WindowSpec, WindowType, visit_expressions_mut,
 };
 use std::mem::take;
 use std::ops::ControlFlow;
@@ -58,6 +59,7 @@ impl VisitorMut for Idioms {
         }
         lateral::translate(select);
         translate_totals(&mut select.group_by);
+        keep_constant_keys(select);
         extend_windows(select);
         stop_on_error(select.projection.iter_mut().try_for_each(replace::translate))?;
         stop_on_error(resolve_positions(select))
@@ -67,6 +69,9 @@ impl VisitorMut for Idioms {
         translate_fetch(query);
         if let SetExpr::Select(select) = query.body.as_ref() {
             resolve_windows(&mut query.order_by, &select.named_window);
+        }
+        if let Some(with) = query.with.as_mut().filter(|with| with.recursive) {
+            stop_on_error(with.cte_tables.iter_mut().try_for_each(recursion::keep_clauses))?;
         }
         if has_sorted_distinct_on(query) {
             aliases::separate_later_sorts(query);
@@ -140,6 +145,20 @@ fn resolve_positions(select: &mut Select) -> Result<(), Error> {
             .clone();
     }
     Ok(())
+}
+
+/// In `SELECT 2 AS step … GROUP BY step`, DataFusion would group by the second column. `2 + 0` is no position.
+fn keep_constant_keys(select: &mut Select) {
+    let GroupByExpr::Expressions(keys, _) = &select.group_by else { return };
+    for item in &mut select.projection {
+        if let SelectItem::ExprWithAlias { expr, alias } = item
+            && matches!(&*expr, Expr::Value(it) if it.to_string().parse::<i64>().is_ok())
+            && keys.iter().any(|key| matches!(key, Expr::Identifier(name) if normalized(name) == normalized(alias)))
+        {
+            let zero = Expr::value(Value::Number("0".to_owned(), false));
+            *expr = Expr::BinaryOp { left: Box::new(expr.clone()), op: BinaryOperator::Plus, right: Box::new(zero) };
+        }
+    }
 }
 
 /// Copies the keys of `w` into each `OVER w` and `(w ORDER BY …)`.
