@@ -3,11 +3,11 @@ use super::literals::text;
 use super::refused;
 use crate::functions::{regex::all_groups, simple};
 use arrow::array::{AsArray, Float64Array, Int64Array};
-use arrow::datatypes::{DataType, Float64Type};
+use arrow::datatypes::{DataType, Float64Type, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::functions::string::replace;
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, binary_expr, cast, lit};
+use datafusion::logical_expr::{Cast, Expr, ExprSchemable, Operator, binary_expr, cast, lit};
 use regex::Regex;
 use std::sync::Arc;
 
@@ -16,6 +16,9 @@ const PRECISE_SECONDS_MAX: f64 = 1e6;
 
 /// The replacement for a call as it was written, if it needs one. It has the same type.
 pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+    if let Expr::Cast(conversion) = expr {
+        return Ok(time_from_seconds(conversion, schema));
+    }
     let Expr::ScalarFunction(call) = expr else { return Ok(None) };
     let replacement = match (call.name(), &call.args[..]) {
         // A quotient of natural logarithms makes `floor(log(1000))` 2.
@@ -28,6 +31,12 @@ pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>
         ("to_timestamp", [seconds]) if matches!(seconds.get_type(schema), Ok(DataType::Float64)) => {
             Some(in_nanos(seconds.clone()))
         }
+        ("to_char", [value, format])
+            if matches!(value.get_type(schema), Ok(DataType::Duration(_) | DataType::Interval(_)))
+                && text(format).is_some_and(|format| format.contains('%')) =>
+        {
+            return Err(refused("a format for a length of time", "take its parts with extract").into());
+        }
         (name, [value, formats @ ..])
             if (name.starts_with("to_timestamp") || name == "to_unixtime")
                 && value.get_type(schema).is_ok_and(|kind| kind.is_string()) =>
@@ -37,6 +46,25 @@ pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>
         _ => None,
     };
     Ok(replacement.and_then(|value| Some(cast(value, expr.get_type(schema).ok()?))))
+}
+
+/// The replacement for a cast that makes a time of the seconds since 1970.
+fn time_from_seconds(conversion: &Cast, schema: &DFSchema) -> Option<Expr> {
+    let kind = conversion.field.data_type();
+    let DataType::Timestamp(TimeUnit::Nanosecond, zone) = kind else { return None };
+    let value = conversion.expr.as_ref();
+    let instant = match value {
+        // Its result has no zone, so `AT TIME ZONE` would take it for a local time.
+        Expr::ScalarFunction(call) if call.name() == "from_unixtime" && zone.is_some() => {
+            cast(value.clone(), DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())))
+        }
+        // DataFusion takes only a `BIGINT` for seconds, and these for nanoseconds.
+        _ if matches!(value.get_type(schema), Ok(DataType::Float64 | DataType::Int32)) => {
+            in_nanos(cast(value.clone(), DataType::Float64))
+        }
+        _ => return None,
+    };
+    Some(cast(instant, kind.clone()))
 }
 
 /// DataFusion's `log2` and `log10` are avoided, since they fail when asked for the order of an unbounded input.

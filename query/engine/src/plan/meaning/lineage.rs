@@ -178,6 +178,9 @@ impl Lineage {
                 self.in_text_order.extend(origin.text_of.clone());
                 origin.text_of
             }
+            Expr::ScalarFunction(call) if call.name() == "nvl2" => {
+                operands.iter().skip(1).find_map(|result| result.text_of.clone())
+            }
             Expr::ScalarFunction(call) if KEEPING_TEXT.contains(&call.name()) => origin.text_of,
             Expr::ScalarFunction(call) => taken_text(call, input.schema),
             _ => None,
@@ -198,8 +201,11 @@ impl Lineage {
         let adds_up = ADDING.contains(&name);
         let counts_rows = adds_up || COLLECTING.contains(&name);
         let is_total = of_arguments.is_total && !counts_rows;
-        let is_one_of_them =
-            orders_numbers || matches!(name, "any_value" | "arg_max" | "arg_min" | "first_value" | "last_value");
+        let is_one_of_them = orders_numbers
+            || matches!(
+                name,
+                "any_value" | "arg_max" | "arg_min" | "first_value" | "lag" | "last_value" | "lead" | "nth_value"
+            );
         Origin {
             measure: Measure { grows: counts_rows || of_arguments.grows, adds_up, is_total },
             text_of: arguments.first().filter(|_| is_one_of_them).and_then(|value| value.text_of.clone()),
