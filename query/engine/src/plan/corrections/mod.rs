@@ -170,6 +170,7 @@ pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
 /// [`ErrorKind::Sql`], with what to write instead.
 pub(crate) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
     plan.apply_with_subqueries(calls::check_distinct)?;
+    subqueries::check_recursions(plan)?;
     subqueries::check_optimized(plan)
 }
 

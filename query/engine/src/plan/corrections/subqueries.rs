@@ -4,6 +4,8 @@ use super::{any_expression, any_node, map_expressions, refused};
 use crate::error::message::root_of;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DataFusionError, ExprSchema, ScalarValue};
+use datafusion::datasource::cte_worktable::CteWorkTable;
+use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::count;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
@@ -199,6 +201,20 @@ pub(super) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
     if any_node(plan, |node| matches!(node, LogicalPlan::Subquery(it) if is_correlated(&it.subquery))) {
         let instead = "refer to it only with = in the subquery's WHERE, or use a join or a window such as lag(x)";
         return Err(refused("this reference from a subquery to the outer query", instead).into());
+    }
+    Ok(())
+}
+
+/// Refuses a recursive step that reads itself only in a subquery. DataFusion takes it for a plain union.
+pub(super) fn check_recursions(plan: &LogicalPlan) -> Result<()> {
+    let lacks_recursion = |node: &LogicalPlan| {
+        let LogicalPlan::TableScan(scan) = node else { return false };
+        let Ok(table) = source_as_provider(&scan.source) else { return false };
+        let Some(step) = table.downcast_ref::<CteWorkTable>() else { return false };
+        !any_node(plan, |other| matches!(other, LogicalPlan::RecursiveQuery(it) if it.name == step.name()))
+    };
+    if any_node(plan, lacks_recursion) {
+        return Err(refused("a recursive step that reads itself in a subquery", "join it after FROM").into());
     }
     Ok(())
 }

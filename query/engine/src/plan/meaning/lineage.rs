@@ -73,6 +73,7 @@ pub(super) struct Lineage {
 impl Lineage {
     /// The origin of each of its columns.
     pub(super) fn of_plan(&mut self, plan: &LogicalPlan) -> Vec<Origin> {
+        self.mistakes.extend(mistakes::in_recursion(plan));
         let inputs = plan.inputs().into_iter().map(|it| Input { schema: it.schema(), columns: self.of_plan(it) });
         let inputs: Vec<Input> = inputs.collect();
         if let (LogicalPlan::Join(join), [left, right]) = (plan, inputs.as_slice())
@@ -130,6 +131,7 @@ impl Lineage {
     }
 
     fn of_expr(&mut self, expr: &Expr, input: &Input) -> Origin {
+        self.mistakes.extend(mistakes::in_choice(expr, input.schema));
         match expr {
             Expr::Column(column) => return input.find(column).unwrap_or_default(),
             Expr::Alias(alias) => return self.of_expr(&alias.expr, input),

@@ -139,3 +139,19 @@ async fn what_makes_sense_only_in_hive_is_noted() {
         assert_eq!(notes(&*schema(&format!("select {meant} from messages")).await).count(), 0, "{meant}");
     }
 }
+
+#[tokio::test]
+async fn a_lost_zone_or_fraction_is_noted() {
+    let choice = |time: &str| format!("select coalesce({time}, now()) from messages");
+    let growth = |first: &str| {
+        format!("with recursive r (f) as (select {first} union select f * 1.05 from r where f < 110) select f from r")
+    };
+    for (mistake, meant, advice) in [
+        (choice("timestamp at time zone 'Asia/Tokyo'"), choice("timestamp"), "only one zone"),
+        (growth("100"), growth("100::double"), "drops the fractions"),
+    ] {
+        let noted = schema(&mistake).await;
+        assert!(notes(&noted).any(|note| note.contains(advice)), "{mistake}");
+        assert_eq!(notes(&*schema(&meant).await).count(), 0, "{meant}");
+    }
+}
