@@ -17,7 +17,7 @@ const PRECISE_SECONDS_MAX: f64 = 1e6;
 /// The replacement for a call as it was written, if it needs one. It has the same type.
 pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     if let Expr::Cast(conversion) = expr {
-        return Ok(time_from_seconds(conversion, schema));
+        return Ok(unix_time_in_zone(conversion));
     }
     let Expr::ScalarFunction(call) = expr else { return Ok(None) };
     let replacement = match (call.name(), &call.args[..]) {
@@ -48,23 +48,16 @@ pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>
     Ok(replacement.and_then(|value| Some(cast(value, expr.get_type(schema).ok()?))))
 }
 
-/// The replacement for a cast that makes a time of the seconds since 1970.
-fn time_from_seconds(conversion: &Cast, schema: &DFSchema) -> Option<Expr> {
+/// The result of `from_unixtime` has no zone, so `AT TIME ZONE` would take it for a local time.
+fn unix_time_in_zone(conversion: &Cast) -> Option<Expr> {
     let kind = conversion.field.data_type();
-    let DataType::Timestamp(TimeUnit::Nanosecond, zone) = kind else { return None };
     let value = conversion.expr.as_ref();
-    let instant = match value {
-        // Its result has no zone, so `AT TIME ZONE` would take it for a local time.
-        Expr::ScalarFunction(call) if call.name() == "from_unixtime" && zone.is_some() => {
-            cast(value.clone(), DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())))
-        }
-        // DataFusion takes only a `BIGINT` for seconds, and these for nanoseconds.
-        _ if matches!(value.get_type(schema), Ok(DataType::Float64 | DataType::Int32)) => {
-            in_nanos(cast(value.clone(), DataType::Float64))
-        }
-        _ => return None,
-    };
-    Some(cast(instant, kind.clone()))
+    let has_zone = matches!(kind, DataType::Timestamp(TimeUnit::Nanosecond, Some(_)));
+    let is_unix_time = matches!(value, Expr::ScalarFunction(call) if call.name() == "from_unixtime");
+    (has_zone && is_unix_time).then(|| {
+        let in_utc = cast(value.clone(), DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())));
+        cast(in_utc, kind.clone())
+    })
 }
 
 /// DataFusion's `log2` and `log10` are avoided, since they fail when asked for the order of an unbounded input.
