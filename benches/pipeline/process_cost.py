@@ -9,7 +9,7 @@ from attack import family, status_kib
 
 
 def mebibytes(pid: int) -> float:
-    """The proportional set size."""
+    """The proportional set size. It is too low while unrelated processes run the same file and share its pages."""
     return float(sum(status_kib(member, "Pss:", "smaps_rollup") for member in family(pid))) / 1024
 
 

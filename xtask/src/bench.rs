@@ -7,7 +7,8 @@ use crate::tools::{self, PYTHON, Tool};
 use crate::workspace::{cargo, checks_binaries};
 
 /// Options that are passed on to a script as they are.
-const SETTINGS: [&str; 7] = ["--million", "--megabytes", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
+const SETTINGS: [&str; 8] =
+    ["--million", "--megabytes", "--batch", "--hosts", "--hours", "--minutes", "--rate", "--turns"];
 /// Options without a value that are passed on to a script as they are.
 const SWITCHES: [&str; 2] = ["--lz4", "--split"];
 /// Options that name a peer's program or other input. Scripts run in the workspace, so they get absolute paths.
@@ -46,7 +47,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
 
 /// The options that `cargo xtask bench` accepts.
 pub fn options() -> Vec<&'static str> {
-    [&["--binary", "--against", "--turns"][..], &SWITCHES, &SETTINGS, &FILES].concat()
+    [&["--binary", "--against"][..], &SWITCHES, &SETTINGS, &FILES].concat()
 }
 
 pub fn measure(arguments: &Arguments) -> TaskResult {

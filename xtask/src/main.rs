@@ -62,6 +62,9 @@ cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
 cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listeners, and what they add to a query
 cargo xtask bench [--binary FILE] scale      queries over an hour, a day and a month of a large fleet
+cargo xtask bench [--binary FILE] shards     merging the trace index of 100 hosts, and finding traces in it
+cargo xtask bench [--binary FILE] [--million N] [--turns N] charts
+                                             each kind of chart over a week of events
 cargo xtask bench [--binary FILE] [--fluent-bit FILE] host
                                              a listener idle, under a steady load, and flooded in 64 MiB; needs root
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
@@ -76,7 +79,7 @@ cargo xtask bench [--binary FILE] --logs DIR patterns
 cargo xtask bench [--binary FILE] [--rate N] [--rotel FILE] otlp
                                              spans by OTLP/HTTP into Parquet, beside rotel
 cargo xtask bench [--binary FILE] logs       a JSON log file into Parquet, beside the same messages by UDP
-cargo xtask bench [--binary FILE] [--megabytes N] files
+cargo xtask bench [--binary FILE] [--megabytes N] [--turns N] files
                                              from a log to the first answer, beside lnav and DuckDB
 cargo xtask bench [--binary FILE] [--million N] rules
                                              each input with five rules, and with constant fields, beside none
