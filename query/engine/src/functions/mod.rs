@@ -18,7 +18,7 @@ pub(crate) mod listed;
 pub(crate) mod of_others;
 pub(crate) mod operators;
 mod percentile;
-pub(crate) mod regex;
+mod regex;
 mod regex_list;
 pub(crate) mod short_circuit;
 pub(crate) mod simple;
@@ -115,4 +115,9 @@ fn verdict(list: &'static [Listed], name: &str) -> Option<Verdict> {
 
 fn is_allowed(list: &'static [Listed], name: &str) -> bool {
     matches!(verdict(list, name), Some(Verdict::Allowed(_)))
+}
+
+/// [`regex::all_groups`], with the same bound on its output as the function that it replaces.
+pub(crate) fn match_all_groups() -> Arc<ScalarUDF> {
+    growth::guarded(Arc::new(regex::all_groups()), Growth::Text)
 }

@@ -1,7 +1,6 @@
 //! `regexp_extract(text, pattern[, group])`: the text captured by a group, or the whole match if none is given. Null if
 //! there is no match. Also the corrected forms of DataFusion's own functions for regular expressions.
-use super::listed::Growth;
-use super::{documents, growth, simple};
+use super::{documents, simple};
 use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{ScalarValue, exec_datafusion_err, exec_err};
@@ -75,9 +74,9 @@ impl ScalarUDFImpl for Like {
 }
 
 /// `regexp_match` for a constant pattern, with a null for each group that took no part in the match.
-pub(crate) fn all_groups() -> Arc<ScalarUDF> {
+pub(super) fn all_groups() -> ScalarUDF {
     let list = DataType::new_list(DataType::Utf8, true);
-    let function = simple::function("regexp_match", vec![DataType::Utf8; 2], list, |arguments| {
+    simple::function("regexp_match", vec![DataType::Utf8; 2], list, |arguments| {
         let pattern = arguments[1].as_string::<i32>().iter().next().flatten().unwrap_or_default();
         let regex = compile("regexp_match", pattern)?;
         let mut lists = ListBuilder::new(StringBuilder::new());
@@ -88,8 +87,7 @@ pub(crate) fn all_groups() -> Arc<ScalarUDF> {
             }
         }
         Ok(Arc::new(lists.finish()))
-    });
-    growth::guarded(Arc::new(function), Growth::Text)
+    })
 }
 
 pub(super) fn extract() -> ScalarUDF {

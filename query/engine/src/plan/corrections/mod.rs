@@ -5,20 +5,17 @@
 mod calls;
 mod comparisons;
 mod constants;
-mod correlation;
 pub(crate) mod dependencies;
 mod expressions;
 mod groups;
 mod ignored;
 mod intervals;
 pub(crate) mod keys;
-mod lateral;
 mod literals;
 pub(crate) mod physical;
 pub(crate) mod qualifiers;
 pub(crate) mod replanning;
 pub(crate) mod rules;
-mod scalar_subqueries;
 mod scalars;
 mod similar;
 mod sliding;
@@ -79,9 +76,9 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transform
             return Ok(Transformed::yes(replacement));
         }
         let has_changed = match &mut node {
-            Expr::ScalarSubquery(subquery) => match scalar_subqueries::without_having(subquery)? {
+            Expr::ScalarSubquery(subquery) => match subqueries::scalar::without_having(subquery)? {
                 Some(value) => return Ok(Transformed::yes(value)),
-                None => scalar_subqueries::correct(subquery)?,
+                None => subqueries::scalar::correct(subquery)?,
             },
             Expr::ScalarFunction(call) if call.name() == "concat_ws" => hive::join_lists(&mut call.args, schema),
             Expr::WindowFunction(call) => calls::correct_range(call, schema)?,
@@ -106,10 +103,10 @@ pub(crate) fn as_written(mut plan: LogicalPlan) -> Result<LogicalPlan> {
     let corrected = plan.transform_up_with_subqueries(|node| {
         let node = map_expressions(node, before_coercion)?;
         match node.data {
-            LogicalPlan::Join(_) => node.transform_data(lateral::correct),
+            LogicalPlan::Join(_) => node.transform_data(subqueries::lateral::correct),
             LogicalPlan::Window(_) => node.transform_data(|window| map_expressions(window, keys::frames_as_groups)),
             LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) => {
-                node.transform_data(subqueries::tests_as_counts)?.transform_data(scalar_subqueries::before_aggregate)
+                node.transform_data(subqueries::tests_as_counts)?.transform_data(subqueries::scalar::before_aggregate)
             }
             _ => Ok(node),
         }
@@ -126,7 +123,7 @@ impl AnalyzerRule for Corrections {
         let corrected = plan.transform_up_with_subqueries(|node| {
             let node = map_expressions(node, expression)?.transform_data(intervals::sort)?;
             node.transform_data(subqueries::correct)?
-                .transform_data(correlation::compute_keys)?
+                .transform_data(subqueries::correlation::compute_keys)?
                 .transform_data(sums::widen)
         });
         Ok(corrected?.data)

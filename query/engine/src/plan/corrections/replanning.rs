@@ -2,7 +2,7 @@
 //!
 //! Those forms give some columns other names. Programs rely on the names, so no other statement is changed.
 use super::qualifiers::{self, Requalify};
-use super::{any_expression, any_node, dependencies, scalar_subqueries, subqueries};
+use super::{any_expression, any_node, dependencies, subqueries};
 use crate::error::Error;
 use crate::error::message::root_of;
 use crate::functions::operators::named_cast;
@@ -75,7 +75,7 @@ fn groups_by_column_and_cast(node: &LogicalPlan) -> bool {
 fn cannot_sort(node: &LogicalPlan) -> bool {
     let needs_select = |part: &Planned| {
         matches!(part, Planned::AggregateFunction(_))
-            || scalar_subqueries::is_correlated(part)
+            || subqueries::scalar::is_correlated(part)
             || subqueries::is_test(part)
     };
     matches!(node, LogicalPlan::Sort(_)) && any_expression(node, needs_select)

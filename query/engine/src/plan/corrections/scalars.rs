@@ -1,7 +1,7 @@
 //! The calls of scalar functions that lose digits, a part of a time, or a group of a match.
 use super::literals::text;
 use super::refused;
-use crate::functions::{regex::all_groups, simple};
+use crate::functions::{match_all_groups, simple};
 use arrow::array::{AsArray, Float64Array, Int64Array};
 use arrow::datatypes::{DataType, Float64Type, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
@@ -81,7 +81,7 @@ fn logarithm(base: &Expr, value: &Expr) -> Option<Expr> {
 fn with_optional_groups(value: &Expr, pattern: &str) -> Option<Expr> {
     let regex = Regex::new(pattern).ok()?;
     let has_optional = regex.static_captures_len() != Some(regex.captures_len());
-    has_optional.then(|| all_groups().call(vec![cast(value.clone(), DataType::Utf8), lit(pattern)]))
+    has_optional.then(|| match_all_groups().call(vec![cast(value.clone(), DataType::Utf8), lit(pattern)]))
 }
 
 /// DataFusion keeps a double's error, so that 1798500001.123 seconds would end in .122999.

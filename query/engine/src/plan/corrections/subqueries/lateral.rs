@@ -1,7 +1,7 @@
 //! The `LATERAL` subqueries that DataFusion turns into the wrong joins. Unlike in `EXISTS`, each of their rows counts.
-use super::scalar_subqueries::{always_has_a_row, is_other_correlation};
-use super::subqueries::{has_total, is_correlated, is_ungrouped, reads_only_keys, refused_over_correlation};
-use super::{any_node, refused};
+use super::scalar::{always_has_a_row, is_other_correlation};
+use super::{has_total, is_correlated, is_ungrouped, reads_only_keys, refused_over_correlation};
+use crate::plan::corrections::{any_node, refused};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, Logi
 use std::sync::Arc;
 
 /// Corrects a join as it was written.
-pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+pub(in crate::plan::corrections) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Join(join) = &node else { return Ok(Transformed::no(node)) };
     let (right, table) = match join.right.as_ref() {
         LogicalPlan::SubqueryAlias(alias) => (alias.input.as_ref(), Some(&alias.alias)),

@@ -1,5 +1,8 @@
 //! The subqueries that DataFusion turns into the wrong joins.
-use super::scalar_subqueries::always_has_a_row;
+pub(super) mod correlation;
+pub(super) mod lateral;
+pub(super) mod scalar;
+
 use super::{any_expression, any_node, map_expressions, refused};
 use crate::error::message::root_of;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -14,6 +17,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Distinct, Expr, ExprSchemable, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator,
     SkipType, Subquery, Window, binary_expr, ident, lit, scalar_subquery, when,
 };
+use scalar::always_has_a_row;
 use std::sync::Arc;
 
 /// The name that a subquery's only column gets.
@@ -261,7 +265,7 @@ fn has_whole_partitions(window: &Window) -> bool {
 }
 
 /// True if the chosen conditions of a correlated plan read no other columns than these of its result.
-pub(super) fn reads_only_keys(plan: &LogicalPlan, keys: &[Expr], is_chosen: fn(&Expr) -> bool) -> bool {
+fn reads_only_keys(plan: &LogicalPlan, keys: &[Expr], is_chosen: fn(&Expr) -> bool) -> bool {
     let among = |sources: Vec<Expr>| -> Vec<Expr> {
         let columns = plan.schema().iter().map(Expr::from).zip(sources);
         columns.filter(|(column, _)| keys.contains(column)).map(|(_, source)| source.unalias()).collect()
@@ -279,16 +283,16 @@ pub(super) fn reads_only_keys(plan: &LogicalPlan, keys: &[Expr], is_chosen: fn(&
     plan.inputs().into_iter().all(|input| reads_only_keys(input, &below, is_chosen))
 }
 
-pub(super) fn is_ungrouped(node: &LogicalPlan) -> bool {
+fn is_ungrouped(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty())
 }
 
 /// True if a plan has an aggregate that gives one row for each outer row, even if nothing matches it.
-pub(super) fn has_total(plan: &LogicalPlan) -> Result<bool> {
+fn has_total(plan: &LogicalPlan) -> Result<bool> {
     plan.exists(|node| Ok(is_ungrouped(node) && is_correlated(node)))
 }
 
-pub(super) fn refused_over_correlation(what: &str) -> DataFusionError {
+fn refused_over_correlation(what: &str) -> DataFusionError {
     let what = format!("{what} over rows that depend on the outer query");
     refused(&what, "compute it for all keys in a WITH step, and join that").into()
 }
