@@ -29,7 +29,7 @@ pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
         Expr::InSubquery(InSubquery { expr: value, subquery, .. })
         | Expr::SetComparison(SetComparison { expr: value, subquery, .. }) => {
             let columns = subquery.subquery.schema();
-            if is_integer(value, schema) && columns.fields().len() == 1 {
+            if is_coarse(value, schema) && columns.fields().len() == 1 {
                 let mut listed = Expr::from(columns.qualified_field(0));
                 if read_as_number(&mut listed, EXACT, columns) {
                     let numbers =
@@ -38,7 +38,7 @@ pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
                     return Ok(true);
                 }
             }
-            let has_integers = columns.fields().first().is_some_and(|field| field.data_type().is_integer());
+            let has_integers = columns.iter().next().is_some_and(|column| is_coarse(&Expr::from(column), columns));
             return Ok(has_integers && read_as_number(value, EXACT, schema));
         }
         Expr::BinaryExpr(binary) => binary.op,

@@ -243,6 +243,12 @@ fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
             LogicalPlan::Aggregate(it) if matches!(it.group_expr[..], [Expr::GroupingSet(_)]) => "a grouping set",
             LogicalPlan::Aggregate(it) if has_total(&it.input)? => "an aggregate of an aggregate",
             LogicalPlan::Join(_) if has_total(node)? => "a join of an aggregate",
+            LogicalPlan::Join(it)
+                if matches!(it.join_type, Left | LeftAnti | Right | RightAnti | Full)
+                    && node.contains_outer_reference() =>
+            {
+                "an outer join"
+            }
             LogicalPlan::Join(it) if matches!(it.join_type, Left | LeftAnti | Full) && is_correlated(&it.right) => {
                 "an outer join"
             }
@@ -276,6 +282,7 @@ fn reads_only_keys(plan: &LogicalPlan, keys: &[Expr], is_chosen: fn(&Expr) -> bo
     let below = match plan {
         _ if !is_correlated(plan) => return true,
         LogicalPlan::Filter(it) if split_conjunction(&it.predicate).into_iter().any(reads_others) => return false,
+        LogicalPlan::Join(it) if it.filter.iter().flat_map(split_conjunction).any(reads_others) => return false,
         LogicalPlan::Projection(it) => among(it.expr.clone()),
         LogicalPlan::SubqueryAlias(it) => among(it.input.schema().iter().map(Expr::from).collect()),
         _ => keys.to_vec(),
