@@ -1,4 +1,6 @@
 //! Hive's scalar functions whose names have no other meaning here. As in Hive, a text that cannot be read gives null.
+//!
+//! `datafusion-spark` has only half of the functions that are needed, and would add 28,000 lines to every build.
 mod dates;
 pub(super) mod nulls;
 mod texts;

@@ -28,6 +28,7 @@ mod times;
 pub(crate) use expressions::{condition, expression};
 pub(crate) use subqueries::explain_lost_column;
 pub(crate) use sums::WIDE;
+pub(crate) use times::is_local;
 
 use crate::error::{Error, ErrorKind};
 use crate::functions::hive;

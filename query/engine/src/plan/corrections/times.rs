@@ -9,7 +9,7 @@ use arrow::datatypes::{DataType, IntervalMonthDayNanoType, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::functions::datetime::to_local_time;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
-use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, TryCast, cast, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, cast, lit};
 use std::mem::take;
 use std::sync::Arc;
 
@@ -44,15 +44,6 @@ pub(super) fn correct(expr: &mut Expr, schema: &DFSchema) -> bool {
             };
             true
         }
-        // The result would be the time in UTC, although a cast to a date or a time of day is local.
-        Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field }) => {
-            let drops_zone = matches!(field.data_type(), DataType::Timestamp(_, None))
-                && value.get_type(schema).is_ok_and(|kind| is_local(&kind));
-            if drops_zone {
-                **value = to_local_time().call(vec![take(value.as_mut())]);
-            }
-            drops_zone
-        }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) => share_zone(vec![left, right], schema),
         Expr::ScalarFunction(call) => {
             matches!(call.name(), "coalesce" | "greatest" | "least" | "nullif")
@@ -63,7 +54,7 @@ pub(super) fn correct(expr: &mut Expr, schema: &DFSchema) -> bool {
 }
 
 /// True for a time in another zone than UTC.
-fn is_local(kind: &DataType) -> bool {
+pub(crate) fn is_local(kind: &DataType) -> bool {
     matches!(kind, DataType::Timestamp(_, Some(zone)) if !matches!(&**zone, "UTC" | "+00:00"))
 }
 

@@ -33,6 +33,10 @@ pub(super) struct Origin {
     is_group_key: bool,
     /// The SQL of the field or JSON value whose text it is.
     text_of: Option<String>,
+    /// True for a table's `dt`.
+    is_partition_day: bool,
+    /// True for a time that `from_unixtime` has made, and that still has no zone.
+    is_unix_time: bool,
 }
 
 impl Origin {
@@ -45,7 +49,14 @@ impl Origin {
             is_total: !is_constant && parts.iter().all(|part| part.measure.is_total || part.is_constant),
         };
         let text_of = parts.iter().find_map(|part| part.text_of.clone());
-        Origin { measure, is_constant, is_group_key: parts.iter().all(|part| part.is_group_key), text_of }
+        Origin {
+            measure,
+            is_constant,
+            is_group_key: parts.iter().all(|part| part.is_group_key),
+            text_of,
+            is_partition_day: parts.iter().any(|part| part.is_partition_day),
+            is_unix_time: parts.iter().any(|part| part.is_unix_time),
+        }
     }
 }
 
@@ -105,6 +116,10 @@ impl Lineage {
                 let nth = |at: usize| Vec::from_iter(inputs.iter().filter_map(|input| input.columns.get(at).cloned()));
                 (0..plan.schema().fields().len()).map(|at| Origin::of_all(&nth(at))).collect()
             }
+            (LogicalPlan::TableScan(_), []) => {
+                let fields = plan.schema().fields().iter();
+                fields.map(|field| Origin { is_partition_day: field.name() == "dt", ..Origin::default() }).collect()
+            }
             (_, []) => vec![Origin::default(); plan.schema().fields().len()],
             _ => {
                 let passed_on = |column: &Column| inputs.iter().find_map(|input| input.find(column));
@@ -151,9 +166,10 @@ impl Lineage {
                 let results = Origin::of_all(&Vec::from_iter(results.map(|result| self.of_expr(result, input))));
                 let conditions = case.when_then_expr.iter().map(|(when, _)| when).chain(&case.expr);
                 let conditions = Origin::of_all(&Vec::from_iter(conditions.map(|it| self.of_expr(it, input))));
-                let mut origin = Origin::of_all(&[results.clone(), conditions]);
-                origin.measure.adds_up = results.measure.adds_up;
-                return Origin { text_of: results.text_of, ..origin };
+                let Origin { mut measure, is_constant, is_group_key, .. } =
+                    Origin::of_all(&[results.clone(), conditions]);
+                measure.adds_up = results.measure.adds_up;
+                return Origin { measure, is_constant, is_group_key, ..results };
             }
             _ => (),
         }
@@ -174,6 +190,7 @@ impl Lineage {
             self.in_text_order.extend(operands.iter().filter_map(|operand| operand.text_of.clone()));
         }
         let mut origin = Origin::of_all(&operands);
+        self.follow_times(expr, &mut origin, input.schema);
         origin.measure.adds_up &= keeps_sums(expr, &operands);
         origin.text_of = match expr {
             Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
@@ -188,6 +205,17 @@ impl Lineage {
             _ => None,
         };
         origin
+    }
+
+    /// Notes what an operation does to days and times, and turns the origin of its operands into that of its result.
+    fn follow_times(&mut self, operation: &Expr, origin: &mut Origin, schema: &DFSchema) {
+        self.mistakes.extend(mistakes::in_cast(operation, origin.is_unix_time, schema));
+        if std::mem::take(&mut origin.is_partition_day) {
+            self.mistakes.extend(mistakes::beside_partition_day(operation));
+        }
+        let is_source = matches!(operation, Expr::ScalarFunction(call) if call.name() == "from_unixtime");
+        origin.is_unix_time = (is_source || origin.is_unix_time)
+            && matches!(operation.get_type(schema), Ok(DataType::Timestamp(_, None)));
     }
 
     fn of_aggregate_call(&mut self, name: &str, arguments: &[Expr], input: &Input) -> Origin {
@@ -208,7 +236,10 @@ impl Lineage {
                 name,
                 "any_value" | "arg_max" | "arg_min" | "first_value" | "lag" | "last_value" | "lead" | "nth_value"
             );
+        let chosen = arguments.first().filter(|_| is_one_of_them || matches!(name, "min" | "max"));
         Origin {
+            is_partition_day: chosen.is_some_and(|value| value.is_partition_day),
+            is_unix_time: chosen.is_some_and(|value| value.is_unix_time),
             measure: Measure { grows: counts_rows || of_arguments.grows, adds_up, is_total },
             text_of: arguments.first().filter(|_| is_one_of_them).and_then(|value| value.text_of.clone()),
             ..Origin::default()

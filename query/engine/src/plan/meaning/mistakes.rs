@@ -1,8 +1,9 @@
 //! Notes on SQL that is valid, but probably does not mean what was intended, such as a call in Hive's sense.
+use crate::plan::corrections::is_local;
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
+use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 use std::collections::BTreeSet;
 
 /// The note on a recursion whose later rows are cast to the integers of its first.
@@ -34,9 +35,46 @@ pub(super) fn in_choice(expr: &Expr, schema: &DFSchema) -> Option<&'static str> 
         _ => None,
     };
     let zones: BTreeSet<String> = values.into_iter().filter_map(zone).collect();
-    let note = "A choice among times in different zones keeps only one zone: apply AT TIME ZONE to the result, \
-        or cast each time to TIMESTAMP.";
+    let note = "A choice among times in different zones keeps only one zone: apply AT TIME ZONE to the result.";
     (zones.len() > 1).then_some(note)
+}
+
+/// The note on a cast that mixes up a local time with one in UTC. `is_unix_time` describes its operand.
+pub(super) fn in_cast(expr: &Expr, is_unix_time: bool, schema: &DFSchema) -> Option<&'static str> {
+    let (Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field })) = expr else {
+        return None;
+    };
+    Some(match field.data_type() {
+        DataType::Timestamp(_, None) if is_local(&value.get_type(schema).ok()?) => {
+            "A cast to TIMESTAMP gives the time in UTC: for the local time, write to_local_time(…)."
+        }
+        kind if is_unix_time && is_local(kind) => {
+            "The result of from_unixtime has no zone, so it is taken for a local time: write to_timestamp(seconds)."
+        }
+        _ => return None,
+    })
+}
+
+/// The note on an operation that compares `dt` with a text in another form, such as `'202612'`.
+pub(super) fn beside_partition_day(operation: &Expr) -> Option<&'static str> {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let values: Vec<&Expr> = match operation {
+        Expr::BinaryExpr(test) if matches!(test.op, Eq | NotEq | Lt | LtEq | Gt | GtEq) => {
+            vec![&*test.left, &*test.right]
+        }
+        Expr::Between(test) => vec![&*test.low, &*test.high],
+        Expr::InList(test) => test.list.iter().collect(),
+        _ => return None,
+    };
+    let mut texts = values.into_iter().filter_map(|value| value.as_literal()?.try_as_str().flatten());
+    let note = "dt is compared as text: write a day as '2026-12-28'.";
+    texts.any(|text| !sorts_among_days(text)).then_some(note)
+}
+
+/// True for a year, a month or a day in the form of `dt`.
+fn sorts_among_days(text: &str) -> bool {
+    let form = text.replace(|letter: char| letter.is_ascii_digit(), "0");
+    matches!(form.as_str(), "" | "0000" | "0000-00" | "0000-00-00")
 }
 
 pub(super) fn in_call(call: &ScalarFunction) -> Option<&'static str> {

@@ -141,7 +141,11 @@ async fn what_makes_sense_only_in_hive_is_noted() {
 }
 
 #[tokio::test]
-async fn a_lost_zone_or_fraction_is_noted() {
+async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
+    let in_tokyo = |time: &str| format!("select t at time zone 'Asia/Tokyo' from (select {time} as t from messages)");
+    let without_zone = |time: &str| format!("select ({time})::timestamp from messages");
+    let first_day = |day: &str| format!("select pid from messages group by 1 having min(dt) >= '{day}'");
+    let month = |day: &str| format!("select 1 from (select {day} as dt from messages) where dt > '202612'");
     let choice = |time: &str| format!("select coalesce({time}, now()) from messages");
     let growth = |first: &str| {
         format!("with recursive r (f) as (select {first} union select f * 1.05 from r where f < 110) select f from r")
@@ -149,6 +153,10 @@ async fn a_lost_zone_or_fraction_is_noted() {
     for (mistake, meant, advice) in [
         (choice("timestamp at time zone 'Asia/Tokyo'"), choice("timestamp"), "only one zone"),
         (growth("100"), growth("100::double"), "drops the fractions"),
+        (in_tokyo("max(from_unixtime(pid))"), in_tokyo("max(to_timestamp(pid))"), "write to_timestamp"),
+        (without_zone("timestamp at time zone 'Asia/Tokyo'"), without_zone("timestamp"), "to_local_time"),
+        (first_day("20261228"), first_day("2026-12-28"), "dt is compared as text"),
+        (month("dt"), month("replace(dt, '-', '')"), "dt is compared as text"),
     ] {
         let noted = schema(&mistake).await;
         assert!(notes(&noted).any(|note| note.contains(advice)), "{mistake}");
