@@ -1,8 +1,8 @@
 //! Bounds a query's batches in bytes.
 //!
-//! DataFusion's operators gather a fixed number of rows into a batch, however long they are, and no footer tells how
-//! long they are once their dictionaries are unpacked. So scans measure their rows, and a query that has not returned
-//! any starts again with fewer in a batch.
+//! DataFusion's operators gather a fixed number of rows into a batch, however long they are, and not every footer tells
+//! how long they are once their dictionaries are unpacked. So scans measure their rows, and a query that has not
+//! returned any starts again with fewer in a batch.
 use crate::output::batch_bytes;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -13,6 +13,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{Stream, StreamExt};
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
@@ -35,6 +36,9 @@ const TOLERANCE: usize = 2;
 const SAMPLE_ROWS: usize = 1_024;
 const FAST_ROWS_MIN: usize = 128;
 const BURST_TOLERANCE: usize = 32;
+
+/// A scan decodes at most this many times a batch's bytes at once.
+const DECODING_TOLERANCE: usize = 8;
 
 /// The size of the batches in one attempt at a query. Scans find it among the extensions of their configuration.
 #[derive(Debug)]
@@ -72,6 +76,22 @@ impl BatchSize {
             _ => Ok(Transformed::no(plan)),
         });
         Ok(limited?.data)
+    }
+
+    /// How many rows of these columns of an object to decode at a time. Rows are measured only once they are decoded,
+    /// and a whole row group in each of a plan's scans may already be more than a worker can hold.
+    pub(crate) fn rows_to_decode(&self, footer: &ParquetMetaData, is_read: impl Fn(&str) -> bool) -> usize {
+        let bytes_max = self.bytes * DECODING_TOLERANCE;
+        let decoded_bytes = |chunk: &ColumnChunkMetaData| {
+            chunk.column_path().parts().first().filter(|name| is_read(name))?;
+            usize::try_from(chunk.unencoded_byte_array_data_bytes().unwrap_or(chunk.uncompressed_size())).ok()
+        };
+        let fitting_rows = |group: &RowGroupMetaData| {
+            let rows = usize::try_from(group.num_rows()).ok()?;
+            let bytes = group.columns().iter().filter_map(decoded_bytes).fold(0, usize::saturating_add);
+            (bytes > bytes_max).then(|| rows.saturating_mul(bytes_max) / bytes)
+        };
+        footer.row_groups().iter().filter_map(fitting_rows).fold(self.rows, usize::min).max(1)
     }
 
     /// Waits until a scan finds its rows too long, and returns how many a batch should have.

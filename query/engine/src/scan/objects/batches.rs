@@ -161,6 +161,7 @@ impl ObjectBatches {
             partition: Arc::new(Partition {
                 store: context.runtime_env().object_store(&scan.config.object_store_url)?,
                 batch_rows: context.session_config().batch_size(),
+                batch_size: context.session_config().get_extension(),
                 allowance: Allowance::new(open_bytes_max),
                 scan,
             }),
@@ -178,18 +179,18 @@ impl ObjectBatches {
     }
 
     /// The piece to poll next, unless it is one that waits: the one being decoded, or a new one if there is room.
-    fn next_piece(&mut self) -> Result<Option<OpenPiece>> {
+    fn next_piece(&mut self) -> Option<OpenPiece> {
         if self.decoding.is_some() {
-            return Ok(self.decoding.take());
+            return self.decoding.take();
         }
         let has_room = self.waiting.len() < self.waiting_max() && self.open_bytes <= self.open_bytes_max;
-        let Some(piece) = has_room.then(|| self.queue.pop()).flatten() else { return Ok(None) };
-        let piece = self.open(piece)?;
+        let piece = has_room.then(|| self.queue.pop()).flatten()?;
+        let piece = self.open(piece);
         self.open_bytes += piece.bytes;
-        Ok(Some(piece))
+        Some(piece)
     }
 
-    fn open(&self, piece: Piece) -> Result<OpenPiece> {
+    fn open(&self, piece: Piece) -> OpenPiece {
         let object = Arc::clone(&piece.object);
         let size = piece.object.meta.size;
         let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
@@ -197,14 +198,14 @@ impl ObjectBatches {
         let rows = match (&self.partition.scan.reading.series, &self.search) {
             (Some(series), _) => series.read(&self.partition, piece, &self.schema),
             (None, Some(search)) => search.read(&self.partition, piece),
-            (None, None) => self.partition.decode(&piece, self.partition.request(&piece)?)?,
+            (None, None) => Arc::clone(&self.partition).read(piece),
         };
-        Ok(OpenPiece { object, rows, bytes })
+        OpenPiece { object, rows, bytes }
     }
 
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
         while self.rows_left > 0 {
-            let (step, piece) = match self.next_piece()? {
+            let (step, piece) = match self.next_piece() {
                 Some(mut piece) => match piece.poll_next_unpin(context) {
                     Poll::Ready(step) => (step, piece),
                     Poll::Pending => {

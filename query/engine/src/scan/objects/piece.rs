@@ -1,7 +1,8 @@
 //! A piece of an object, and DataFusion's decoder for it.
 use super::metrics::Rows;
 use super::reader::{Allowance, OpenObject, ReaderFactory};
-use super::{Object, ObjectScan};
+use super::{Object, ObjectScan, join_keys};
+use crate::memory::batches::BatchSize;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{ScalarValue, internal_datafusion_err};
 use datafusion::datasource::listing::PartitionedFile;
@@ -11,12 +12,16 @@ use datafusion::datasource::table_schema::TableSchema;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::col;
 use datafusion::physical_expr::projection::ProjectionExprs;
+use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::SortOrderPushdownResult;
-use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet};
+use futures::{StreamExt, TryStreamExt, stream};
 use metlog_catalog::search::Directory;
 use object_store::ObjectStore;
 use parquet::arrow::RowNumber;
+use parquet::arrow::arrow_reader::ArrowReaderOptions;
+use parquet::file::metadata::ParquetMetaData;
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
@@ -27,6 +32,8 @@ pub(super) struct Partition {
     /// DataFusion requires it, but reads through [`ReaderFactory`].
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) batch_rows: usize,
+    /// `None` in a scan that is not part of an SQL query.
+    pub(super) batch_size: Option<Arc<BatchSize>>,
     pub(super) allowance: Allowance,
 }
 
@@ -64,8 +71,36 @@ impl Partition {
         ReaderFactory { object: Arc::clone(&piece.open), allowance: self.allowance.clone(), needs_page_index }
     }
 
+    /// Decodes a piece as the scan was planned.
+    pub(super) fn read(self: Arc<Self>, piece: Piece) -> Rows {
+        let rows = async move {
+            let request = self.request(&piece)?;
+            let footer = if self.may_stay_closed(&request) {
+                piece.open.cached_footer()
+            } else {
+                let mut reader = self.readers(&piece, request.needs_page_index).reader(Count::new());
+                Some(reader.get_metadata(Some(&ArrowReaderOptions::new())).await?)
+            };
+            self.decode(&piece, request, footer.as_deref())
+        };
+        stream::once(rows).try_flatten().boxed()
+    }
+
+    /// True if a join or a sort may exclude an object by its day or hour, so that even its footer is not needed.
+    fn may_stay_closed(&self, request: &Request) -> bool {
+        let stored_columns = self.scan.config.file_schema().fields().len();
+        let conditions = request.filter.iter().flat_map(split_conjunction);
+        let mut columns = conditions.filter(|condition| join_keys::is_dynamic(condition)).flat_map(collect_columns);
+        columns.any(|column| column.index() >= stored_columns)
+    }
+
+    /// How many rows of these columns of an object to decode at a time.
+    pub(super) fn rows_to_decode(&self, footer: &ParquetMetaData, is_read: impl Fn(&str) -> bool) -> usize {
+        self.batch_size.as_ref().map_or(self.batch_rows, |size| size.rows_to_decode(footer, is_read))
+    }
+
     /// The request for a piece as the scan was planned.
-    pub(super) fn request(&self, piece: &Piece) -> Result<Request> {
+    fn request(&self, piece: &Piece) -> Result<Request> {
         let planned = self.planned()?;
         let reading = &self.scan.reading;
         Ok(Request {
@@ -79,9 +114,13 @@ impl Partition {
     }
 
     /// Decodes rows of a piece's object.
-    pub(super) fn decode(&self, piece: &Piece, request: Request) -> Result<Rows> {
+    pub(super) fn decode(&self, piece: &Piece, request: Request, footer: Option<&ParquetMetaData>) -> Result<Rows> {
         let object = &piece.object;
-        let source = self.source(piece, &request)?;
+        let expressions = request.columns.expr_iter().chain(request.filter.clone());
+        let columns: Vec<_> = expressions.flat_map(|expression| collect_columns(&expression)).collect();
+        let is_read = |name: &str| columns.iter().any(|column| column.name() == name);
+        let batch_rows = footer.map_or(self.batch_rows, |footer| self.rows_to_decode(footer, is_read));
+        let source = self.source(piece, &request)?.with_batch_size(batch_rows);
         let mut file = PartitionedFile::new_from_meta(object.meta.clone());
         if !request.has_chosen_rows && piece.bytes != (0..object.meta.size) {
             file = file.with_range(piece.bytes.start.cast_signed(), piece.bytes.end.cast_signed());
@@ -135,6 +174,6 @@ impl Partition {
                 source = inner;
             }
         }
-        Ok(source.with_batch_size(self.batch_rows))
+        Ok(source)
     }
 }

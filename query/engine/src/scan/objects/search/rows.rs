@@ -309,14 +309,16 @@ impl Reader {
     ) -> Result<Rows> {
         let columns: Vec<_> = output.decoded().map(|at| &self.search.table.fields()[at]).collect();
         let mut left = selection.bits.clone();
-        let batch_rows = self.partition.batch_rows;
         if conditions.is_empty() && columns.is_empty() {
+            let batch_rows = self.batch_rows();
             self.search.counters.groups_searched.add(1);
             let count = selection.count();
             let batch = move |start: usize| output.of_next(&[], batch_rows.min(count - start), &mut left);
             return Ok(stream::iter((0..count).step_by(batch_rows).map(batch)).boxed());
         }
         let footer = self.footer(Some((row_range, &selection))).await?;
+        let is_read = |name: &str| columns.iter().any(|column| column.name() == name);
+        let batch_rows = self.partition.rows_to_decode(&footer, is_read);
         if conditions.is_empty()
             && let Some(rows) = decode::rows(self.file(), Arc::clone(&footer), &columns, &selection, batch_rows)
         {
@@ -333,7 +335,8 @@ impl Reader {
             columns: output.to_decode(),
             limit: None,
         };
-        Ok(self.partition.decode(&self.piece, request)?.map(move |batch| output.of_numbered(&batch?)).boxed())
+        let rows = self.partition.decode(&self.piece, request, Some(&footer))?;
+        Ok(rows.map(move |batch| output.of_numbered(&batch?)).boxed())
     }
 }
 
