@@ -89,6 +89,7 @@ async fn groups_and_distinct_counts_spill() {
     let groups = "select payload, count(*) as n from (select payload from messages union all \
                   select payload from messages where fields['n'] = '77') group by 1 order by 2 desc, 1 limit 2";
     let several = "count(distinct payload) as texts, count(*) as n, count(distinct fields['group']) as groups";
+    let nullable = "select nullif(value, 9) from range(5)";
     let of_group = |group: Value, n: usize, groups: u8| json!({"g": group, "texts": n, "n": n, "groups": groups});
     check_spilled(&[
         (
@@ -107,6 +108,10 @@ async fn groups_and_distinct_counts_spill() {
             json!([{"n": 10 * ROWS}]),
         ),
         (format!("select {several} from messages"), json!([{"texts": ROWS, "n": ROWS, "groups": 2}])),
+        (
+            format!("select {several} from messages where fields['n']::int not in ({nullable})"),
+            json!([{"texts": ROWS - 5, "n": ROWS - 5, "groups": 2}]),
+        ),
         (
             format!("select fields['group'] as g, {several} from messages group by 1 order by 1"),
             json!([of_group(json!("1"), 13_333, 1), of_group(json!("2"), 13_333, 1), of_group(Value::Null, 13_334, 0)]),
@@ -165,6 +170,21 @@ async fn batches_of_long_rows_have_few_of_them() {
         let (all, bytes_max) = numbers(&engine, sql, &folder).await;
         assert!(all.len() == 1_000 && bytes_max < MEMORY_BYTES / 4, "{sql}: {} rows, {bytes_max} bytes", all.len());
     }
+}
+
+/// The short rows are returned first, so the query cannot start again with smaller batches.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_group_of_long_rows_is_decoded_in_parts() {
+    let short = numbered(0..2_000, 10);
+    let long = numbered(2_000..2_200, 50_000);
+    let rows = arrow::compute::concat_batches(&short.schema(), [&short, &long]).unwrap();
+    let layout = WriterProperties::builder().set_max_row_group_row_count(Some(2_000)).build();
+    let store = Arc::new(InMemory::new());
+    put_as(&*store, &key(Table::Messages, HOUR, "b", 0), &rows, layout).await;
+    let folder = tempfile::tempdir().unwrap();
+    let (all, bytes_max) = numbers(&small(&store, spill(&folder)), "select payload from messages", &folder).await;
+    assert_eq!(all.len(), 2_200);
+    assert!(bytes_max < MEMORY_BYTES / 2, "{bytes_max} bytes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
