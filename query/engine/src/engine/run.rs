@@ -182,12 +182,13 @@ impl Run {
         if is_cautious {
             corrections::after_failed_planning(state.config_mut().options_mut());
         }
+        let blame = |error| corrections::blame_subquery(error, &logical);
         // A restricted reader's tables take other filters, and the later attempts have other rules.
         let optimized = match permissions.is_restricted() || self.prefers_spilling || is_cautious {
-            true => state.optimize(&logical).map_err(|error| corrections::explain_lost_column(error, &logical))?,
-            false => engine.plans.optimize(&logical, &state)?,
+            true => state.optimize(&logical).map_err(blame)?,
+            false => engine.plans.optimize(&logical, &state).map_err(blame)?,
         };
-        corrections::check_optimized(&optimized)?;
+        corrections::check_optimized(&optimized).map_err(blame)?;
         sources.narrow_to(&optimized, &state)?;
         let optimized = rollups::apply(optimized, &state, sources, permissions)?;
         let optimized = rollups::counts::apply(optimized, &state, sources).await?;
@@ -200,7 +201,7 @@ impl Run {
             self.memory.expect_sets();
         }
         let optimized = newest_first::apply(optimized, &state, sources)?;
-        let plan = state.query_planner().create_physical_plan(&optimized, &state).await?;
+        let plan = state.query_planner().create_physical_plan(&optimized, &state).await.map_err(blame)?;
         let plan = self.batch.limit_filters(plan)?;
         let plan = corrections::physical::joins::without_second_execution(plan)?;
         let plan = corrections::physical::null_ranges::apply(plan)?;

@@ -32,9 +32,8 @@ pub(super) fn guarded(function: Arc<ScalarUDF>, growth: Growth) -> Arc<ScalarUDF
         ("arrow_cast" | "arrow_try_cast", _) => types::guarded(function),
         ("to_char", _) => formats::guarded(Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth)))),
         ("regexp_like", _) => regex::like(function),
-        // The guard hides their simplifications, such as `log(x, x)` to 1, which hold only for some numbers.
-        ("log" | "power", _) => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),
-        (name, Growth::Fixed) if !name.starts_with("to_timestamp") => function,
+        // The guard also hides simplifications that hold only for some numbers, such as `log(x, x)` to 1.
+        (name, Growth::Fixed) if !name.starts_with("to_timestamp") && !matches!(name, "log" | "power") => function,
         _ => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),
     }
 }

@@ -4,7 +4,7 @@ use datafusion::logical_expr::{Expr, lit};
 /// The form of a time up to its minutes, with 0 for any digit.
 const TO_THE_MINUTE: &str = "0000-00-00 00:00";
 
-pub(super) fn text(literal: &Expr) -> Option<&str> {
+pub(crate) fn text(literal: &Expr) -> Option<&str> {
     literal.as_literal()?.try_as_str().flatten()
 }
 

@@ -11,7 +11,7 @@ mod groups;
 mod ignored;
 mod intervals;
 pub(crate) mod keys;
-mod literals;
+pub(super) mod literals;
 pub(crate) mod physical;
 pub(crate) mod qualifiers;
 pub(crate) mod replanning;
@@ -25,8 +25,9 @@ mod sums;
 pub(crate) mod syntax;
 mod times;
 
+pub(super) use comparisons::operands;
 pub(crate) use expressions::{condition, expression};
-pub(crate) use subqueries::explain_lost_column;
+pub(crate) use subqueries::unsupported::blame_subquery;
 pub(crate) use sums::WIDE;
 pub(crate) use times::is_local;
 
@@ -169,7 +170,7 @@ pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
 pub(crate) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
     plan.apply_with_subqueries(calls::check_distinct)?;
     subqueries::check_recursions(plan)?;
-    subqueries::check_optimized(plan)
+    subqueries::unsupported::check_optimized(plan)
 }
 
 /// Turns off the physical optimisations that are wrong for this optimised plan.

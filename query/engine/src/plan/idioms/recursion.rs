@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
 pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     let query = &mut step.query;
+    // `ORDER BY` alone is left out: a step's rows have no order, and sorting would wait for an endless recursion.
     let has_limit = query.limit_clause.is_some() || query.fetch.is_some();
     let has_clauses = has_limit || query.with.is_some() || !query.pipe_operators.is_empty();
     if !has_clauses || !matches!(*query.body, SetExpr::SetOperation { op: SetOperator::Union, .. }) {

@@ -165,7 +165,8 @@ impl Lineage {
                 let results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
                 let results = Origin::of_all(&Vec::from_iter(results.map(|result| self.of_expr(result, input))));
                 let conditions = case.when_then_expr.iter().map(|(when, _)| when).chain(&case.expr);
-                let conditions = Origin::of_all(&Vec::from_iter(conditions.map(|it| self.of_expr(it, input))));
+                let mut conditions = Origin::of_all(&Vec::from_iter(conditions.map(|it| self.of_expr(it, input))));
+                self.follow_times(expr, &mut conditions, input.schema);
                 let Origin { mut measure, is_constant, is_group_key, .. } =
                     Origin::of_all(&[results.clone(), conditions]);
                 measure.adds_up = results.measure.adds_up;

@@ -1,9 +1,9 @@
 //! Notes on SQL that is valid, but probably does not mean what was intended, such as a call in Hive's sense.
-use crate::plan::corrections::is_local;
+use crate::plan::corrections::{is_local, literals, operands};
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
+use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, TryCast};
 use std::collections::BTreeSet;
 
 /// The note on a recursion whose later rows are cast to the integers of its first.
@@ -57,16 +57,8 @@ pub(super) fn in_cast(expr: &Expr, is_unix_time: bool, schema: &DFSchema) -> Opt
 
 /// The note on an operation that compares `dt` with a text in another form, such as `'202612'`.
 pub(super) fn beside_partition_day(operation: &Expr) -> Option<&'static str> {
-    use Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
-    let values: Vec<&Expr> = match operation {
-        Expr::BinaryExpr(test) if matches!(test.op, Eq | NotEq | Lt | LtEq | Gt | GtEq) => {
-            vec![&*test.left, &*test.right]
-        }
-        Expr::Between(test) => vec![&*test.low, &*test.high],
-        Expr::InList(test) => test.list.iter().collect(),
-        _ => return None,
-    };
-    let mut texts = values.into_iter().filter_map(|value| value.as_literal()?.try_as_str().flatten());
+    let mut operation = operation.clone();
+    let mut texts = operands(&mut operation).into_iter().filter_map(|value| literals::text(value));
     let note = "dt is compared as text: write a day as '2026-12-28'.";
     texts.any(|text| !sorts_among_days(text)).then_some(note)
 }

@@ -146,6 +146,7 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
     let without_zone = |time: &str| format!("select ({time})::timestamp from messages");
     let first_day = |day: &str| format!("select pid from messages group by 1 having min(dt) >= '{day}'");
     let month = |day: &str| format!("select 1 from (select {day} as dt from messages) where dt > '202612'");
+    let branch = |day: &str| format!("select case day when '{day}' then 1 end from (select dt as day from messages)");
     let choice = |time: &str| format!("select coalesce({time}, now()) from messages");
     let growth = |first: &str| {
         format!("with recursive r (f) as (select {first} union select f * 1.05 from r where f < 110) select f from r")
@@ -156,6 +157,7 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
         (in_tokyo("max(from_unixtime(pid))"), in_tokyo("max(to_timestamp(pid))"), "write to_timestamp"),
         (without_zone("timestamp at time zone 'Asia/Tokyo'"), without_zone("timestamp"), "to_local_time"),
         (first_day("20261228"), first_day("2026-12-28"), "dt is compared as text"),
+        (branch("20261228"), branch("2026-12-28"), "dt is compared as text"),
         (month("dt"), month("replace(dt, '-', '')"), "dt is compared as text"),
     ] {
         let noted = schema(&mistake).await;

@@ -3,6 +3,7 @@
 //! In `fields['took'] > 1` the text may have a fraction, and in `severity = 'error'` it is a name.
 pub(super) mod extremes;
 
+use super::literals;
 use crate::error::{Error, ErrorKind};
 use crate::functions::simple;
 use arrow::array::{AsArray, StringArray};
@@ -69,7 +70,7 @@ pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
 }
 
 /// The values that the outermost operation of an expression compares with each other.
-pub(super) fn operands(expr: &mut Expr) -> Vec<&mut Expr> {
+pub(crate) fn operands(expr: &mut Expr) -> Vec<&mut Expr> {
     match expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(*op) => vec![left, right],
         Expr::Between(test) => vec![&mut test.expr, &mut test.low, &mut test.high],
@@ -137,7 +138,7 @@ fn fits_double(integer: &Expr, schema: &DFSchema) -> bool {
 }
 
 fn severity_named(expr: &Expr) -> Option<Severity> {
-    let text = expr.as_literal()?.try_as_str().flatten()?;
+    let text = literals::text(expr)?;
     text.starts_with(char::is_alphabetic).then(|| Severity::find(text))?
 }
 

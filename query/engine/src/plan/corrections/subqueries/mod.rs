@@ -2,9 +2,9 @@
 pub(super) mod correlation;
 pub(super) mod lateral;
 pub(super) mod scalar;
+pub(super) mod unsupported;
 
 use super::{any_expression, any_node, map_expressions, refused};
-use crate::error::message::root_of;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DataFusionError, ExprSchema, ScalarValue};
 use datafusion::datasource::cte_worktable::CteWorkTable;
@@ -200,15 +200,6 @@ fn may_become_constant(column: &Expr) -> bool {
     }
 }
 
-/// Refuses a plan with a subquery that the optimiser could not turn into a join. Nothing could execute it.
-pub(super) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
-    if any_node(plan, |node| matches!(node, LogicalPlan::Subquery(it) if is_correlated(&it.subquery))) {
-        let instead = "refer to it only with = in the subquery's WHERE, or use a join or a window such as lag(x)";
-        return Err(refused("this reference from a subquery to the outer query", instead).into());
-    }
-    Ok(())
-}
-
 /// Refuses a recursive step that reads itself only in a subquery. DataFusion takes it for a plain union.
 pub(super) fn check_recursions(plan: &LogicalPlan) -> Result<()> {
     let lacks_recursion = |node: &LogicalPlan| {
@@ -221,14 +212,6 @@ pub(super) fn check_recursions(plan: &LogicalPlan) -> Result<()> {
         return Err(refused("a recursive step that reads itself in a subquery", "join it after FROM").into());
     }
     Ok(())
-}
-
-/// The optimiser may lose a column of a subquery that it cannot turn into a join. That is not the user's mistake.
-pub(crate) fn explain_lost_column(error: DataFusionError, plan: &LogicalPlan) -> DataFusionError {
-    match (root_of(&error), check_optimized(plan)) {
-        (DataFusionError::SchemaError(..), Err(refusal)) => refusal,
-        _ => error,
-    }
 }
 
 /// DataFusion applies a condition that refers to the outer query last. This refuses the subqueries in which that
