@@ -10,6 +10,7 @@ import os
 import tempfile
 import time
 import urllib.request
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,6 +28,15 @@ NEWEST = "select timestamp, payload from messages order by timestamp desc limit 
 # Yesterday's last hour may not be closed yet.
 LAST_DAY = int(time.time()) // 86400 - 2
 MONTH = range(LAST_DAY - 29, LAST_DAY + 1)
+
+
+def peak_mebibytes(pid: int) -> float:
+    """Of the largest among a process and its descendants."""
+    return float(max(status_kib(member, "VmHWM:") for member in family(pid))) / 1024
+
+
+def print_row(title: str, seconds: float, peak: float, requests: Counter[str]) -> None:
+    print(f"| {title} | {seconds:.2f} | {peak:.0f} | {requests['LIST']:,} | {requests['GET']:,} |", flush=True)
 
 
 @dataclass
@@ -56,8 +66,7 @@ class Fleet:
             earlier_requests, earlier_seconds = self.bucket.counts.copy(), cpu_seconds(pid)
             yield server
             requests, seconds = self.bucket.counts - earlier_requests, cpu_seconds(pid) - earlier_seconds
-            peak = max(status_kib(member, "VmHWM:") for member in family(pid)) / 1024
-            print(f"| {title} | {seconds:.2f} | {peak:.0f} | {requests['LIST']:,} | {requests['GET']:,} |", flush=True)
+            print_row(title, seconds, peak_mebibytes(pid), requests)
 
     def query(self, title: str, sql: str, count: int | None = None) -> None:
         with self.measured(title) as server:
@@ -113,6 +122,25 @@ def month(fleet: Fleet) -> None:
     objects = len(MONTH) * 24 * fleet.objects_an_hour
     count = count_between(MONTH.start * 86400, MONTH.stop * 86400)
     fleet.query(f"a month of {objects:,} objects: count it", count, objects * ROWS)
+
+
+def compactor(fleet: Fleet) -> None:
+    """The first pass over a month, with its export. The compactor's process may end, so its peak is polled."""
+    fleet.bucket.allows_export = True
+    fleet.bucket.add(sealed_days(MONTH, fleet.objects_an_hour))
+    with fleet.server(compactor="serve") as server:
+        pid = server.process.pid
+        peaks = []
+
+        def has_passed() -> bool:
+            time.sleep(1)
+            peaks.append(peak_mebibytes(pid))
+            return "warehouse/catalog/status.json" in fleet.bucket.objects
+
+        until("the first pass has ended", has_passed, PATIENCE_SECONDS)
+        assert fleet.bucket.keys("warehouse/iceberg/messages"), server.log()
+        title = f"the compactor's first pass over {len(MONTH) * 24 * fleet.objects_an_hour:,} objects"
+        print_row(title, cpu_seconds(pid), max(peaks), fleet.bucket.counts)
 
 
 def logs(fleet: Fleet) -> None:
@@ -187,7 +215,7 @@ def rules(fleet: Fleet) -> None:
             until("each rule is evaluated", is_done, 300)
 
 
-PARTS = {part.__name__: part for part in (hour, day, month, logs, listeners, rules)}
+PARTS = {part.__name__: part for part in (hour, day, month, compactor, logs, listeners, rules)}
 
 
 def main() -> None:

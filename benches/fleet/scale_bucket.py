@@ -11,12 +11,13 @@ PAGE_KEYS = 1_000
 
 
 class LargeBucket(StubStore):  # type: ignore[misc]
-    """It refuses the Iceberg export, whose first version would read the footer of every object."""
+    """By default it refuses the Iceberg export, whose first version would read the footer of every object."""
 
     def __init__(self) -> None:
         super().__init__("s3")
         self.requests: deque[Request] = deque(maxlen=0)
         self.counts: Counter[str] = Counter()
+        self.allows_export = False
         self.ordered: list[str] = []
         self.uploads: dict[str, list[bytes]] = defaultdict(list)
 
@@ -36,7 +37,7 @@ class LargeBucket(StubStore):  # type: ignore[misc]
         key, query = key_of(request), request.query
         kind = request.method if request.method not in ("GET", "HEAD") else "GET" if key else "LIST"
         with self.lock:
-            if (key or query.get("prefix", "")).startswith(f"{PREFIX}iceberg"):
+            if not self.allows_export and (key or query.get("prefix", "")).startswith(f"{PREFIX}iceberg"):
                 self.counts["export"] += 1
                 return 403, {}, b"AccessDenied"
             self.counts[kind] += 1

@@ -7,8 +7,18 @@ use crate::tools::{self, PYTHON, Tool};
 use crate::workspace::{cargo, checks_binaries};
 
 /// Options that are passed on to a script as they are.
-const SETTINGS: [&str; 8] =
-    ["--million", "--megabytes", "--batch", "--hosts", "--hours", "--minutes", "--rate", "--turns"];
+const SETTINGS: [&str; 10] = [
+    "--million",
+    "--megabytes",
+    "--batch",
+    "--hosts",
+    "--hours",
+    "--minutes",
+    "--rate",
+    "--turns",
+    "--objects",
+    "--parts",
+];
 /// Options without a value that are passed on to a script as they are.
 const SWITCHES: [&str; 2] = ["--lz4", "--split"];
 /// Options that name a peer's program or other input. Scripts run in the workspace, so they get absolute paths.

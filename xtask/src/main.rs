@@ -61,7 +61,8 @@ cargo xtask bench [--binary FILE] large      large sorts, groups and joins, besi
 cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million messages, beside DuckDB
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
 cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listeners, and what they add to a query
-cargo xtask bench [--binary FILE] scale      queries over an hour, a day and a month of a large fleet
+cargo xtask bench [--binary FILE] [--objects N] [--parts NAME] scale
+                                             queries over an hour, a day and a month of a large fleet
 cargo xtask bench [--binary FILE] shards     merging the trace index of 100 hosts, and finding traces in it
 cargo xtask bench [--binary FILE] [--million N] [--turns N] charts
                                              each kind of chart over a week of events
