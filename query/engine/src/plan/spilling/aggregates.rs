@@ -3,7 +3,7 @@
 //! Both read their input more than once, so they apply only where it has the same rows each time.
 use crate::plan::corrections::any_node;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, NullEquality};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::count::{count, count_udaf};
@@ -60,11 +60,6 @@ fn is_repeatable(node: &LogicalPlan, input: &LogicalPlan) -> bool {
     let varies = |node: &LogicalPlan| node.expressions().iter().any(Expr::is_volatile);
     // Its own subqueries may refer to its rows, so they are not searched.
     let is_correlated = node.exists(|node| Ok(node.contains_outer_reference())).unwrap_or(true);
-    !is_correlated && !any_node(node, varies) && !depends_on_order(input)
-}
-
-/// True if the order in which rows arrive may change a plan's result.
-fn depends_on_order(plan: &LogicalPlan) -> bool {
     let chooses = |node: &LogicalPlan| match node {
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::RecursiveQuery(_) => true,
         LogicalPlan::Distinct(distinct) => matches!(distinct, Distinct::On(_)),
@@ -74,22 +69,31 @@ fn depends_on_order(plan: &LogicalPlan) -> bool {
         }
         _ => false,
     };
-    let outcome = plan.apply_with_subqueries(|node| {
-        Ok(match counted_up_to_limit(node) {
-            Some(rows) if !depends_on_order(rows) => TreeNodeRecursion::Jump,
-            None if !chooses(node) => TreeNodeRecursion::Continue,
-            _ => TreeNodeRecursion::Stop,
-        })
-    });
-    matches!(outcome, Ok(TreeNodeRecursion::Stop) | Err(_))
+    let input = input.clone().transform_up_with_subqueries(without_counted_limits);
+    !is_correlated && !any_node(node, varies) && input.is_ok_and(|input| !any_node(&input.data, chooses))
 }
 
-/// The rows that a node only counts up to a limit, as `NOT IN` does. The count is the same whichever come first.
-fn counted_up_to_limit(node: &LogicalPlan) -> Option<&LogicalPlan> {
-    let LogicalPlan::Aggregate(Aggregate { input, group_expr, aggr_expr, .. }) = node else { return None };
-    let LogicalPlan::Limit(limit) = &**input else { return None };
-    let counts_rows = |function: &Expr| function.clone().unalias() == count(lit(1_i64));
-    (group_expr.is_empty() && aggr_expr.iter().all(counts_rows)).then_some(&*limit.input)
+/// Hides the limits below `count(*)` and `EXISTS`, which `NOT IN` has. It does not matter which rows they let through.
+fn without_counted_limits(mut node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let skip_limit = |rows: &mut Arc<LogicalPlan>| {
+        if let LogicalPlan::Limit(limit) = &**rows {
+            *rows = Arc::clone(&limit.input);
+        }
+    };
+    if let LogicalPlan::Aggregate(aggregate) = &mut node
+        && aggregate.group_expr.is_empty()
+        && aggregate.aggr_expr.iter().all(|function| function.clone().unalias() == count(lit(1_i64)))
+    {
+        skip_limit(&mut aggregate.input);
+        return Ok(Transformed::yes(node));
+    }
+    node.map_expressions(|expr| {
+        expr.transform_up(|mut part| {
+            let Expr::Exists(test) = &mut part else { return Ok(Transformed::no(part)) };
+            skip_limit(&mut test.subquery.subquery);
+            Ok(Transformed::yes(part))
+        })
+    })
 }
 
 fn is_exact(function: &Expr, input: &DFSchema) -> bool {
