@@ -188,7 +188,7 @@ impl Run {
             true => state.optimize(&logical).map_err(blame)?,
             false => engine.plans.optimize(&logical, &state).map_err(blame)?,
         };
-        corrections::check_optimized(&optimized).map_err(blame)?;
+        corrections::check_optimized(&optimized, &logical)?;
         sources.narrow_to(&optimized, &state)?;
         let optimized = rollups::apply(optimized, &state, sources, permissions)?;
         let optimized = rollups::counts::apply(optimized, &state, sources).await?;

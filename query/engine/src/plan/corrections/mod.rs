@@ -167,10 +167,10 @@ pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
 ///
 /// # Errors
 /// [`ErrorKind::Sql`], with what to write instead.
-pub(crate) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
+pub(crate) fn check_optimized(plan: &LogicalPlan, written: &LogicalPlan) -> Result<()> {
     plan.apply_with_subqueries(calls::check_distinct)?;
     subqueries::check_recursions(plan)?;
-    subqueries::unsupported::check_optimized(plan)
+    subqueries::unsupported::check_optimized(plan, written)
 }
 
 /// Turns off the physical optimisations that are wrong for this optimised plan.

@@ -1,7 +1,7 @@
 //! A piece of an object, and DataFusion's decoder for it.
 use super::metrics::Rows;
 use super::reader::{Allowance, OpenObject, ReaderFactory};
-use super::{Object, ObjectScan, join_keys};
+use super::{Object, ObjectScan};
 use crate::memory::batches::BatchSize;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{ScalarValue, internal_datafusion_err};
@@ -12,7 +12,7 @@ use datafusion::datasource::table_schema::TableSchema;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::col;
 use datafusion::physical_expr::projection::ProjectionExprs;
-use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::SortOrderPushdownResult;
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet};
@@ -75,23 +75,11 @@ impl Partition {
     pub(super) fn read(self: Arc<Self>, piece: Piece) -> Rows {
         let rows = async move {
             let request = self.request(&piece)?;
-            let footer = if self.may_stay_closed(&request) {
-                piece.open.cached_footer()
-            } else {
-                let mut reader = self.readers(&piece, request.needs_page_index).reader(Count::new());
-                Some(reader.get_metadata(Some(&ArrowReaderOptions::new())).await?)
-            };
-            self.decode(&piece, request, footer.as_deref())
+            let mut reader = self.readers(&piece, request.needs_page_index).reader(Count::new());
+            let footer = reader.get_metadata(Some(&ArrowReaderOptions::new())).await?;
+            self.decode(&piece, request, &footer)
         };
         stream::once(rows).try_flatten().boxed()
-    }
-
-    /// True if a join or a sort may exclude an object by its day or hour, so that even its footer is not needed.
-    fn may_stay_closed(&self, request: &Request) -> bool {
-        let stored_columns = self.scan.config.file_schema().fields().len();
-        let conditions = request.filter.iter().flat_map(split_conjunction);
-        let mut columns = conditions.filter(|condition| join_keys::is_dynamic(condition)).flat_map(collect_columns);
-        columns.any(|column| column.index() >= stored_columns)
     }
 
     /// How many rows of these columns of an object to decode at a time.
@@ -114,12 +102,12 @@ impl Partition {
     }
 
     /// Decodes rows of a piece's object.
-    pub(super) fn decode(&self, piece: &Piece, request: Request, footer: Option<&ParquetMetaData>) -> Result<Rows> {
+    pub(super) fn decode(&self, piece: &Piece, request: Request, footer: &ParquetMetaData) -> Result<Rows> {
         let object = &piece.object;
         let expressions = request.columns.expr_iter().chain(request.filter.clone());
         let columns: Vec<_> = expressions.flat_map(|expression| collect_columns(&expression)).collect();
         let is_read = |name: &str| columns.iter().any(|column| column.name() == name);
-        let batch_rows = footer.map_or(self.batch_rows, |footer| self.rows_to_decode(footer, is_read));
+        let batch_rows = self.rows_to_decode(footer, is_read);
         let source = self.source(piece, &request)?.with_batch_size(batch_rows);
         let mut file = PartitionedFile::new_from_meta(object.meta.clone());
         if !request.has_chosen_rows && piece.bytes != (0..object.meta.size) {

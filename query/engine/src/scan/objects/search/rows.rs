@@ -335,7 +335,7 @@ impl Reader {
             columns: output.to_decode(),
             limit: None,
         };
-        let rows = self.partition.decode(&self.piece, request, Some(&footer))?;
+        let rows = self.partition.decode(&self.piece, request, &footer)?;
         Ok(rows.map(move |batch| output.of_numbered(&batch?)).boxed())
     }
 }
