@@ -22,7 +22,7 @@ RANGE = 'WHERE "time" >= $__timeFrom AND "time" <= $__timeTo'
 def grafana(binary):
     address, now = f"127.0.0.1:{free_port()}", datetime.now(UTC)
     first = now.replace(second=1, microsecond=123456) - timedelta(minutes=2)
-    sent = [("shop", 3, "failed", 0), ("shop", 6, "paid", 2), ("mail", 4, "slow", 10), ("shop", 6, "old", -3600)]
+    sent = [("shop", 3, "failed", 0), ("shop", 6, "paid", 2), ("mail", 4, "slow", 10), ("shop", 6, "old", -7200)]
     messages = [
         {"type": "t", "logger": logger, "severity": severity, "payload": payload, "fields": {"order": "17"}}
         | {"timestamp": f"{first + timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%S.%fZ}"}
@@ -41,8 +41,8 @@ def grafana(binary):
         builder(rows, first)
         macros(rows, first)
         types(rows, first)
-        # If the time range did not choose the objects, this one would be read.
-        earlier = first - timedelta(hours=1)
+        # If the time range did not choose the objects, this one would be read. The previous hour may be in the range.
+        earlier = first - timedelta(hours=2)
         [old] = metlog.folder.glob(f"warehouse/messages/*{earlier:%Y-%m-%d}/*{earlier:%H}/*.parquet")
         old.write_bytes(b"damaged")
         for condition in (RANGE, "WHERE $__timeFilter(time)", "WHERE $__timeFilter(timestamp)"):
