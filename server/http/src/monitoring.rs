@@ -61,6 +61,8 @@ async fn health(
 ) -> Response {
     let hides_details = permissions.is_none_or(|permissions| permissions.is_restricted());
     let loss = monitored.process.warehouse().1.loss_warning();
+    // Read before the problems: a stop that begins in between must not be reported without its explanation.
+    let is_stopping = monitored.listener.as_ref().is_some_and(Listener::is_stopping);
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
     let mut health = monitored.listener.as_ref().map_or_else(without_listener, Listener::health);
     // Like any other dead input, a certificate leaves `ok` alone: a restart would not renew it.
@@ -79,7 +81,7 @@ async fn health(
     }
     let mut health = json!(health);
     if let Some(listener) = &monitored.listener {
-        if listener.is_stopping() {
+        if is_stopping {
             health["stopping"] = true.into();
         }
         let Ledger { dropped, missing, lost, dropped_by_clients, .. } = *listener.ledger_at_start();
