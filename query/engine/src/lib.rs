@@ -5,7 +5,7 @@
 //! [`api`] exposes over HTTP. [`output`] serialises results.
 //!
 //! Each module imports only those after it: `api`, `worker`, `engine`, `plan`, `scan`, `functions`, `trace`,
-//! `memory`, `output`. Permissions, filters and errors are in `metlog-read`.
+//! `memory`, `output`, `walk`. Permissions, filters and errors are in `metlog-read`.
 //!
 //! **Invariants.** Read-only. Only the given object store is ever opened: no file, environment variable or URL named in
 //! a query. Each query is bounded in time, memory and disk.
@@ -21,6 +21,7 @@ mod scan;
 #[cfg(test)]
 mod tests;
 pub mod trace;
+mod walk;
 mod worker;
 
 use metlog_read::{error, exception, filter, permissions, service};

@@ -1,4 +1,5 @@
 //! Gives a query the result that it would have had at an earlier moment.
+use crate::walk::WalkPlan;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, ScalarValue};
 use datafusion::error::Result;
@@ -29,7 +30,7 @@ impl AsOf {
             return Ok(plan);
         }
         let end = lit(ScalarValue::TimestampMicrosecond(Some(self.now), Some("UTC".into())));
-        let filtered = plan.transform_up_with_subqueries(|node| {
+        let filtered = plan.rewrite_up_with_subqueries(|node| {
             let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
             let Some(arrival) = arrival(scan) else { return Ok(Transformed::no(node)) };
             let filter = Filter::try_new(arrival.lt(end.clone()), Arc::new(node))?;

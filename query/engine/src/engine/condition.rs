@@ -2,10 +2,10 @@
 use crate::error::{Error, ErrorKind};
 use crate::functions::short_circuit;
 use crate::plan::{corrections, depth, dialect, idioms};
+use crate::walk::Walk;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Int32Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimestampMicrosecondType};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, ExprSchemable};
@@ -43,7 +43,7 @@ impl Condition {
             return invalid(&format!("unexpected `{word}` after the condition"));
         }
         let expression: Expr = state.create_logical_expr_from_sql_expr(parsed, &columns)?;
-        if expression.exists(|part| Ok(is_subquery(part)))? {
+        if expression.has_node(|part| Ok(is_subquery(part)))? {
             return invalid("the condition cannot have a subquery; list its values instead");
         }
         if expression.is_volatile() {

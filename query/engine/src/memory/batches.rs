@@ -4,9 +4,10 @@
 //! how long they are once their dictionaries are unpacked. So scans measure their rows, and a query that has not
 //! returned any starts again with fewer in a batch.
 use crate::output::batch_bytes;
+use crate::walk::Walk;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
@@ -69,7 +70,7 @@ impl BatchSize {
     /// Gives this size to all filters of a plan. Those that DataFusion moves into a union, as that of hot and stored
     /// rows is, gather 8,192 rows whatever its configuration says.
     pub(crate) fn limit_filters(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-        let limited = plan.transform_up(|plan| match plan.downcast_ref::<FilterExec>() {
+        let limited = plan.rewrite_up(|plan| match plan.downcast_ref::<FilterExec>() {
             Some(filter) if filter.batch_size() > self.rows => {
                 Ok(Transformed::yes(Arc::new(filter.with_batch_size(self.rows)?) as _))
             }

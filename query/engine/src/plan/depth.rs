@@ -2,6 +2,7 @@
 //! overflow kills the process, so depth is checked before anything recurses.
 use crate::error::{Error, ErrorKind};
 use crate::plan::expansion::too_large;
+use crate::walk::WalkPlan;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::LogicalPlan;
@@ -140,7 +141,7 @@ fn is_within(plan: &LogicalPlan, depth: usize, nodes: &mut usize) -> DataFusionR
         }
     }
     let mut is_ok = true;
-    plan.apply_subqueries(|subquery| {
+    plan.walk_subqueries(|subquery| {
         is_ok = is_within(subquery, depth + 1, nodes)?;
         Ok(if is_ok { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
     })?;

@@ -1,6 +1,7 @@
 //! Limits on how far a short query can expand. A `WITH` query is planned again at every reference, `CUBE` of n columns
 //! is 2^n groupings, and a number can request an allocation, so expansion is checked before planning.
 use crate::error::{Error, ErrorKind};
+use crate::walk;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, GroupByWithModifier, ObjectName,
     Query, Select, Statement as Sql, Value, Visit, Visitor,
@@ -20,7 +21,7 @@ const CENTROIDS_MAX: usize = 10_000;
 /// # Errors
 /// [`ErrorKind::Limit`] if it expands to too many tables and subqueries, or has too many grouping sets.
 pub(crate) fn check(statement: &Sql) -> Result<(), Error> {
-    match statement.visit(&mut Expansion::default()) {
+    match walk::sql::visit(statement, &mut Expansion::default()) {
         ControlFlow::Continue(()) => Ok(()),
         ControlFlow::Break(error) => Err(error),
     }

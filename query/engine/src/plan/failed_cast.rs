@@ -6,9 +6,10 @@
 use crate::error::Error;
 use crate::error::{message, predicate};
 use crate::plan::meaning;
+use crate::walk::{Walk, WalkPlan};
 use arrow::datatypes::DataType;
 use arrow::util::display::array_value_to_string;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::session_state::SessionState;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -83,9 +84,9 @@ impl RowSearch {
             self.state.analyzer().execute_and_check(self.plan.clone(), self.state.config_options(), |_, _| ())?;
         let mut lookups = Vec::new();
         let mut traced = 0;
-        plan.apply_with_subqueries(|node| {
-            node.apply_expressions(|root| {
-                root.apply(|expr| {
+        plan.walk_with_subqueries(|node| {
+            node.walk_expressions(|root| {
+                root.walk(|expr| {
                     if let Expr::Cast(failed) = expr
                         && expr.any_column_refs()
                     {
@@ -142,7 +143,7 @@ fn filters(node: &LogicalPlan, failed: &Expr) -> Vec<Expr> {
         Ok(expr == failed || matches!(expr, Exists(_) | InSubquery(_) | ScalarSubquery(_) | OuterReferenceColumn(..)))
     };
     let terms = split_conjunction(&filter.predicate).into_iter();
-    terms.filter(|term| matches!(term.exists(is_unusable), Ok(false))).cloned().collect()
+    terms.filter(|term| matches!(term.has_node(is_unusable), Ok(false))).cloned().collect()
 }
 
 /// Follows conditions on the output of `node` down to table scans. The first condition is essential; the others only
@@ -168,7 +169,7 @@ fn trace(node: &LogicalPlan, failed: &Expr, conditions: &[Expr], lookups: &mut V
 
 /// Rewrites a condition on the output of `node` in terms of one of its inputs; `None` if it becomes too large.
 fn on_input(condition: &Expr, node: &LogicalPlan, input: &LogicalPlan) -> Option<Expr> {
-    let rewritten = condition.clone().transform_up(|expr| {
+    let rewritten = condition.clone().rewrite_up(|expr| {
         let Expr::Column(column) = &expr else { return Ok(Transformed::no(expr)) };
         let at = node.schema().index_of_column(column)?;
         let source = match node {
@@ -181,7 +182,7 @@ fn on_input(condition: &Expr, node: &LogicalPlan, input: &LogicalPlan) -> Option
     });
     let rewritten = rewritten.ok()?.data;
     let mut nodes = 0;
-    let is_too_large = rewritten.exists(|_| {
+    let is_too_large = rewritten.has_node(|_| {
         nodes += 1;
         Ok(nodes > NODES_MAX)
     });

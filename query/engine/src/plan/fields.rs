@@ -3,8 +3,9 @@
 //! DataFusion moves a projection through a union only if it has fewer columns than its input.
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::search::takes_fields;
+use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::projection::ProjectionExprs;
@@ -25,7 +26,7 @@ pub(crate) struct PushDownFields;
 
 impl PhysicalOptimizerRule for PushDownFields {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let rewritten = plan.transform_up(|plan| {
+        let rewritten = plan.rewrite_up(|plan| {
             let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return Ok(Transformed::no(plan)) };
             let columns = projection.projection_expr();
             let input = projection.input();

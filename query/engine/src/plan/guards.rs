@@ -6,8 +6,9 @@ use super::corrections::{self, any_expression, any_node, map_expressions};
 use crate::functions::short_circuit;
 use crate::functions::short_circuit::fallible::{can_fail, node_can_fail};
 use crate::functions::short_circuit::sealed::Seal;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, HashSet};
 use datafusion::error::Result;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
@@ -44,7 +45,7 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<LogicalPlan> {
     // Only scans of objects apply the filter that a join derives from its other side.
-    let below_joins = plan.apply_with_subqueries(|node| {
+    let below_joins = plan.walk_with_subqueries(|node| {
         Ok(match node {
             LogicalPlan::Join(_) if node.inputs().into_iter().any(has_fallible) => TreeNodeRecursion::Stop,
             LogicalPlan::Join(_) => TreeNodeRecursion::Jump,
@@ -55,14 +56,14 @@ pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<Logic
         state.config_mut().options_mut().optimizer.enable_join_dynamic_filter_pushdown = false;
     }
     let props = props(state.execution_props().config_options.clone().unwrap_or_default());
-    let sealed = plan.transform_up_with_subqueries(|mut node| {
+    let sealed = plan.rewrite_up_with_subqueries(|mut node| {
         if matches!(node, LogicalPlan::Filter(_)) || !node_has_guard(&node) {
             return Ok(Transformed::no(node));
         }
         if let LogicalPlan::Join(join) = &mut node {
             join.filter = join.filter.take().map(Expr::is_true);
         }
-        map_expressions(node, |expr, schema| expr.transform_down(|part| seal_guards(part, schema, &props)))
+        map_expressions(node, |expr, schema| expr.rewrite_down(|part| seal_guards(part, schema, &props)))
     });
     corrections::keys::correct(sealed?.data, &props)
 }
@@ -96,7 +97,7 @@ fn has_fallible(plan: &LogicalPlan) -> bool {
 
 /// True if it has an `AND` or `OR` with an operand that can fail.
 fn has_guard(expr: &Expr, schema: &DFSchema) -> bool {
-    expr.exists(|part| Ok(is_logic(part) && can_fail(part, schema))).unwrap_or(true)
+    expr.has_node(|part| Ok(is_logic(part) && can_fail(part, schema))).unwrap_or(true)
 }
 
 fn node_has_guard(node: &LogicalPlan) -> bool {
@@ -231,7 +232,7 @@ struct GuardsFirst;
 
 impl PhysicalOptimizerRule for GuardsFirst {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        let rewritten = plan.transform_up(|plan| {
+        let rewritten = plan.rewrite_up(|plan| {
             let Some(filter) = plan.downcast_ref::<FilterExec>() else { return Ok(Transformed::no(plan)) };
             let conditions = datafusion::physical_expr::split_conjunction(filter.predicate());
             let mut input = Arc::clone(filter.input());

@@ -12,10 +12,11 @@ use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
 use crate::scan::trace_index;
 use crate::scan::unpartitioned::file_schema;
+use crate::walk::{Walk, WalkPlan};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, internal_datafusion_err};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
@@ -57,7 +58,7 @@ const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sources>) -> Result<LogicalPlan> {
-    let rewritten = plan.transform_down(|node| {
+    let rewritten = plan.rewrite_down(|node| {
         let sort = match &node {
             // EXPLAIN shows one plan, and a recursive query may call its own rows by the name of a table.
             LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::RecursiveQuery(_) => {
@@ -90,7 +91,7 @@ fn origin<'p>(plan: &'p LogicalPlan, column: &Column) -> Option<(&'p TableScan, 
         has_subquery = true;
         Ok(TreeNodeRecursion::Stop)
     };
-    plan.apply_subqueries(visit).ok()?;
+    plan.walk_subqueries(visit).ok()?;
     match plan {
         _ if has_subquery => None,
         LogicalPlan::TableScan(scan) => Some((scan, column.name.clone())),

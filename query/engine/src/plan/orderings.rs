@@ -6,8 +6,9 @@ use super::corrections::physical::AddFences;
 use super::corrections::physical::joins::HeldSides;
 use super::corrections::physical::namesakes::StopAtNamesakes;
 use crate::scan::objects::estimate::{EstimateGenerated, RemoveEstimates};
+use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -53,7 +54,7 @@ struct CheckOrSort;
 impl PhysicalOptimizerRule for CheckOrSort {
     fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
         let check = |plan| SanityCheckPlan::new().optimize(plan, config);
-        check(Arc::clone(&plan)).or_else(|_| check(plan.transform_up(sort_inputs)?.data))
+        check(Arc::clone(&plan)).or_else(|_| check(plan.rewrite_up(sort_inputs)?.data))
     }
 
     fn name(&self) -> &str {

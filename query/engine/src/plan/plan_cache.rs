@@ -6,10 +6,11 @@
 //! **Invariant.** A cached plan holds no rows and no snapshot: its tables are those of the query that uses it.
 use crate::plan::corrections::{any_expression, any_node};
 use crate::scan::time_range::is_bound;
+use crate::walk::{Walk, WalkPlan};
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use chrono::DateTime;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr::Placeholder;
@@ -53,7 +54,7 @@ impl PlanCache {
             return state.optimize(plan);
         }
         let mut arguments = Arguments::default();
-        let template = plan.clone().transform_up_with_subqueries(|node| arguments.take(node))?.data;
+        let template = plan.clone().rewrite_up_with_subqueries(|node| arguments.take(node))?.data;
         if let Some(entry) = self.get(&template) {
             return arguments.bind(entry.optimized.clone());
         }
@@ -113,10 +114,10 @@ fn has_named_placeholder(node: &LogicalPlan) -> bool {
 
 fn estimate_bytes(plan: &LogicalPlan) -> Result<usize> {
     let mut bytes = 0;
-    plan.apply_with_subqueries(|node| {
+    plan.walk_with_subqueries(|node| {
         bytes += NODE_BYTES;
-        node.apply_expressions(|expr| {
-            expr.apply(|part| {
+        node.walk_expressions(|expr| {
+            expr.walk(|part| {
                 bytes += NODE_BYTES + part.as_literal().map_or(0, ScalarValue::size);
                 Ok(TreeNodeRecursion::Continue)
             })
@@ -126,7 +127,7 @@ fn estimate_bytes(plan: &LogicalPlan) -> Result<usize> {
 }
 
 fn without_tables(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let emptied = plan.transform_up_with_subqueries(|mut node| {
+    let emptied = plan.rewrite_up_with_subqueries(|mut node| {
         if let LogicalPlan::TableScan(scan) = &mut node {
             scan.source = Arc::new(LogicalTableSource::new(scan.source.schema()));
         }
@@ -186,14 +187,14 @@ impl Arguments {
                 None => Transformed::no(expr),
             })
         };
-        let bound = plan.transform_up_with_subqueries(|mut node| {
+        let bound = plan.rewrite_up_with_subqueries(|mut node| {
             if let LogicalPlan::TableScan(scan) = &mut node
                 && let Some(table) = self.tables.get(scan.table_name.table())
             {
                 scan.source = Arc::clone(table);
             }
             if matches!(node, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) | LogicalPlan::Join(_)) {
-                node = node.map_expressions(|expr| expr.transform_up(bind_time))?.data;
+                node = node.rewrite_expressions(|expr| expr.rewrite_up(bind_time))?.data;
             }
             Ok(Transformed::yes(node))
         });

@@ -1,7 +1,8 @@
 //! Runs aggregates whose state is as large as their input in a single stage over all partitions, rather than per
 //! partition with the states copied into a final stage.
 use crate::functions::trace_calls;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::walk::Walk;
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 /// Replaces two aggregation stages with one.
 pub(crate) fn large_aggregates(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let whole = plan.transform_up(|plan| match one(&plan)? {
+    let whole = plan.rewrite_up(|plan| match one(&plan)? {
         Some(one) => Ok(Transformed::yes(one)),
         None => Ok(Transformed::no(plan)),
     });

@@ -3,11 +3,12 @@
 //! DataFusion makes a value for each row and a state for each partition, which is slow if each user is a partition.
 //! Over sorted rows, these functions need only the row before a batch and the row after it.
 use crate::scan::pass_through::{PassThrough, Through};
+use crate::walk::Walk;
 use arrow::array::{ArrayRef, RecordBatch, UInt64Array};
 use arrow::compute::{concat, partition, take};
 use arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_expr::PhysicalExpr;
@@ -26,7 +27,7 @@ type Expression = Arc<dyn PhysicalExpr>;
 
 /// Replaces the windows of a finished plan that have only these functions.
 pub(crate) fn apply(plan: Plan) -> Result<Plan> {
-    let replaced = plan.transform_up(|plan| {
+    let replaced = plan.rewrite_up(|plan| {
         let Some(window) = plan.downcast_ref::<BoundedWindowAggExec>().and_then(Window::from_plan) else {
             return Ok(Transformed::no(plan));
         };

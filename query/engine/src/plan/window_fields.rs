@@ -1,8 +1,9 @@
 //! Takes the fields that windows use out of their maps before the rows are sorted.
 //!
 //! For `row_number() over (partition by fields['pod'] …)`, DataFusion would sort, and spill, every row's whole map.
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -16,7 +17,7 @@ pub(crate) struct WindowFields;
 impl AnalyzerRule for WindowFields {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         // From the top, so that all windows of a `SELECT` are seen together.
-        let rewritten = plan.transform_down_with_subqueries(|node| match &node {
+        let rewritten = plan.rewrite_down_with_subqueries(|node| match &node {
             LogicalPlan::Window(top) => {
                 Ok(rewrite(top)?.map_or_else(|| Transformed::no(node.clone()), Transformed::yes))
             }
@@ -67,7 +68,7 @@ fn column_name(field: usize) -> String {
 /// Replaces each `column['key']` of these rows with a column, and adds it to `fields` unless it is there.
 fn with_columns(function: Expr, rows: &DFSchema, fields: &mut Vec<Expr>) -> Result<Expr> {
     let is_of_rows = |column: &Column| rows.has_column(column);
-    let replaced = function.transform_down(|expr| {
+    let replaced = function.rewrite_down(|expr| {
         let is_field = matches!(&expr, Expr::ScalarFunction(call) if call.name() == "get_field"
             && matches!(&call.args[..], [Expr::Column(map), Expr::Literal(..)] if is_of_rows(map)));
         if !is_field {

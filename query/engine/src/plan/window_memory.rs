@@ -4,7 +4,8 @@
 use crate::memory::pool::WINDOW;
 use crate::output::batch_bytes;
 use crate::scan::pass_through::PassThrough;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::walk::Walk;
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -17,7 +18,7 @@ use std::sync::Arc;
 
 /// Inserts an accounting node below each such window function.
 pub(crate) fn count_windows(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let counted = plan.transform_up(|plan| {
+    let counted = plan.rewrite_up(|plan| {
         if !plan.is::<WindowAggExec>() {
             return Ok(Transformed::no(plan));
         }

@@ -6,8 +6,8 @@ use crate::scan::objects::ObjectScan;
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
 use crate::trace::find::SpanScan;
+use crate::walk::Walk;
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, plan_datafusion_err};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
@@ -55,7 +55,7 @@ pub(crate) async fn plan(scan: &SpanScan, state: &SessionState, sources: &Arc<So
     let all = Arc::new(CoalescePartitionsExec::new(UnionExec::try_new(parts)?));
     let plan: Plan = Arc::new(GlobalLimitExec::new(all, 0, Some(scan.limit)));
     // Objects skip rows only by the conditions that the optimiser gives them.
-    if !plan.exists(|node| Ok(ObjectScan::of(node).is_some()))? {
+    if !plan.has_node(|node| Ok(ObjectScan::of(node).is_some()))? {
         return Ok(plan);
     }
     state.physical_optimizers().iter().try_fold(plan, |plan, rule| rule.optimize(plan, state.config_options()))

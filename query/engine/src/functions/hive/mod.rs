@@ -7,9 +7,9 @@ mod texts;
 
 use super::listed::Growth;
 use super::{growth, simple};
+use crate::walk::Walk;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array};
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, exec_err};
 use datafusion::error::Result;
 use datafusion::functions::expr_fn::nullif;
@@ -41,7 +41,7 @@ pub(crate) fn join_lists(arguments: &mut [Expr], schema: &DFSchema) -> bool {
     let [separator, values @ ..] = arguments else { return false };
     // Copies of separators that hold copies themselves would grow exponentially.
     let is_nested = |part: &Expr| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == "concat_ws"));
-    if separator.exists(is_nested).unwrap_or(true) {
+    if separator.has_node(is_nested).unwrap_or(true) {
         return false;
     }
     let mut has_lists = false;

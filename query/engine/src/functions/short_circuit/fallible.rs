@@ -1,8 +1,8 @@
 //! Which expressions can fail because of a row's values. Calling one fallible by mistake only costs time.
 use super::Expression;
 use super::sealed::Sealed;
+use crate::walk::Walk;
 use arrow::datatypes::{DataType, Schema, TimeUnit};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ScalarUDF};
 use datafusion::physical_expr::ScalarFunctionExpr;
@@ -21,7 +21,7 @@ const TOTAL: &[&str] = &[
 
 /// True if an expression can fail for some rows.
 pub(crate) fn can_fail(expr: &Expr, schema: &DFSchema) -> bool {
-    expr.exists(|node| Ok(node_can_fail(node, schema))).unwrap_or(true)
+    expr.has_node(|node| Ok(node_can_fail(node, schema))).unwrap_or(true)
 }
 
 /// True if an expression's outermost operation can fail for some rows, whatever its operands do.
@@ -50,7 +50,7 @@ pub(crate) fn can_fail_physical(expr: &Expression, schema: &Schema) -> bool {
         let call = node.downcast_ref::<ScalarFunctionExpr>();
         call.is_some_and(|call| call_can_fail(call.fun(), call.args().get(1).and_then(literal)))
     };
-    expr.exists(|node| Ok(node_can_fail(node))).unwrap_or(true)
+    expr.has_node(|node| Ok(node_can_fail(node))).unwrap_or(true)
 }
 
 fn literal(expr: &Expression) -> Option<&ScalarValue> {

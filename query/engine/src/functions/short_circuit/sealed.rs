@@ -1,9 +1,10 @@
 //! An expression disguised as a function call, so that DataFusion neither rewrites it nor chooses how to evaluate it.
 use super::fallible::can_fail_physical;
 use super::{Expression, lenient, protect};
+use crate::walk::Walk;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
@@ -104,10 +105,10 @@ impl Seal {
         };
         let body = match self {
             Seal::Hidden => take(expr),
-            Seal::Operation | Seal::Checked => expr.map_children(|operand| {
+            Seal::Operation | Seal::Checked => expr.rewrite_children(|operand| {
                 Ok(if is_literal(&operand) { Transformed::no(operand) } else { take(operand) })
             })?,
-            Seal::Value | Seal::Held | Seal::Lenient => expr.transform_down(|node| {
+            Seal::Value | Seal::Held | Seal::Lenient => expr.rewrite_down(|node| {
                 Ok(match is_input(&node) {
                     true => Transformed { tnr: TreeNodeRecursion::Jump, ..take(node) },
                     false => Transformed::no(node),

@@ -23,9 +23,10 @@ pub(crate) use execute::CachedAggregateExec;
 
 use crate::scan::objects::ObjectScan;
 use crate::scan::store::Gaps;
+use crate::walk::Walk;
 use arrow::array::RecordBatch;
 use chunk::Block;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::physical_plan::analyze::AnalyzeExec;
@@ -55,7 +56,7 @@ pub(crate) fn apply(plan: Plan, cache: &Arc<AggregateCache>, gaps: &Gaps, thread
         return Ok(plan);
     }
     let session = cache.session();
-    let rewritten = plan.transform_up(|plan| {
+    let rewritten = plan.rewrite_up(|plan| {
         let Some(recipe) = Recipe::of_aggregate(&plan) else { return Ok(Transformed::no(plan)) };
         let mut split = Split { session: &session, threads, operators: Vec::new(), tasks: Vec::new() };
         let rest = split.below(&plan, &recipe)?;

@@ -11,9 +11,10 @@ use crate::functions::short_circuit::fallible::can_fail_physical;
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::search::keys::{is_duration, is_time};
 use crate::scan::objects::search::tally::Totals;
+use crate::walk::Walk;
 use arrow::datatypes::{DataType, Schema, SchemaBuilder, SchemaRef};
 use datafusion::common::UnnestOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::{AggregateUDF, Operator};
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
@@ -156,7 +157,7 @@ impl Rewrite {
             nodes += 1;
             Ok(if nodes > INLINED_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         };
-        (inlined.apply(count).ok()? != TreeNodeRecursion::Stop).then_some(())?;
+        (inlined.walk(count).ok()? != TreeNodeRecursion::Stop).then_some(())?;
         // The scan would evaluate it for rows with an empty list too.
         let may_fail_anew = self.unnest.is_some() && can_fail_physical(&inlined, &self.schema) && !is_bucket(&inlined);
         (!may_fail_anew).then_some(inlined)
@@ -207,7 +208,7 @@ impl Rewrite {
             return Some(self.column(key));
         }
         let list = self.unnest.as_ref()?.list;
-        let replaced = key.transform_down(|node| {
+        let replaced = key.rewrite_down(|node| {
             let replacement = match self.has_item(&node) {
                 true if node.is::<Column>() => reference(list),
                 false if !collect_columns(&node).is_empty() => self.column(node),

@@ -1,7 +1,8 @@
 //! The calls of single functions that DataFusion computes wrongly.
 use super::{groups, refused};
+use crate::walk::{Walk, WalkPlan};
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
@@ -67,7 +68,7 @@ pub(super) fn check_distinct(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
             false => Ok(TreeNodeRecursion::Continue),
         }
     };
-    node.apply_expressions(|expr| expr.apply(check))
+    node.walk_expressions(|expr| expr.walk(check))
 }
 
 /// Refuses a call that cannot be made right.
@@ -103,5 +104,5 @@ fn is_null_by_chance(value: &Expr) -> bool {
         Expr::ScalarFunction(call) => matches!(call.name(), "array_element" | "get_field" | "nullif"),
         _ => matches!(it, Expr::Case(_) | Expr::TryCast(_)),
     };
-    value.exists(|part| Ok(chooses(part) && part.is_volatile())).unwrap_or(true)
+    value.has_node(|part| Ok(chooses(part) && part.is_volatile())).unwrap_or(true)
 }

@@ -3,7 +3,8 @@
 //! It keeps that belief after a join and another `GROUP BY`, after `unnest` (datafusion#25892), and for a cast of a
 //! key. It then adds keys to `GROUP BY`, and drops keys, joins and `DISTINCT`. No table has keys, so little is lost.
 use super::any_node;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, FunctionalDependencies};
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
@@ -47,8 +48,8 @@ pub(super) fn hide_from(plan: LogicalPlan, is_chosen: fn(&LogicalPlan) -> bool) 
         return Ok(plan);
     }
     let hide_inputs =
-        |node: LogicalPlan| if is_chosen(&node) { node.map_children(hide) } else { Ok(Transformed::no(node)) };
-    Ok(plan.transform_up_with_subqueries(hide_inputs)?.data)
+        |node: LogicalPlan| if is_chosen(&node) { node.rewrite_children(hide) } else { Ok(Transformed::no(node)) };
+    Ok(plan.rewrite_up_with_subqueries(hide_inputs)?.data)
 }
 
 /// True if a plan that was made with them has relied on none that may be false.
@@ -83,7 +84,7 @@ fn hide(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         LogicalPlan::Unnest(node) => &mut node.schema,
         LogicalPlan::Window(node) => &mut node.schema,
         // The others have the schema of their input.
-        _ => return plan.map_children(hide),
+        _ => return plan.rewrite_children(hide),
     };
     *schema = Arc::new(DFSchema::clone(schema).with_functional_dependencies(FunctionalDependencies::empty())?);
     Ok(Transformed::yes(plan))

@@ -2,8 +2,9 @@
 use super::{calls, groups, intervals, literals, refused, similar};
 use crate::functions::short_circuit::fallible::{can_fail, is_regex, is_widening};
 use crate::functions::short_circuit::sealed::{Seal, is_literal};
+use crate::walk::Walk;
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
@@ -18,7 +19,7 @@ use datafusion::logical_expr::{
 /// # Errors
 /// If it has something that cannot be made right.
 pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    expr.transform_up(|node| intervals::operation(node, schema)?.transform_data(|node| correct(node, schema)))
+    expr.rewrite_up(|node| intervals::operation(node, schema)?.transform_data(|node| correct(node, schema)))
 }
 
 fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
@@ -126,7 +127,7 @@ fn is_zero(expr: &Expr) -> bool {
 }
 
 fn has_null(expr: &Expr) -> bool {
-    expr.exists(|part| Ok(part.as_literal().is_some_and(ScalarValue::is_null))).unwrap_or(true)
+    expr.has_node(|part| Ok(part.as_literal().is_some_and(ScalarValue::is_null))).unwrap_or(true)
 }
 
 /// The `x` of a condition that the simplifier may turn into `x IN (…)`.
@@ -224,7 +225,7 @@ pub(crate) fn condition(condition: Expr, schema: &DFSchema) -> Result<Expr> {
     };
     // From `cast(timestamp as date) = …` DataFusion concludes that `timestamp` is constant, and needs no sorting. From
     // `try_cast` it concludes nothing, but still prunes partitions.
-    let corrected = condition.transform_up(|expr| match expr {
+    let corrected = condition.rewrite_up(|expr| match expr {
         Expr::Cast(cast)
             if is_rounding(&cast.expr.get_type(schema).unwrap_or(DataType::Null), cast.field.data_type()) =>
         {

@@ -1,9 +1,10 @@
 //! The keys of joins, sorts and windows for which DataFusion fails to make a physical plan.
 use super::map_expressions;
 use crate::functions::short_circuit::sealed::Seal;
+use crate::walk::{Walk, WalkPlan};
 use arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr_rewriter::normalize_col;
@@ -14,7 +15,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, Windo
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn correct(plan: LogicalPlan, props: &ExecutionProps) -> Result<LogicalPlan> {
-    let corrected = plan.transform_up_with_subqueries(|node| match node {
+    let corrected = plan.rewrite_up_with_subqueries(|node| match node {
         // A computed key is looked up by its name, which changes when its columns get their tables later.
         LogicalPlan::Join(mut join) => {
             for (left, right) in &mut join.on {
@@ -28,7 +29,7 @@ pub(crate) fn correct(plan: LogicalPlan, props: &ExecutionProps) -> Result<Logic
             Ok(Transformed::new_transformed(key, has_changed))
         }),
         LogicalPlan::Window(_) => map_expressions(node, |expr, schema| {
-            expr.transform_up(|mut part| {
+            expr.rewrite_up(|mut part| {
                 let Expr::WindowFunction(call) = &mut part else { return Ok(Transformed::no(part)) };
                 let order = call.params.order_by.iter_mut().map(|key| &mut key.expr);
                 let keys = call.params.partition_by.iter_mut().chain(order);
@@ -58,12 +59,12 @@ fn seal_sort_key(key: &mut Expr, schema: &DFSchema, props: &ExecutionProps) -> b
         Expr::BinaryExpr(binary) => matches!(binary.op, Plus | Minus | Lt | LtEq | Gt | GtEq | And | Or),
         other => matches!(other, Expr::Column(_) | Expr::Literal(..) | Expr::Cast(_)),
     };
-    let lacks_range = |expr: &Expr| expr.exists(|part| Ok(!has_range(part)));
+    let lacks_range = |expr: &Expr| expr.has_node(|part| Ok(!has_range(part)));
     let needs_range = |part: &Expr| match part {
         Expr::BinaryExpr(binary) if matches!(binary.op, Lt | LtEq | Gt | GtEq | And | Or) => lacks_range(part),
         _ => Ok(false),
     };
-    if !key.exists(needs_range).unwrap_or(false) {
+    if !key.has_node(needs_range).unwrap_or(false) {
         return false;
     }
     Seal::Value.apply(key.clone(), schema, props).map(|sealed| *key = sealed).is_ok()
@@ -73,7 +74,7 @@ fn seal_sort_key(key: &mut Expr, schema: &DFSchema, props: &ExecutionProps) -> b
 /// offset, `GROUPS` means the same.
 pub(super) fn frames_as_groups(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     use DataType::{Duration, Interval, Time32, Time64};
-    expr.transform_up(|mut part| {
+    expr.rewrite_up(|mut part| {
         let Expr::WindowFunction(call) = &mut part else { return Ok(Transformed::no(part)) };
         let first_key = call.params.order_by.first().and_then(|key| key.expr.get_type(schema).ok());
         let frame = &mut call.params.window_frame;

@@ -33,10 +33,11 @@ pub(crate) use times::is_local;
 
 use crate::error::{Error, ErrorKind};
 use crate::functions::hive;
+use crate::walk::{Walk, WalkPlan};
 use comparisons::extremes;
 use datafusion::common::DFSchema;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
@@ -73,7 +74,7 @@ impl ExprPlanner for OperandTypes {
 /// # Errors
 /// If it probably does not mean what was intended, as `severity > 'error'` does not.
 pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    expr.transform_up(|mut node| {
+    expr.rewrite_up(|mut node| {
         if let Some(replacement) = scalars::replacement(&node, schema)? {
             return Ok(Transformed::yes(replacement));
         }
@@ -100,9 +101,9 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transform
 /// If [`before_coercion`] refuses one of its expressions.
 pub(crate) fn as_written(mut plan: LogicalPlan) -> Result<LogicalPlan> {
     if any_node(&plan, extremes::has_any) {
-        plan = plan.transform_up_with_subqueries(extremes::correct)?.data;
+        plan = plan.rewrite_up_with_subqueries(extremes::correct)?.data;
     }
-    let corrected = plan.transform_up_with_subqueries(|node| {
+    let corrected = plan.rewrite_up_with_subqueries(|node| {
         let node = map_expressions(node, before_coercion)?;
         match node.data {
             LogicalPlan::Join(_) => node.transform_data(subqueries::lateral::correct),
@@ -122,7 +123,7 @@ pub(crate) struct Corrections;
 
 impl AnalyzerRule for Corrections {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let corrected = plan.transform_up_with_subqueries(|node| {
+        let corrected = plan.rewrite_up_with_subqueries(|node| {
             let node = map_expressions(node, expression)?.transform_data(intervals::sort)?;
             node.transform_data(subqueries::correct)?
                 .transform_data(subqueries::correlation::compute_keys)?
@@ -168,7 +169,7 @@ pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
 /// # Errors
 /// [`ErrorKind::Sql`], with what to write instead.
 pub(crate) fn check_optimized(plan: &LogicalPlan, written: &LogicalPlan) -> Result<()> {
-    plan.apply_with_subqueries(calls::check_distinct)?;
+    plan.walk_with_subqueries(calls::check_distinct)?;
     subqueries::check_recursions(plan)?;
     subqueries::unsupported::check_optimized(plan, written)
 }
@@ -232,15 +233,19 @@ fn refused(what: &str, instead: &str) -> Error {
 /// True if any node of a plan or its subqueries passes a test.
 pub(super) fn any_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> bool {
     let visit = |node: &LogicalPlan| Ok(if test(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });
-    plan.apply_with_subqueries(visit).is_ok_and(|outcome| outcome == TreeNodeRecursion::Stop)
+    plan.walk_with_subqueries(visit).is_ok_and(|outcome| outcome == TreeNodeRecursion::Stop)
 }
 
 /// True if any part of a node's own expressions passes a test.
 pub(super) fn any_expression(node: &LogicalPlan, mut is_wanted: impl FnMut(&Expr) -> bool) -> bool {
     let search = |expr: &Expr| {
-        Ok(if expr.exists(|part| Ok(is_wanted(part)))? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        Ok(if expr.has_node(|part| Ok(is_wanted(part)))? {
+            TreeNodeRecursion::Stop
+        } else {
+            TreeNodeRecursion::Continue
+        })
     };
-    !matches!(node.apply_expressions(search), Ok(TreeNodeRecursion::Continue))
+    !matches!(node.walk_expressions(search), Ok(TreeNodeRecursion::Continue))
 }
 
 /// Rewrites the expressions that a node computes from its inputs. Its columns keep their names.
@@ -259,9 +264,9 @@ pub(super) fn map_expressions(
         // A name is the whole expression in print, which is slow to make.
         Ok(if rewritten.transformed { rewritten.update_data(|expr| name.restore(expr)) } else { rewritten })
     };
-    node.map_expressions(
-        |expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(&mut named) } else { named(expr) },
-    )
+    node.rewrite_expressions(|expr| {
+        if matches!(expr, Expr::GroupingSet(_)) { expr.rewrite_children(&mut named) } else { named(expr) }
+    })
 }
 
 /// The calls of an aggregate or window, which give its last columns.

@@ -6,6 +6,7 @@
 //! A table's columns are known only once it is planned. So [`mark`] puts it in parentheses, with an alias that lists
 //! the names, and [`Requalify`] plans that. The alias has a space but no quotes, so no SQL text can contain it.
 use crate::plan::idioms::{aliases, normalized};
+use crate::walk;
 use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 const UNNAMED: &str = "unnamed subquery";
 
 pub(super) fn mark(sql: &mut impl VisitMut, state: &SessionState) {
-    _ = sql.visit(&mut Marker { state, joins: 0 });
+    _ = walk::sql::visit_mut(sql, &mut Marker { state, joins: 0 });
 }
 
 struct Marker<'s> {

@@ -8,6 +8,7 @@ use crate::error::message::root_of;
 use crate::functions::operators::named_cast;
 use crate::plan::idioms::{self, aliases, lateral::UnnestPerRow};
 use crate::plan::{depth, dialect};
+use crate::walk;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::error::Result;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
@@ -135,7 +136,7 @@ impl Form<'_> {
         let mut statement = dialect::statement(sql)?;
         if let Some(query) = dialect::query_in(&mut statement) {
             idioms::translate(query)?;
-            _ = query.visit(self);
+            _ = walk::sql::visit_mut(query, self);
         }
         Ok(statement)
     }

@@ -2,10 +2,11 @@
 use super::ignored::{self, Refusal};
 use super::refused;
 use crate::error::Error;
+use crate::walk;
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
     Expr, JoinConstraint, JoinOperator, ObjectName, PipeOperator, Query, Select, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, TableFactor, TableWithJoins, Visit, Visitor, visit_expressions,
+    SetQuantifier, TableFactor, TableWithJoins, Visit, Visitor,
 };
 use std::ops::ControlFlow;
 
@@ -14,7 +15,7 @@ use std::ops::ControlFlow;
 /// # Errors
 /// [`crate::ErrorKind::Sql`], with what to write instead.
 pub(crate) fn check(sql: &impl Visit, state: &SessionState) -> Result<(), Error> {
-    match sql.visit(&mut Clauses(state)) {
+    match walk::sql::visit(sql, &mut Clauses(state)) {
         ControlFlow::Continue(()) => Ok(()),
         ControlFlow::Break((what, instead)) => Err(refused(what, instead)),
     }
@@ -122,7 +123,7 @@ fn mentions(clause: &impl Visit, key: &ObjectName) -> bool {
         Expr::Identifier(name) if is_named(key, &name.value) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
-    visit_expressions(clause, find).is_break()
+    walk::sql::walk_expressions(clause, find).is_break()
 }
 
 /// DataFusion keeps all copies of a row or none, instead of counting them. Recursion is bounded by the text depth limit.

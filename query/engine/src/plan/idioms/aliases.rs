@@ -2,11 +2,11 @@
 //!
 //! To sort or to unnest, DataFusion puts the inputs beside the aliases, and then cannot tell them apart.
 use super::{calls, leading_columns, normalized, position};
+use crate::walk;
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Distinct, ExcludeSelectItem, Expr, GroupByExpr, Ident, ObjectName, OrderByKind, PipeOperator,
-    Query, Select, SelectItem, SetExpr, Value, Visit, WildcardAdditionalOptions, visit_expressions,
-    visit_expressions_mut,
+    Query, Select, SelectItem, SetExpr, Value, Visit, WildcardAdditionalOptions,
 };
 use std::ops::ControlFlow;
 
@@ -37,13 +37,12 @@ pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
                 *key = copy;
             }
         } else if reads_alias(key, &aliases, state) {
-            _ = visit_expressions_mut(key, |part| {
+            walk::sql::rewrite_expressions(key, |part| {
                 if let Expr::Identifier(name) = part
                     && let Some(copy) = copy_of(name)
                 {
                     *part = copy;
                 }
-                ControlFlow::<()>::Continue(())
             });
         } else {
             let is_needed = match has_fixed_columns {
@@ -121,13 +120,12 @@ fn has_key(group: &Expr, key: &Expr) -> bool {
 
 fn without_subqueries(clause: &Expr) -> Expr {
     let mut own = clause.clone();
-    _ = visit_expressions_mut(&mut own, |part| {
+    walk::sql::rewrite_expressions(&mut own, |part| {
         if let Expr::InSubquery { expr, .. } = part {
             *part = Expr::Nested(expr.clone());
         } else if is_subquery(part) {
             *part = Expr::value(Value::Null);
         }
-        ControlFlow::<()>::Continue(())
     });
     own
 }
@@ -174,11 +172,10 @@ fn aliases(select: &Select) -> Vec<String> {
 /// In `ORDER BY`, a name means the alias, unless it has a table or is inside an aggregate.
 fn reads_alias(key: &Expr, aliases: &[String], state: &SessionState) -> bool {
     let mut without_aggregates = key.clone();
-    _ = visit_expressions_mut(&mut without_aggregates, |part| {
+    walk::sql::rewrite_expressions(&mut without_aggregates, |part| {
         if is_aggregate(part, state) {
             *part = Expr::value(Value::Null);
         }
-        ControlFlow::<()>::Continue(())
     });
     find(&without_aggregates, |part| matches!(part, Expr::Identifier(_)) && is_named_like(part, aliases)).is_some()
 }
@@ -208,5 +205,5 @@ fn is_subquery(expr: &Expr) -> bool {
 /// The first part that passes a test, from the outside in.
 fn find(sql: &impl Visit, is_wanted: impl Fn(&Expr) -> bool) -> Option<Expr> {
     let test = |part: &Expr| if is_wanted(part) { ControlFlow::Break(part.clone()) } else { ControlFlow::Continue(()) };
-    visit_expressions(sql, test).break_value()
+    walk::sql::walk_expressions(sql, test).break_value()
 }

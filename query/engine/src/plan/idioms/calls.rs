@@ -1,10 +1,10 @@
 //! Hive's operators and functions that are other ways to write ours. The rest are in `functions::hive`.
 use crate::error::{Error, ErrorKind};
+use crate::walk;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     Array, BinaryOperator, CaseWhen, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg,
     FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, Value, Visit,
-    visit_expressions,
 };
 use std::ops::ControlFlow;
 
@@ -142,7 +142,7 @@ pub(super) fn may_be_copied(sql: &impl Visit) -> bool {
         parts += 1;
         if parts > COPIED_PARTS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    visit_expressions(sql, count).is_continue()
+    walk::sql::walk_expressions(sql, count).is_continue()
 }
 
 pub(super) fn name(call: &Function) -> String {

@@ -3,6 +3,7 @@
 //! DataFusion lets us plan one table at a time. So [`translate`] puts parentheses around such a join and all that comes
 //! before it, and [`UnnestPerRow`] plans what is between them.
 use super::calls;
+use crate::walk;
 use arrow::datatypes::DataType;
 use datafusion::common::{Column, NullHandling, TableReference, UnnestOptions, plan_err};
 use datafusion::error::Result;
@@ -11,7 +12,7 @@ use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, Relati
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{
     Expr as SqlExpr, Join, JoinConstraint, JoinOperator, LateralView, Select, TableAlias, TableAliasColumnDef,
-    TableFactor, TableWithJoins, visit_expressions,
+    TableFactor, TableWithJoins,
 };
 use std::mem::take;
 use std::ops::ControlFlow;
@@ -83,7 +84,7 @@ fn is_per_row(join: &Join) -> bool {
 /// True for `unnest` of more than constants and subqueries, which DataFusion can join by itself.
 fn reads_columns(table: &TableFactor) -> bool {
     let TableFactor::UNNEST { array_exprs, .. } = table else { return false };
-    let first_input = visit_expressions(array_exprs, |expr| match expr {
+    let first_input = walk::sql::walk_expressions(array_exprs, |expr| match expr {
         SqlExpr::Identifier(_) | SqlExpr::CompoundIdentifier(_) => ControlFlow::Break(true),
         SqlExpr::Subquery(_) => ControlFlow::Break(false),
         _ => ControlFlow::Continue(()),

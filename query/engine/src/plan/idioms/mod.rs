@@ -8,10 +8,11 @@ mod recursion;
 pub(crate) mod replace;
 
 use crate::error::Error;
+use crate::walk;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, GroupByWithModifier, Ident, LimitClause, NamedWindowDefinition,
     NamedWindowExpr, PipeOperator, Query, Select, SelectFlavor, SelectItem, SetExpr, Value, VisitMut, VisitorMut,
-    WindowSpec, WindowType, visit_expressions_mut,
+    WindowSpec, WindowType,
 };
 use std::mem::take;
 use std::ops::ControlFlow;
@@ -21,7 +22,7 @@ use std::ops::ControlFlow;
 /// # Errors
 /// [`crate::ErrorKind::Sql`] if one of Hive's functions has the wrong arguments.
 pub(crate) fn translate(sql: &mut impl VisitMut) -> Result<(), Error> {
-    sql.visit(&mut Idioms).break_value().map_or(Ok(()), Err)
+    walk::sql::visit_mut(sql, &mut Idioms).break_value().map_or(Ok(()), Err)
 }
 
 /// The index of the column that a number stands for, as in `ORDER BY 2`.
@@ -178,8 +179,8 @@ fn extend_windows(select: &mut Select) {
 
 /// DataFusion ignores `OVER w` in `QUALIFY` and `ORDER BY`, and gives a subquery the `w` of the outer query.
 fn resolve_windows(clause: &mut impl VisitMut, named: &[NamedWindowDefinition]) {
-    _ = visit_expressions_mut(clause, |expr| {
-        let Expr::Function(call) = expr else { return ControlFlow::<()>::Continue(()) };
+    walk::sql::rewrite_expressions(clause, |expr| {
+        let Expr::Function(call) = expr else { return };
         if let Some(WindowType::WindowSpec(window)) = &mut call.over {
             extend_window(window, named);
         } else if let Some(WindowType::NamedWindow(name)) = &call.over
@@ -187,7 +188,6 @@ fn resolve_windows(clause: &mut impl VisitMut, named: &[NamedWindowDefinition]) 
         {
             call.over = Some(WindowType::WindowSpec(window.clone()));
         }
-        ControlFlow::Continue(())
     });
 }
 

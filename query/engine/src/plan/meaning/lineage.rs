@@ -5,8 +5,9 @@ use super::measure::Measure;
 use super::mistakes;
 use crate::functions::operators::named_cast;
 use crate::functions::operators::number_order::{ADD_PREFIX, REMOVE_PREFIX};
+use crate::walk::Walk;
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::expr::{Exists, InSubquery, ScalarFunction, SetComparison, WindowFunction};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
@@ -176,7 +177,7 @@ impl Lineage {
         }
         let mut operands = Vec::new();
         // The closure cannot fail.
-        _ = expr.apply_children(|operand| {
+        _ = expr.walk_children(|operand| {
             operands.push(self.of_expr(operand, input));
             Ok(TreeNodeRecursion::Continue)
         });

@@ -5,8 +5,9 @@
 use super::bound::Bound;
 use crate::functions::operators::named_cast;
 use crate::functions::operators::number_order::{ADD_PREFIX, REMOVE_PREFIX};
+use crate::walk::Walk;
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
@@ -118,7 +119,7 @@ impl Scope<'_> {
                 }
                 columns
             }
-            other if other.exists(|node| Ok(matches!(node, LogicalPlan::Sort(_)))).unwrap_or(true) => columns,
+            other if other.has_node(|node| Ok(matches!(node, LogicalPlan::Sort(_)))).unwrap_or(true) => columns,
             _ => self.all(),
         }
     }
@@ -157,7 +158,7 @@ impl Scope<'_> {
     fn function(&self, expr: &Expr) -> Value {
         let mut operands = STORED;
         // The closure cannot fail.
-        _ = expr.apply_children(|operand| {
+        _ = expr.walk_children(|operand| {
             operands = operands.and(self.value(operand));
             Ok(TreeNodeRecursion::Continue)
         });

@@ -12,8 +12,9 @@ use crate::scan::restricted::Filtered;
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::{self, Times};
 use crate::scan::unpartitioned::file_schema;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::catalog::TableProvider;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
@@ -33,7 +34,7 @@ use std::sync::Arc;
 /// If the hot rows cannot be taken, or the store fails a strict query.
 pub(crate) async fn apply(mut plan: LogicalPlan, state: &SessionState, sources: &Arc<Sources>) -> Result<LogicalPlan> {
     let mut counts: Vec<Count> = Vec::new();
-    plan.apply_with_subqueries(|node| {
+    plan.walk_with_subqueries(|node| {
         if let LogicalPlan::Aggregate(aggregate) = node
             && counts.iter().all(|count| count.original != *aggregate)
         {
@@ -50,7 +51,7 @@ pub(crate) async fn apply(mut plan: LogicalPlan, state: &SessionState, sources: 
             }
             _ => Ok(Transformed::no(node)),
         };
-        plan = plan.transform_up_with_subqueries(replace)?.data;
+        plan = plan.rewrite_up_with_subqueries(replace)?.data;
     }
     Ok(plan)
 }
@@ -104,7 +105,7 @@ impl Count {
     }
 
     fn over_rest(&self, rest: &Arc<dyn TableSource>) -> Result<LogicalPlan> {
-        let plan = LogicalPlan::Aggregate(self.original.clone()).transform_up(|node| match node {
+        let plan = LogicalPlan::Aggregate(self.original.clone()).rewrite_up(|node| match node {
             LogicalPlan::TableScan(scan) => {
                 Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source: Arc::clone(rest), ..scan })))
             }

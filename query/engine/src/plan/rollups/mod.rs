@@ -13,8 +13,9 @@ use crate::scan::restricted::Filtered;
 use crate::scan::rollups::Rollups;
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range;
+use crate::walk::Walk;
 use datafusion::common::NullHandling;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
@@ -42,7 +43,7 @@ pub(crate) fn apply(
     sources: &Arc<Sources>,
     permissions: &Permissions,
 ) -> Result<LogicalPlan> {
-    let rewritten = plan.transform_up(|node| {
+    let rewritten = plan.rewrite_up(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let rewrite = |resolution| rewrite(aggregate, resolution, state, sources, permissions);
         Ok(match [Resolution::Hour, Resolution::Minute].into_iter().find_map(rewrite) {
@@ -143,11 +144,11 @@ impl<'p> Input<'p> {
     /// An expression over the plan's output as one over the table, without aliases.
     fn inline(&self, expr: &Expr) -> Option<Expr> {
         let mut nodes = 0;
-        let inlined = expr.clone().transform_up(|expr| match expr {
+        let inlined = expr.clone().rewrite_up(|expr| match expr {
             Expr::Alias(alias) => Ok(Transformed::yes(*alias.expr)),
             Expr::Column(column) if nodes <= INLINED_NODES_MAX => {
                 let value = &self.columns[self.plan.schema().index_of_column(&column)?];
-                value.apply(|_| {
+                value.walk(|_| {
                     nodes += 1;
                     Ok(TreeNodeRecursion::Continue)
                 })?;

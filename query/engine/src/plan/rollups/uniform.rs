@@ -1,8 +1,9 @@
 //! Which expressions have one value for all the rows that a row of a rollup combines.
 use super::{TIME, column_name};
+use crate::walk::Walk;
 use arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use metlog_catalog::rollup::{KEYS, Resolution};
 use metlog_model::table::PARTITION_COLUMNS;
@@ -25,7 +26,7 @@ pub(super) fn is_partition(name: &str) -> bool {
 
 /// True if an expression's value follows from those of its parts that are known.
 pub(super) fn depends_only_on(expr: &Expr, is_known: impl Fn(&Expr) -> bool) -> bool {
-    let outcome = expr.apply(|expr| {
+    let outcome = expr.walk(|expr| {
         Ok(match expr {
             _ if is_known(expr) => TreeNodeRecursion::Jump,
             _ if expr.is_volatile_node() => TreeNodeRecursion::Stop,

@@ -2,8 +2,9 @@
 //!
 //! Both read their input more than once, so they apply only where it has the same rows each time.
 use crate::plan::corrections::any_node;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, NullEquality};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::count::{count, count_udaf};
@@ -21,7 +22,7 @@ pub(super) struct JoinGroups;
 impl AnalyzerRule for JoinGroups {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let mut names = Names::default();
-        let rewritten = plan.transform_up_with_subqueries(|node| {
+        let rewritten = plan.rewrite_up_with_subqueries(|node| {
             // A join below it may have made columns nullable.
             let node = if names.0 > 0 { node.recompute_schema()? } else { node };
             let joined = match &node {
@@ -59,7 +60,7 @@ impl Names {
 fn is_repeatable(node: &LogicalPlan, input: &LogicalPlan) -> bool {
     let varies = |node: &LogicalPlan| node.expressions().iter().any(Expr::is_volatile);
     // Its own subqueries may refer to its rows, so they are not searched.
-    let is_correlated = node.exists(|node| Ok(node.contains_outer_reference())).unwrap_or(true);
+    let is_correlated = node.has_node(|node| Ok(node.contains_outer_reference())).unwrap_or(true);
     let chooses = |node: &LogicalPlan| match node {
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::RecursiveQuery(_) => true,
         LogicalPlan::Distinct(distinct) => matches!(distinct, Distinct::On(_)),
@@ -69,7 +70,7 @@ fn is_repeatable(node: &LogicalPlan, input: &LogicalPlan) -> bool {
         }
         _ => false,
     };
-    let input = input.clone().transform_up_with_subqueries(without_counted_limits);
+    let input = input.clone().rewrite_up_with_subqueries(without_counted_limits);
     !is_correlated && !any_node(node, varies) && input.is_ok_and(|input| !any_node(&input.data, chooses))
 }
 
@@ -87,8 +88,8 @@ fn without_counted_limits(mut node: LogicalPlan) -> Result<Transformed<LogicalPl
         skip_limit(&mut aggregate.input);
         return Ok(Transformed::yes(node));
     }
-    node.map_expressions(|expr| {
-        expr.transform_up(|mut part| {
+    node.rewrite_expressions(|expr| {
+        expr.rewrite_up(|mut part| {
             let Expr::Exists(test) = &mut part else { return Ok(Transformed::no(part)) };
             skip_limit(&mut test.subquery.subquery);
             Ok(Transformed::yes(part))

@@ -10,8 +10,9 @@
 mod aggregates;
 
 use super::corrections::any_node;
+use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -56,7 +57,7 @@ struct WholeSorts;
 
 impl PhysicalOptimizerRule for WholeSorts {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let rewritten = plan.transform_up(|plan| {
+        let rewritten = plan.rewrite_up(|plan| {
             let limited = plan.downcast_ref::<SortExec>().and_then(|sort| Some((sort, sort.fetch()?)));
             let Some((sort, limit)) = limited else { return Ok(Transformed::no(plan)) };
             let whole = SortExec::new(sort.expr().clone(), Arc::clone(sort.input()))

@@ -1,6 +1,7 @@
 //! Finds the keys of `fields` that a query reads, so that the others stay in the listeners.
 use crate::scan::predicate::Subject;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScan};
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ pub(crate) fn of_plan(plan: &LogicalPlan) -> Option<BTreeSet<String>> {
 /// Whether the maps are among a node's output, under their own name; `None` if they may be used as a whole.
 fn passes_on_maps(node: &LogicalPlan, keys: &mut BTreeSet<String>) -> Option<bool> {
     let mut is_known = true;
-    node.apply_subqueries(|subquery| {
+    node.walk_subqueries(|subquery| {
         is_known &= passes_on_maps(subquery, keys) == Some(false);
         Ok(TreeNodeRecursion::Continue)
     })
@@ -47,7 +48,7 @@ fn passes_on_maps(node: &LogicalPlan, keys: &mut BTreeSet<String>) -> Option<boo
 }
 
 fn only_takes_entries(expr: &Expr, keys: &mut BTreeSet<String>) -> bool {
-    let outcome = expr.apply(|part| {
+    let outcome = expr.walk(|part| {
         if let Some(Subject::Entry { map, key }) = Subject::of(part)
             && map == FIELDS
         {

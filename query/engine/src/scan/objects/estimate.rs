@@ -4,8 +4,9 @@
 //! is a node above a table's scans, which is removed once the joins are ordered. A wrong one costs only time.
 use super::Object;
 use crate::scan::pass_through::PassThrough;
+use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
@@ -62,7 +63,7 @@ pub(crate) struct EstimateGenerated;
 
 impl PhysicalOptimizerRule for EstimateGenerated {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let estimated = plan.transform_up(|plan| match generated_rows(&plan) {
+        let estimated = plan.rewrite_up(|plan| match generated_rows(&plan) {
             Some(rows) => Ok(Transformed::yes(attach(plan, rows))),
             None => Ok(Transformed::no(plan)),
         });
@@ -93,7 +94,7 @@ pub(crate) struct RemoveEstimates;
 
 impl PhysicalOptimizerRule for RemoveEstimates {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let removed = plan.transform_up(|plan| match plan.name() == NAME {
+        let removed = plan.rewrite_up(|plan| match plan.name() == NAME {
             true => Ok(Transformed::yes(Arc::clone(plan.children()[0]))),
             false => Ok(Transformed::no(plan)),
         });

@@ -1,6 +1,7 @@
 //! The latest time that a query asks for. A peer whose hot rows are all newer need not be asked.
 use crate::scan::partition::{Hours, Pruning};
 use crate::scan::time_range::Times;
+use crate::walk::WalkPlan;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
@@ -15,7 +16,7 @@ const TIME: &str = "timestamp";
 /// No scan of an optimised plan wants a row from after this time, in µs.
 pub(crate) fn latest_time(plan: &LogicalPlan, state: &dyn Session) -> Result<i64> {
     let mut latest = i64::MIN;
-    plan.apply_with_subqueries(|node| {
+    plan.walk_with_subqueries(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             latest = latest.max(latest_of_scan(scan, state)?);
         }

@@ -9,9 +9,10 @@ use crate::tests::random_cases;
 use crate::trace::find::Search;
 use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
+use crate::walk::Walk;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::{SessionConfig, SessionContext};
@@ -185,7 +186,7 @@ async fn pushdown_of(sql: &str) -> Pushdown {
         filters.extend(if let LogicalPlan::Filter(filter) = node { Some(filter.predicate.clone()) } else { None });
         Ok(TreeNodeRecursion::Continue)
     };
-    plan.apply(collect).unwrap();
+    plan.walk(collect).unwrap();
     predicate::hot::pushdown(&Predicate::of_filters(&filters), keys::of_plan(&plan).as_ref())
 }
 

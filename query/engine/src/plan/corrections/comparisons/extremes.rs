@@ -6,7 +6,8 @@
 use super::operands;
 use crate::functions::operators::number_order::{add_prefix, remove_prefix};
 use crate::plan::corrections::{functions, map_expressions, replace_functions};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::walk::Walk;
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
@@ -28,7 +29,7 @@ pub(in crate::plan::corrections) fn has_any(node: &LogicalPlan) -> bool {
 pub(in crate::plan::corrections) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let mut numbers = Numbers::default();
     let node = map_expressions(node, |expr, schema| {
-        expr.transform_up(|mut part| numbers.add_compared(&mut part, schema).map(|()| Transformed::yes(part)))
+        expr.rewrite_up(|mut part| numbers.add_compared(&mut part, schema).map(|()| Transformed::yes(part)))
     })?;
     numbers.correct_inputs(node.data).map(Transformed::yes)
 }
@@ -82,7 +83,7 @@ impl Numbers {
         if self.0.is_empty() {
             return Ok(node);
         }
-        let corrected = node.map_children(|input| {
+        let corrected = node.rewrite_children(|input| {
             let places = self.0.iter().filter_map(|column| input.schema().maybe_index_of_column(column)).collect();
             correct_columns(input, &places).map(Transformed::yes)
         });
@@ -99,7 +100,7 @@ fn correct_subquery(subquery: &mut Subquery) -> Result<()> {
 /// Corrects the extremes that a plan returns in these places.
 fn correct_columns(mut plan: LogicalPlan, places: &BTreeSet<usize>) -> Result<LogicalPlan> {
     if matches!(plan, LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_)) {
-        return Ok(plan.map_children(|input| correct_columns(input, places).map(Transformed::yes))?.data);
+        return Ok(plan.rewrite_children(|input| correct_columns(input, places).map(Transformed::yes))?.data);
     }
     let mut numbers = Numbers::default();
     let first_function = plan.schema().fields().len() - functions(&plan).len();

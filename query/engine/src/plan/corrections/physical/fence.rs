@@ -1,6 +1,7 @@
 //! A plan node that passes its rows on unchanged, and through which no optimisation moves anything.
 use crate::scan::started::Started;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::walk::Walk;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Statistics, resources_err};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -37,7 +38,7 @@ impl Fence {
     }
 
     pub(super) fn remove_all(self, plan: Plan) -> Result<Plan> {
-        let removed = plan.transform_up(|node| match node.downcast_ref::<FenceExec>() {
+        let removed = plan.rewrite_up(|node| match node.downcast_ref::<FenceExec>() {
             Some(found) if found.fence == self => Ok(Transformed::yes(Arc::clone(&found.input))),
             _ => Ok(Transformed::no(node)),
         });

@@ -5,9 +5,10 @@
 //! instead, and the query starts again with the other side in memory.
 use super::Plan;
 use super::fence::Fence;
+use crate::walk::Walk;
 use arrow::datatypes::{Field, Schema};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn without_second_execution(plan: Plan) -> Result<Plan> {
-    let guarded = plan.transform_up(|plan| {
+    let guarded = plan.rewrite_up(|plan| {
         let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() else { return Ok(Transformed::no(plan)) };
         let inputs = vec![Fence::Once.above(Arc::clone(join.left())), Arc::clone(join.right())];
         replace_children_if_necessary(plan, inputs).map(Transformed::yes)
@@ -47,7 +48,7 @@ impl HeldSides {
     /// One `ANY` becomes several joins, and the estimate of the tested rows shrinks from each to the next. If only
     /// some of them have chosen the wrong side, swapping all does not help.
     pub(crate) fn after(tried: Option<HeldSides>, plan: &Plan) -> Option<HeldSides> {
-        let has_test = || plan.exists(|node| Ok(holds_subquery(node).is_some())).unwrap_or(false);
+        let has_test = || plan.has_node(|node| Ok(holds_subquery(node).is_some())).unwrap_or(false);
         match tried {
             None => Some(HeldSides::Others),
             Some(HeldSides::Others) => has_test().then_some(HeldSides::Subqueries),
@@ -81,7 +82,7 @@ fn holds_subquery(node: &Plan) -> Option<bool> {
 
 impl PhysicalOptimizerRule for HeldSides {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let swapped = plan.transform_up(|plan| {
+        let swapped = plan.rewrite_up(|plan| {
             if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>().filter(|_| self.swaps(&plan)) {
                 return join.swap_inputs().map(Transformed::yes);
             }

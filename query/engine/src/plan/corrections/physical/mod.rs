@@ -5,9 +5,10 @@ pub(crate) mod joins;
 pub(crate) mod namesakes;
 pub(crate) mod null_ranges;
 
+use crate::walk::Walk;
 use datafusion::common::JoinType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{ReversedUDAF, SetMonotonicity};
 use datafusion::physical_expr::AcrossPartitions;
@@ -38,7 +39,7 @@ pub(crate) struct AddFences;
 
 impl PhysicalOptimizerRule for AddFences {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        Ok(add_fences(plan.transform_down(offset_above_its_sort)?.data, None)?.data)
+        Ok(add_fences(plan.rewrite_down(offset_above_its_sort)?.data, None)?.data)
     }
 
     fn name(&self) -> &str {
@@ -88,7 +89,7 @@ fn add_fences(plan: Plan, consumer: Option<Consumer>) -> Result<Transformed<Plan
     };
     let hides_input = misuses_order(&plan) || tests_random_column(&plan);
     let fenced = |plan| Ok(Transformed::yes(Fence::Opaque.above(plan)));
-    let rebuilt = plan.map_children(|input| {
+    let rebuilt = plan.rewrite_children(|input| {
         let input = add_fences(input, nearest)?;
         if hides_input { fenced(input.data) } else { Ok(input) }
     })?;
@@ -109,7 +110,7 @@ fn misuses_order(plan: &Plan) -> bool {
     }
     if plan.is::<SortExec>() && plan.fetch().is_some() {
         // If one window has sorted the rows already, the limit moves below the next, such as `sum(n) OVER ()`.
-        return plan.exists(|node| Ok(!windows(node).is_empty())).unwrap_or(true);
+        return plan.has_node(|node| Ok(!windows(node).is_empty())).unwrap_or(true);
     }
     // To save a sort, a window runs backwards. `array_agg` then collects its values backwards too.
     let mut ordered = windows(plan).iter().filter(|window| !window.order_by().is_empty()).filter_map(aggregate_in);
@@ -168,7 +169,7 @@ fn claims_to_rise_or_fall(window: &Arc<dyn WindowExpr>) -> bool {
 
 /// The sorts that windows need are not in the plan yet.
 fn may_be_ordered(plan: &Plan) -> bool {
-    plan.exists(|node| Ok(node.output_ordering().is_some() || !windows(node).is_empty())).unwrap_or(true)
+    plan.has_node(|node| Ok(node.output_ordering().is_some() || !windows(node).is_empty())).unwrap_or(true)
 }
 
 fn grouping_sets(plan: &Plan) -> Option<&AggregateExec> {

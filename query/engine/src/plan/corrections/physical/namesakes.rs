@@ -4,9 +4,10 @@
 //! keys of a join, would then drop rows of the wrong table.
 use super::fence::Fence;
 use super::{Plan, repeats_a_name};
+use crate::walk::Walk;
 use datafusion::common::JoinType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
@@ -21,7 +22,7 @@ pub(crate) struct StopAtNamesakes(pub(crate) Arc<dyn PhysicalOptimizerRule + Sen
 
 impl PhysicalOptimizerRule for StopAtNamesakes {
     fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
-        let fenced = plan.transform_up(|node| match has_namesakes(&node) {
+        let fenced = plan.rewrite_up(|node| match has_namesakes(&node) {
             true => Ok(Transformed::yes(Fence::Filters.above(node))),
             false => Ok(Transformed::no(node)),
         })?;

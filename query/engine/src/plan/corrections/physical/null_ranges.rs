@@ -5,9 +5,10 @@ use super::Plan;
 use crate::memory::pool::WINDOW;
 use crate::output::batch_bytes;
 use crate::scan::pass_through::{PassThrough, Through};
+use crate::walk::Walk;
 use arrow::array::{Array, RecordBatch};
 use arrow::compute::concat_batches;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -27,7 +28,7 @@ type Keys = Vec<Arc<dyn PhysicalExpr>>;
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: Plan) -> Result<Plan> {
-    let rebuilt = plan.transform_up(|plan| {
+    let rebuilt = plan.rewrite_up(|plan| {
         let Some(bounded) = plan.downcast_ref::<BoundedWindowAggExec>() else { return Ok(Transformed::no(plan)) };
         let windows = bounded.window_expr().iter().filter(|window| ends_early(window.get_window_frame()));
         let keys: Keys = windows.flat_map(|window| window.order_by()).map(|key| Arc::clone(&key.expr)).collect();

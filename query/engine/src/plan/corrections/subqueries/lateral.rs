@@ -2,7 +2,8 @@
 use super::scalar::{always_has_a_row, is_other_correlation};
 use super::{has_total, is_correlated, is_ungrouped, reads_only_keys, refused_over_correlation};
 use crate::plan::corrections::{any_node, refused};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::walk::Walk;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Subquery};
@@ -36,7 +37,7 @@ fn having_as_condition(join: &Join, lateral: &Subquery, table: Option<&TableRefe
     }
     check(&having.input, join)?;
     let mut columns = selected.expr.clone();
-    let condition = having.predicate.clone().unalias_nested().data.transform_up(|part| match part {
+    let condition = having.predicate.clone().unalias_nested().data.rewrite_up(|part| match part {
         Expr::Column(_) => {
             let name = format!("total {}", columns.len());
             columns.push(part.alias(&name));
@@ -68,7 +69,7 @@ fn check(subquery: &LogicalPlan, join: &Join) -> Result<()> {
     // The columns that are compared with the outer query become further keys.
     let splits_groups = |rows: &LogicalPlan, keys: &[Expr]| !reads_only_keys(rows, keys, is_other_correlation);
     let columns = |rows: &LogicalPlan| Vec::from_iter(rows.schema().iter().map(Expr::from));
-    let checked = subquery.apply(|node| {
+    let checked = subquery.walk(|node| {
         let what = match node {
             _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
             LogicalPlan::Distinct(Distinct::All(rows)) if splits_groups(rows, &columns(rows)) => "DISTINCT",

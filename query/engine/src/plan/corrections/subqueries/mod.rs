@@ -5,7 +5,8 @@ pub(super) mod scalar;
 pub(super) mod unsupported;
 
 use super::{any_expression, any_node, map_expressions, refused};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DataFusionError, ExprSchema, ScalarValue};
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
@@ -40,7 +41,7 @@ pub(super) fn tests_as_counts(node: LogicalPlan) -> Result<Transformed<LogicalPl
         return Ok(Transformed::no(node));
     }
     map_expressions(node, |expr, schema| {
-        expr.transform_up(|part| match part {
+        expr.rewrite_up(|part| match part {
             Expr::Exists(test) => {
                 check(&test.subquery.subquery)?;
                 let found = has_rows(LogicalPlanBuilder::from(test.subquery.subquery))?;
@@ -69,7 +70,7 @@ fn has_rows(rows: LogicalPlanBuilder) -> Result<Expr> {
 pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Subquery(subquery) = &node {
         check_above_correlation(&subquery.subquery)?;
-        return node.map_children(|plan| without_idle_sorts(plan)?.transform_data(|it| it.transform_up(keep_total)));
+        return node.rewrite_children(|plan| without_idle_sorts(plan)?.transform_data(|it| it.rewrite_up(keep_total)));
     }
     if matches!(node, LogicalPlan::Window(_)) && any_expression(&node, is_test) {
         return Err(refused("IN or EXISTS with a subquery inside a window", "compute it in a WITH step").into());
@@ -79,7 +80,7 @@ pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     }
     let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
     let schema = Arc::clone(filter.input.schema());
-    node.map_expressions(|predicate| visit(predicate, Place::Positive, &schema))
+    node.rewrite_expressions(|predicate| visit(predicate, Place::Positive, &schema))
 }
 
 /// Corrects the subqueries of `ON` in a filter: after an inner join, or on the side that an outer join pads with nulls.
@@ -109,7 +110,7 @@ fn correct_join(node: &LogicalPlan) -> Result<Option<LogicalPlan>> {
 fn may_need_correction(condition: &Expr) -> bool {
     match condition {
         Expr::InSubquery(test) => test.negated,
-        other => other.exists(|it| Ok(matches!(it, Expr::InSubquery(_) | Expr::SetComparison(_)))).unwrap_or(true),
+        other => other.has_node(|it| Ok(matches!(it, Expr::InSubquery(_) | Expr::SetComparison(_)))).unwrap_or(true),
     }
 }
 
@@ -126,7 +127,7 @@ fn reads_only(condition: &Expr, side: &DFSchema) -> bool {
         };
         !subquery.outer_ref_columns.iter().all(|column| reads_only(column, side))
     };
-    !condition.exists(|part| Ok(reads_others(part))).unwrap_or(true)
+    !condition.has_node(|part| Ok(reads_others(part))).unwrap_or(true)
 }
 
 fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr>> {
@@ -154,7 +155,7 @@ fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr
         Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }) => place,
         _ => Place::Other,
     };
-    expr.map_children(|child| visit(child, below, schema))
+    expr.rewrite_children(|child| visit(child, below, schema))
 }
 
 /// A lateral subquery within the plan refers only to its neighbours, so it is not searched.
@@ -168,7 +169,7 @@ fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match plan {
         _ if matches!(plan, LogicalPlan::Limit(_)) || !is_correlated(&plan) => Ok(Transformed::no(plan)),
         LogicalPlan::Sort(sort) => Ok(Transformed::yes(without_idle_sorts(Arc::unwrap_or_clone(sort.input))?.data)),
-        other => other.map_children(without_idle_sorts),
+        other => other.rewrite_children(without_idle_sorts),
     }
 }
 
@@ -217,7 +218,7 @@ pub(super) fn check_recursions(plan: &LogicalPlan) -> Result<()> {
 /// DataFusion applies a condition that refers to the outer query last. This refuses the subqueries in which that
 /// changes the result (datafusion#25764, datafusion#25838, datafusion#26544).
 fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
-    let checked = subquery.apply(|node| {
+    let checked = subquery.walk(|node| {
         use JoinType::{Full, Left, LeftAnti, Right, RightAnti};
         let what = match node {
             _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
@@ -279,7 +280,7 @@ fn is_ungrouped(node: &LogicalPlan) -> bool {
 
 /// True if a plan has an aggregate that gives one row for each outer row, even if nothing matches it.
 fn has_total(plan: &LogicalPlan) -> Result<bool> {
-    plan.exists(|node| Ok(is_ungrouped(node) && is_correlated(node)))
+    plan.has_node(|node| Ok(is_ungrouped(node) && is_correlated(node)))
 }
 
 fn refused_over_correlation(what: &str) -> DataFusionError {
@@ -292,9 +293,9 @@ fn check(subquery: &LogicalPlan) -> Result<()> {
     if !is_correlated(subquery) {
         return Ok(());
     }
-    let has_limit = |plan: &LogicalPlan| plan.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_))));
+    let has_limit = |plan: &LogicalPlan| plan.has_node(|node| Ok(matches!(node, LogicalPlan::Limit(_))));
     let is_correlated_limit = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Limit(_)) && is_correlated(node));
-    let checked = subquery.apply(|node| {
+    let checked = subquery.walk(|node| {
         let what = match node {
             LogicalPlan::Aggregate(it) if it.group_expr.is_empty() && is_correlated(node) => {
                 "an aggregate without GROUP BY"
@@ -303,7 +304,7 @@ fn check(subquery: &LogicalPlan) -> Result<()> {
                 "OFFSET"
             }
             LogicalPlan::Join(_) if is_correlated(node) && has_limit(node)? => "LIMIT below a join",
-            LogicalPlan::Filter(_) | LogicalPlan::Aggregate(_) if node.exists(is_correlated_limit)? => {
+            LogicalPlan::Filter(_) | LogicalPlan::Aggregate(_) if node.has_node(is_correlated_limit)? => {
                 "LIMIT below a condition or an aggregate"
             }
             _ => return Ok(TreeNodeRecursion::Continue),
@@ -348,7 +349,7 @@ fn by_exists(test: InSubquery, place: Place, schema: &DFSchema) -> Result<Expr> 
         let spans = subquery.spans.clone();
         Ok(Expr::Exists(Exists::new(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans }, false)))
     };
-    let from_outside = expr.as_ref().clone().transform_up(|part| match part {
+    let from_outside = expr.as_ref().clone().rewrite_up(|part| match part {
         Expr::Column(column) => {
             Ok(Transformed::yes(Expr::OuterReferenceColumn(Arc::clone(schema.field_from_column(&column)?), column)))
         }

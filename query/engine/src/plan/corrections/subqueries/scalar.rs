@@ -1,6 +1,7 @@
 //! Subqueries that give one value: the first row for each outer row, and null if there is none.
 use crate::plan::corrections::{any_expression, map_expressions, refused};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::walk::Walk;
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::utils::split_conjunction;
@@ -19,7 +20,7 @@ pub(in crate::plan::corrections) fn correct(subquery: &mut Subquery) -> Result<b
     let name = format!("value of {}", field.name());
     let is_correlated = !subquery.outer_ref_columns.is_empty();
     let corrected = if let Some((rows, order)) = first_row(plan).filter(|_| is_correlated) {
-        if rows.as_ref().exists(|node| Ok(has_other_correlation(node)))? {
+        if rows.as_ref().has_node(|node| Ok(has_other_correlation(node)))? {
             let what = "LIMIT in a subquery that refers to the outer query other than with =";
             return Err(refused(what, "use a join or a window such as lag(x)").into());
         }
@@ -49,7 +50,7 @@ pub(in crate::plan::corrections) fn before_aggregate(node: LogicalPlan) -> Resul
     }
     let mut values = Vec::new();
     let rewritten = map_expressions(node, |expr, _| {
-        expr.transform_up(|part| {
+        expr.rewrite_up(|part| {
             if !is_correlated(&part) {
                 return Ok(Transformed::no(part));
             }
@@ -88,7 +89,7 @@ pub(in crate::plan::corrections) fn without_having(subquery: &Subquery) -> Resul
         return Ok(None);
     }
     let from_outside = |expr: &Expr| {
-        expr.clone().unalias_nested().data.transform_up(|part| match part {
+        expr.clone().unalias_nested().data.rewrite_up(|part| match part {
             Expr::Column(_) => {
                 let total =
                     LogicalPlanBuilder::from(Arc::clone(&having.input)).project([part.alias("value of total")])?;

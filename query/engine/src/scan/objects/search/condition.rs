@@ -4,10 +4,11 @@
 //! long texts have to be recognised, because their dictionaries are replaced by something smaller.
 use crate::scan::predicate::pattern::{Needle, Part};
 use crate::scan::predicate::{Op, Predicate, Subject, physical};
+use crate::walk::Walk;
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, RecordBatch};
 use arrow::buffer::{BooleanBuffer, Buffer};
 use arrow::datatypes::{DataType, Schema};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{
     BinaryExpr, CastExpr, Column as ColumnExpr, Literal, NotExpr, TryCastExpr,
@@ -144,7 +145,7 @@ pub(super) fn replace_by_columns(
     expr: &Expression,
     mut place: impl FnMut(&Expression) -> Option<usize>,
 ) -> datafusion::error::Result<Expression> {
-    let relocated = Arc::clone(expr).transform_down(|node| {
+    let relocated = Arc::clone(expr).rewrite_down(|node| {
         Ok(match place(&node) {
             Some(at) => {
                 Transformed::new(Arc::new(ColumnExpr::new(&at.to_string(), at)) as _, true, TreeNodeRecursion::Jump)
@@ -231,7 +232,7 @@ fn outcome_bits(codes: &[u32], outcomes: &[bool]) -> u64 {
 /// The expression with its column in place of that column's casts to `double`; `None` if it has the column otherwise.
 fn without_casts(expr: &Expression) -> Option<Expression> {
     let mut needs_text = false;
-    let replaced = Arc::clone(expr).transform_down(|node| {
+    let replaced = Arc::clone(expr).rewrite_down(|node| {
         let cast = node.downcast_ref::<CastExpr>().map(|cast| (cast.expr(), cast.cast_type()));
         Ok(match cast.or_else(|| node.downcast_ref::<TryCastExpr>().map(|cast| (cast.expr(), cast.cast_type()))) {
             Some((operand, DataType::Float64)) if operand.is::<ColumnExpr>() => {

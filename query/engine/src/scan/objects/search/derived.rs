@@ -8,10 +8,11 @@ use super::depends_only_on_row;
 use super::rows::{Reader, RowRange};
 use super::selection::Selection;
 use crate::functions::short_circuit::fallible::can_fail_physical;
+use crate::walk::Walk;
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use arrow::compute::concat;
 use arrow::datatypes::{DataType, Schema};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use metlog_catalog::search::Column;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ impl Derived {
     pub(super) fn find_all(projection: &[Expression], table: &Schema) -> Result<Vec<Derived>> {
         let mut parts = Vec::new();
         for expr in projection {
-            expr.apply(|node| {
+            expr.walk(|node| {
                 let Some(part) = Derived::new(node, parts.len(), table) else { return Ok(TreeNodeRecursion::Continue) };
                 parts.push(part);
                 Ok(TreeNodeRecursion::Jump)

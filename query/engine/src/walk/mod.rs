@@ -1,0 +1,11 @@
+//! The walks over plans, expressions and syntax trees. The rest of the engine calls no other; `clippy.toml` checks that.
+//!
+//! DataFusion's and sqlparser's walkers are generic over their callback, so each closure would compile the whole walker
+//! again, with an arm for every kind of node. The functions here pass the callback on as a trait object, and each
+//! walker is compiled once.
+#![allow(clippy::disallowed_methods)]
+
+mod plans;
+pub(crate) mod sql;
+
+pub(crate) use plans::{Walk, WalkPlan};

@@ -1,0 +1,114 @@
+//! Walks over DataFusion's trees: logical and physical plans, and their expressions.
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+
+/// A callback that looks at a node, and says whether the walk goes on.
+type Look<'f, 'n, T> = &'f mut dyn FnMut(&'n T) -> Result<TreeNodeRecursion>;
+/// Like [`Look`], where the node may be a temporary value.
+type LookBriefly<'f, T> = &'f mut dyn FnMut(&T) -> Result<TreeNodeRecursion>;
+/// A callback that may replace a node.
+type Rewrite<'f, T> = &'f mut dyn FnMut(T) -> Result<Transformed<T>>;
+
+/// The walks of any tree. Each method behaves like the one of [`TreeNode`] that it calls.
+pub(crate) trait Walk: TreeNode {
+    /// Looks at this node, and then at its descendants.
+    fn walk<'n>(&'n self, mut look: impl FnMut(&'n Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        self.apply::<Look<Self>>(&mut look)
+    }
+
+    fn walk_children<'n>(
+        &'n self,
+        mut look: impl FnMut(&'n Self) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.apply_children::<Look<Self>>(&mut look)
+    }
+
+    /// Whether this node or a descendant passes the test.
+    fn has_node(&self, mut test: impl FnMut(&Self) -> Result<bool>) -> Result<bool> {
+        let last =
+            self.walk(|node| Ok(if test(node)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
+        Ok(last? == TreeNodeRecursion::Stop)
+    }
+
+    /// Rewrites each node after its children.
+    fn rewrite_up(self, mut rewrite: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>> {
+        self.transform_up::<Rewrite<Self>>(&mut rewrite)
+    }
+
+    /// Rewrites each node before its children.
+    fn rewrite_down(self, mut rewrite: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>> {
+        self.transform_down::<Rewrite<Self>>(&mut rewrite)
+    }
+
+    fn rewrite_children(self, mut rewrite: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>> {
+        self.map_children::<Rewrite<Self>>(&mut rewrite)
+    }
+}
+
+impl<T: TreeNode> Walk for T {}
+
+/// The walks that reach a logical plan's expressions and subqueries, which are not among its children.
+pub(crate) trait WalkPlan: Sized {
+    /// Like [`Walk::walk`], and also through the plans of subqueries.
+    fn walk_with_subqueries(&self, look: impl FnMut(&Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion>;
+
+    /// Looks at the subqueries in this node's own expressions.
+    fn walk_subqueries(&self, look: impl FnMut(&Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion>;
+
+    /// Looks at the roots of this node's own expressions.
+    fn walk_expressions(&self, look: impl FnMut(&Expr) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion>;
+
+    /// Like [`Walk::rewrite_up`], and also through the plans of subqueries.
+    fn rewrite_up_with_subqueries(
+        self,
+        rewrite: impl FnMut(Self) -> Result<Transformed<Self>>,
+    ) -> Result<Transformed<Self>>;
+
+    /// Like [`Walk::rewrite_down`], and also through the plans of subqueries.
+    fn rewrite_down_with_subqueries(
+        self,
+        rewrite: impl FnMut(Self) -> Result<Transformed<Self>>,
+    ) -> Result<Transformed<Self>>;
+
+    /// Rewrites the roots of this node's own expressions.
+    fn rewrite_expressions(self, rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>) -> Result<Transformed<Self>>;
+}
+
+impl WalkPlan for LogicalPlan {
+    fn walk_with_subqueries(
+        &self,
+        mut look: impl FnMut(&Self) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.apply_with_subqueries::<LookBriefly<Self>>(&mut look)
+    }
+
+    fn walk_subqueries(&self, mut look: impl FnMut(&Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        self.apply_subqueries::<LookBriefly<Self>>(&mut look)
+    }
+
+    fn walk_expressions(&self, mut look: impl FnMut(&Expr) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        self.apply_expressions::<LookBriefly<Expr>>(&mut look)
+    }
+
+    fn rewrite_up_with_subqueries(
+        self,
+        mut rewrite: impl FnMut(Self) -> Result<Transformed<Self>>,
+    ) -> Result<Transformed<Self>> {
+        self.transform_up_with_subqueries::<Rewrite<Self>>(&mut rewrite)
+    }
+
+    fn rewrite_down_with_subqueries(
+        self,
+        mut rewrite: impl FnMut(Self) -> Result<Transformed<Self>>,
+    ) -> Result<Transformed<Self>> {
+        self.transform_down_with_subqueries::<Rewrite<Self>>(&mut rewrite)
+    }
+
+    fn rewrite_expressions(
+        self,
+        mut rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>,
+    ) -> Result<Transformed<Self>> {
+        self.map_expressions::<Rewrite<Expr>>(&mut rewrite)
+    }
+}
