@@ -9,6 +9,7 @@ use metlog_fleet::Fleet;
 use metlog_http::access::{LoginForm, protect};
 use metlog_http::{BindError, Config, Ports};
 use metlog_listener::Listener;
+use metlog_runtime::boxed;
 use metlog_store::Store;
 use metlog_web::{LOGIN_POLICY, Library, Notice, Site};
 use std::net::SocketAddr;
@@ -29,6 +30,7 @@ impl Server {
     ///
     /// # Errors
     /// If an address is in use, or the certificate is unusable.
+    #[boxed]
     pub async fn bind(config: Config) -> Result<Server, BindError> {
         Ok(Server { ports: Ports::bind(config, login_page).await?, fleet: None, warehouse: None })
     }

@@ -1,5 +1,6 @@
 //! Sends requests to Kubernetes' API server, by default as the service account of the pod that this process runs in.
 use crate::config::KubernetesConfig;
+use metlog_runtime::boxed;
 use metlog_runtime::error::with_causes;
 use reqwest::{Certificate, RequestBuilder, Response, StatusCode};
 use std::path::{Path, PathBuf};
@@ -61,6 +62,7 @@ impl Client {
 ///
 /// # Errors
 /// Outside a pod, or if the server does not return it.
+#[boxed]
 pub async fn node(name: &str) -> Result<serde_json::Value, Failure> {
     let config = KubernetesConfig { node: name.to_owned(), url: None, token_file: None, ca_file: None };
     let client = Client::new(&config)?;

@@ -10,6 +10,7 @@ use crate::journal::set_aside::Note;
 use crate::journal::{self, envelope, receipts, replay, state_file};
 use crate::ledger::Receipts;
 use metlog_model::object_path::recovered_name;
+use metlog_runtime::boxed;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::parquet::{History, Unstored};
 use metlog_sink::set_aside::Redelivery;
@@ -34,6 +35,7 @@ pub struct Redelivered {
 ///
 /// # Errors
 /// If the folder is in use, or the disk refuses.
+#[boxed]
 pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
     segments(config, &config.name, store, &mut []).await
@@ -44,6 +46,7 @@ pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<
 ///
 /// # Errors
 /// If the folder is in use, or the disk refuses.
+#[boxed]
 pub async fn redeliver_all(
     config: &Config,
     configured_name: &str,

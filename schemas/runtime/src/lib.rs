@@ -10,3 +10,9 @@ pub mod budget;
 pub mod error;
 pub mod exposition;
 pub mod openapi;
+
+/// Makes an `async fn` return its future in a box. Use it on a large function that another crate awaits.
+///
+/// rustc compiles the body of an `async fn`, with all that the body awaits, in each crate that awaits the function.
+/// A boxed future is compiled once, in the crate that owns it, and at that crate's level of optimisation.
+pub use async_recursion::async_recursion as boxed;

@@ -9,6 +9,7 @@ use axum::response::Response;
 use axum::{Extension, Router};
 use futures::future::{BoxFuture, FutureExt, Shared};
 use metlog_listener::{Limits, Tls};
+use metlog_runtime::boxed;
 use metlog_runtime::budget::Budget;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -62,6 +63,7 @@ impl Ports {
     ///
     /// # Errors
     /// If an address is in use, or the certificate is unusable.
+    #[boxed]
     pub async fn bind(config: Config, login_page: LoginPage) -> Result<Ports, BindError> {
         let tls = config.access.tls.as_ref().map(|files| Tls::load(&files.certificate, &files.key));
         let tls = tls.transpose().map_err(BindError::Tls)?;

@@ -12,6 +12,7 @@ use metlog_incidents::{Cache, Incident, Memory, NewException, Report, Warehouse}
 use metlog_model::sql::string;
 use metlog_model::time::MINUTE;
 use metlog_promql::Timing;
+use metlog_runtime::boxed;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -168,6 +169,7 @@ impl Reader<'_> {
     ///
     /// # Errors
     /// If the figures cannot be read.
+    #[boxed]
     pub async fn report(&self, range: &Range, now: Micros) -> Result<Report, metlog_incidents::Error> {
         let memory = self.baselines.map(|baselines| Arc::clone(&baselines.latest().memory)).unwrap_or_default();
         let mut report = Report::read(self, range.start..range.end, now, &memory).await?;
@@ -185,6 +187,7 @@ impl Reader<'_> {
     ///
     /// # Errors
     /// If figures or traces cannot be read: without traces, one fault would be told as several.
+    #[boxed]
     pub async fn incidents(&self, range: &Range) -> Result<Vec<Incident>, Error> {
         let now = chrono::Utc::now().timestamp_micros();
         // A range that ended a moment ago means the present, whose queries are cached.

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use gateways::Gateways;
 use metlog_model::fleet::Report;
+use metlog_runtime::boxed;
 use protocol::{Checkpoint, Kind};
 use std::path::Path;
 use std::time::Duration;
@@ -98,6 +99,7 @@ impl Forward {
     ///
     /// # Errors
     /// If the data directory cannot be read or written.
+    #[boxed]
     pub async fn settle(&mut self, data: &Path, last_segment: Option<u64>) -> io::Result<&str> {
         let owner = Owner::settle_in(&self.name, data, last_segment, &self.gateways).await?;
         self.reported.send_replace(Some(owner.clone()));
@@ -118,6 +120,7 @@ impl Forward {
     /// Asks a gateway to keep the checkpoint of a stored segment. Only a restore needs it, so a failure holds nothing
     /// up.
     #[doc(hidden)]
+    #[boxed]
     pub async fn save_checkpoint(&mut self, checkpoint: String) {
         let is_taken = self.saves_checkpoints && checkpoint.len() <= checkpoint::BYTES_MAX;
         let Some(owner) = self.owner.as_ref().filter(|_| is_taken) else { return };
@@ -133,6 +136,7 @@ impl Forward {
     /// # Errors
     /// If no gateway sends them.
     #[doc(hidden)]
+    #[boxed]
     pub async fn checkpoints(&self) -> Result<Vec<String>, SinkError> {
         let Some(owner) = &self.owner else { return Ok(Vec::new()) };
         let done = self.gateways.post(owner.id(), "checkpoints", (), REMOTE_TIMEOUT).await;
@@ -144,6 +148,7 @@ impl Forward {
     /// # Errors
     /// If the name is not settled, or the data directory cannot be written.
     #[doc(hidden)]
+    #[boxed]
     pub async fn rename(&mut self, last_segment: u64) -> Result<&str, SinkError> {
         let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(NOT_SETTLED))?;
         owner.rename(last_segment).await?;
@@ -157,6 +162,7 @@ impl Forward {
 
     /// Tries every gateway.
     #[doc(hidden)]
+    #[boxed]
     pub async fn check_each(&self) -> Vec<(String, Checked)> {
         self.gateways.check_each().await
     }
@@ -166,6 +172,7 @@ impl Forward {
     /// # Errors
     /// If no gateway has said so. Part of it may be stored, and it is safe to send it again.
     #[doc(hidden)]
+    #[boxed]
     pub async fn send(&mut self, segment: Bytes, messages: u64) -> Result<(), Refused> {
         let unsent = |message: String| Refused { kinds: vec![Kind::Other], message };
         let owner = self.owner.as_mut().ok_or_else(|| unsent(NOT_SETTLED.to_owned()))?;
@@ -231,6 +238,7 @@ impl Reporter {
     ///
     /// # Errors
     /// If no gateway has written it.
+    #[boxed]
     pub async fn send(&self, report: Report, stopped: bool) -> Result<(), Refused> {
         let Some(owner) = self.owner.borrow().clone() else { return Ok(()) };
         let overdue_seconds = (self.interval * REPORTS_MISSED_MAX).as_secs() as u32 + LISTING_SECONDS;

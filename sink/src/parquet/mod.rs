@@ -41,6 +41,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
+use metlog_runtime::boxed;
 use metlog_store::Store;
 use objects::OrderedRows;
 use probe::Probe;
@@ -100,6 +101,7 @@ impl Parquet {
     /// # Errors
     /// [`Unstored`].
     #[doc(hidden)]
+    #[boxed]
     pub async fn store(&mut self, batch: &Batch, origin: &Origin) -> Result<Receipt, Unstored> {
         if has_rows(batch) {
             self.confirm_owner().await?;
@@ -130,6 +132,7 @@ impl Parquet {
     /// # Errors
     /// If the store fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn checkpoints(&self) -> Result<Vec<String>, SinkError> {
         let Some(owner) = &self.owner else { return Ok(Vec::new()) };
         let mut checkpoints = checkpoint::newest(&self.writer, owner.wanted()).await?;
@@ -144,6 +147,7 @@ impl Parquet {
     /// # Errors
     /// If the store fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn report_missing(&mut self) -> Result<(), SinkError> {
         if let Some(owner) = self.owner.as_ref().filter(|_| !self.has_reported_missing) {
             owner.report_missing(&self.writer).await?;
@@ -157,6 +161,7 @@ impl Parquet {
     /// # Errors
     /// If the store fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn is_used(&self, segment: u64) -> Result<bool, SinkError> {
         let Some(owner) = &self.owner else { return Ok(false) };
         let entries = Register { writer: &self.writer, name: owner.name() }.around(segment).await?;
@@ -168,6 +173,7 @@ impl Parquet {
     /// # Errors
     /// If there is no owner, or its data directory cannot be written.
     #[doc(hidden)]
+    #[boxed]
     pub async fn rename(&mut self, last_segment: u64) -> Result<&str, SinkError> {
         let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(Unstored::Reused))?;
         owner.rename(last_segment).await?;

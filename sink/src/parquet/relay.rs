@@ -11,6 +11,7 @@ use futures::TryStreamExt;
 use metlog_model::fleet::{LATENESS_MICROS, Report, announcement_key};
 use metlog_model::object_path::{is_listener_name, recovered_name};
 use metlog_model::time::TIMESTAMP_MIN;
+use metlog_runtime::boxed;
 use metlog_store::Store;
 use metlog_store::checksum::encode_json;
 use metlog_store::parquet::Config;
@@ -112,6 +113,7 @@ impl Relay {
     ///
     /// # Errors
     /// [`ClaimError`].
+    #[boxed]
     pub async fn claim(&self, host: &Host, stored: Stored) -> Result<(), ClaimError> {
         let claim = Claim { writer: &self.writer(), name: &host.wanted, id: &host.id };
         match claim.acquire(stored, self.config.put_timeout).await {
@@ -125,6 +127,7 @@ impl Relay {
     ///
     /// # Errors
     /// [`ClaimError`].
+    #[boxed]
     pub async fn verify(&self, host: &Host) -> Result<(), ClaimError> {
         Claim { writer: &self.writer(), name: &host.wanted, id: &host.id }.verify().await
     }
@@ -133,6 +136,7 @@ impl Relay {
     ///
     /// # Errors
     /// [`Unstored`].
+    #[boxed]
     pub async fn store(&self, batch: &Batch, origin: &Origin) -> Result<(), Unstored> {
         // A new sink each time: one that remembered the host's trace index would miss what other gateways add to it.
         let mut sink = Parquet {
@@ -150,6 +154,7 @@ impl Relay {
     ///
     /// # Errors
     /// If the store refuses.
+    #[boxed]
     pub async fn save_checkpoint(&self, host: &Host, checkpoint: &str) -> Result<(), SinkError> {
         checkpoint::save(&self.writer(), &host.wanted, &host.id, checkpoint, None).await
     }
@@ -158,6 +163,7 @@ impl Relay {
     ///
     /// # Errors
     /// If the store refuses.
+    #[boxed]
     pub async fn checkpoints(&self, host: &Host) -> Result<Vec<String>, SinkError> {
         checkpoint::newest(&self.writer(), &host.wanted).await
     }
@@ -166,6 +172,7 @@ impl Relay {
     ///
     /// # Errors
     /// If the store refuses.
+    #[boxed]
     pub async fn warehouse_ids(&self) -> Result<Vec<String>, SinkError> {
         let listing = self.store.objects.list(Some(&self.store.path(WAREHOUSE_IDS)));
         let objects: Vec<_> = listing.try_collect().await.map_err(SinkError::retry)?;
@@ -182,6 +189,7 @@ impl Relay {
     ///
     /// # Errors
     /// If the store refuses.
+    #[boxed]
     pub async fn announce(&self, host: &Host, presence: &Presence) -> Result<(), SinkError> {
         let Presence { listener, overdue_seconds, stopped, report } = presence;
         let recent = chrono::Utc::now().timestamp_micros() - LATENESS_MICROS;
@@ -202,6 +210,7 @@ impl Relay {
     ///
     /// # Errors
     /// If the store refuses.
+    #[boxed]
     pub async fn withdraw(&self, host: &Host, former: &str) -> Result<(), SinkError> {
         let path = self.store.path(&announcement_key(former));
         let withdrawn = async {

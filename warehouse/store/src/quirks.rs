@@ -1,5 +1,6 @@
 //! Finds out whether a remote store behaves as the warehouse needs, beyond granting permissions.
 use crate::Store;
+use metlog_runtime::boxed;
 use object_store::path::Path;
 use object_store::{Error, ObjectStoreExt, PutMode, UpdateVersion};
 use std::time::Duration;
@@ -26,6 +27,7 @@ pub enum Quirk {
 }
 
 /// Tries a store that is known to allow writing and deleting, with one object in `_probe`.
+#[boxed]
 pub async fn quirks(store: &Store) -> Vec<Quirk> {
     if store.folder.is_some() {
         return Vec::new();

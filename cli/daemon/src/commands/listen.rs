@@ -15,6 +15,7 @@ use metlog_listener::config::scale::is_small;
 use metlog_listener::config::{At, Listen};
 use metlog_listener::ledger::Ledger;
 use metlog_listener::{Listener, StartError, Stopped};
+use metlog_runtime::boxed;
 use metlog_runtime::budget::Budget;
 use metlog_runtime::error::with_causes;
 use metlog_store::Store;
@@ -131,6 +132,7 @@ pub fn reachable(bound: &str) -> String {
     }
 }
 
+#[boxed(?Send)]
 async fn start_mesh(config: &Config, listener: &Listener) -> Result<Mesh, Failure> {
     let mut mesh = config.mesh.clone();
     let environment: std::collections::HashMap<String, String> = config::variables().collect();
@@ -172,6 +174,7 @@ fn not_started(config: &Config, error: &StartError) -> Failure {
 
 /// Waits for a signal, then until what came before it is delivered, a second signal, or the `limit`. Returns true
 /// in the first case.
+#[boxed(?Send)]
 async fn stop_when_told(
     listener: &Listener,
     mut signals: Signals,

@@ -6,6 +6,7 @@ use metlog::{Client, Config as ClientConfig};
 use metlog_mesh::agent::{Agent, Config};
 use metlog_mesh::discovery::{self, DiscoveryError, Identity};
 use metlog_model::wire::v1::SigningKey;
+use metlog_runtime::boxed;
 use metlog_sink::kafka;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use tokio::sync::oneshot;
@@ -42,6 +43,7 @@ impl Mesh {
     ///
     /// # Errors
     /// A message naming the configuration key at fault.
+    #[boxed(?Send)]
     pub async fn start(
         config: &MeshConfig,
         to: &str,

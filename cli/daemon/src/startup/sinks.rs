@@ -3,6 +3,7 @@ use crate::config::{Config, ParquetConfig, variables};
 use crate::failure::Failure;
 use metlog_listener::config::scale::is_small;
 use metlog_listener::{StartError, last_segment, lock_data};
+use metlog_runtime::boxed;
 use metlog_sink::Sink;
 use metlog_sink::forward::{self, Forward};
 use metlog_sink::parquet::{Owner, Parquet};
@@ -48,6 +49,7 @@ pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
 ///
 /// # Errors
 /// If the data directory cannot be used, or a sink refuses its configuration.
+#[boxed(?Send)]
 pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
     let others = open_optional(config)?;
     let listener = &mut config.listener;

@@ -7,6 +7,7 @@ use super::state::{Audience, Group};
 use crate::range::Micros;
 use futures::future::join_all;
 use metlog_engine::Permissions;
+use metlog_runtime::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -96,6 +97,7 @@ impl Alerts {
     ///
     /// # Errors
     /// [`TestError`].
+    #[boxed]
     pub async fn send_test(&self, name: &str, by: &Permissions, now: Micros) -> Result<(), TestError> {
         if !by.can_edit() {
             return Err(TestError::NotAnEditor);
@@ -107,6 +109,7 @@ impl Alerts {
     }
 
     /// Sends outstanding notifications. False if a receiver did not accept all of its own.
+    #[boxed]
     pub async fn tell(&self, now: Micros) -> bool {
         self.forget_unsendable();
         let receivers = self.receivers();

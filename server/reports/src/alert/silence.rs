@@ -9,6 +9,7 @@ use crate::range::Micros;
 use crate::saved::{self, Item, Kind};
 use metlog_engine::Permissions;
 use metlog_model::time::HOUR;
+use metlog_runtime::boxed;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
@@ -157,6 +158,7 @@ impl Alerts {
     }
 
     /// The silences in force for the rules that this user may see, by their end; and why there may be others.
+    #[boxed]
     pub async fn silences_for(&self, user: &Permissions, now: Micros) -> (Vec<SavedSilence>, Option<String>) {
         self.read_silences(Duration::from_secs(1), now).await;
         let (mut all, error) = {
@@ -174,6 +176,7 @@ impl Alerts {
     ///
     /// # Errors
     /// [`SilenceError`].
+    #[boxed]
     pub async fn silence(
         &self,
         mut silence: Silence,
@@ -226,6 +229,7 @@ impl Alerts {
     ///
     /// # Errors
     /// [`SilenceError`].
+    #[boxed]
     pub async fn end_silence(&self, name: &str, by: &Permissions, now: Micros) -> Result<Option<String>, SilenceError> {
         if !by.can_edit() {
             return Err(saved::Error::NotAnEditor.into());

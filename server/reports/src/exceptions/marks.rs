@@ -10,6 +10,7 @@ use crate::range::Micros;
 use crate::saved::{self, Kind, Library};
 use metlog_engine::Permissions;
 use metlog_model::time::MINUTE;
+use metlog_runtime::boxed;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -85,6 +86,7 @@ pub fn may_decide(user: &Permissions, service: &str) -> bool {
 ///
 /// # Errors
 /// If any cannot be read. The others have theirs nevertheless.
+#[boxed]
 pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), MarkError> {
     if all.is_empty() {
         return Ok(());
@@ -188,6 +190,7 @@ async fn write(library: &Library, mark: &Saved, by: &Permissions) -> Result<(), 
 ///
 /// # Errors
 /// [`MarkError`].
+#[boxed]
 pub async fn set_mark(
     library: &Library,
     (service, exception): (&str, &str),

@@ -19,6 +19,7 @@ use axum::http::request::Parts;
 use item::Origin;
 use metlog_engine::Permissions;
 use metlog_model::time::HOUR;
+use metlog_runtime::boxed;
 use object_store::ObjectStore;
 use object_store::path::Path;
 use std::collections::BTreeSet;
@@ -99,12 +100,14 @@ impl Library {
     }
 
     /// All items of a kind, by name.
+    #[boxed]
     pub async fn list(&self, kind: Kind) -> Result<Vec<Item>, Error> {
         let Some(versions) = &self.0 else { return Ok(Vec::new()) };
         versions.current(kind, None).await
     }
 
     /// The current version of an item, unless it was deleted.
+    #[boxed]
     pub async fn get(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
         Ok(self.select(kind, &[name.to_owned()].into()).await?.pop())
     }
@@ -150,18 +153,21 @@ impl Library {
     }
 
     /// The number and time of each version of an item that is kept, oldest first.
+    #[boxed]
     pub async fn history(&self, kind: Kind, name: &str) -> Result<Vec<(u64, Micros)>, Error> {
         let Some(versions) = &self.0 else { return Ok(Vec::new()) };
         versions.history(kind, name).await
     }
 
     /// One of those versions.
+    #[boxed]
     pub async fn version(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
         let Some(versions) = &self.0 else { return Ok(None) };
         versions.get(kind, name, version).await
     }
 
     /// The last version of an item that was deleted, while that is kept.
+    #[boxed]
     pub async fn deleted(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
         match (self.history(kind, name).await?.pop(), self.get(kind, name).await?) {
             (Some((last, _)), None) => self.version(kind, name, last).await,
@@ -170,6 +176,7 @@ impl Library {
     }
 
     /// Undoes a deletion. Returns false if there is none to undo.
+    #[boxed]
     pub async fn restore(&self, kind: Kind, name: &str, by: &Permissions) -> Result<bool, Error> {
         let versions = self.writable(by)?;
         let Some(item) = self.deleted(kind, name).await? else { return Ok(false) };
@@ -186,6 +193,7 @@ impl Library {
     }
 
     /// Saves a new item, and returns its name.
+    #[boxed]
     pub async fn create(&self, kind: Kind, title: &str, text: &str, by: &Permissions) -> Result<String, Error> {
         let versions = self.writable(by)?;
         if self.list(kind).await?.len() >= ITEMS_MAX {
@@ -200,6 +208,7 @@ impl Library {
     }
 
     /// Replaces the text of the version `base`, or deletes the item if there is no text.
+    #[boxed]
     pub async fn change(
         &self,
         kind: Kind,

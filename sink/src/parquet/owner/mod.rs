@@ -25,6 +25,7 @@ use super::put::ObjectWriter;
 use crate::SinkError;
 use metlog_model::object_path::{LISTENER_BYTES_MAX, ObjectPath, RECOVERED};
 use metlog_model::table::Table;
+use metlog_runtime::boxed;
 use metlog_store::Store;
 use record::{FoundRecord, Record};
 use std::io;
@@ -58,6 +59,7 @@ impl Owner {
     ///
     /// # Errors
     /// If the data directory cannot be read or written.
+    #[boxed]
     pub async fn settle(name: &str, data: &Path, last_segment: Option<u64>, store: &Store) -> io::Result<Owner> {
         Owner::settle_in(name, data, last_segment, &ObjectWriter::new(store.clone(), registry::timeout(store))).await
     }

@@ -9,6 +9,7 @@ use crate::storage::CONCURRENT_REQUESTS;
 use chrono::DateTime;
 use futures::{StreamExt, stream};
 use metlog_model::time::Hour;
+use metlog_runtime::boxed;
 use object_store::ObjectMeta;
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -91,6 +92,7 @@ pub fn substitute_daily<'p, O: Borrow<Object>>(
 impl TableView {
     /// Those of these [objects](TableView::objects), and of their side objects, that are parts of daily objects. A
     /// failure only leaves some out.
+    #[boxed]
     pub async fn daily_parts(&self, objects: &[Object]) -> Vec<DailyPart> {
         let day = |object: &Object| object.path.partition.hour().map(Day::from);
         let mut days = Vec::new();

@@ -6,6 +6,7 @@ use crate::storage::CONCURRENT_REQUESTS;
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::time::Hour;
+use metlog_runtime::boxed;
 use object_store::ObjectStore;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As for that.
+    #[boxed]
     pub async fn locate(
         &self,
         store: Arc<dyn ObjectStore>,
@@ -29,6 +31,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.
+    #[boxed]
     pub async fn find_originals(
         &self,
         store: Arc<dyn ObjectStore>,

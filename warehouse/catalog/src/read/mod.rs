@@ -27,6 +27,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::object_path::Partition;
 use metlog_model::table::{Table, TableMap};
 use metlog_model::time::Hour;
+use metlog_runtime::boxed;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
 use presence::Presence;
@@ -165,6 +166,7 @@ impl TableView {
     ///
     /// # Errors
     /// If the store fails.
+    #[boxed]
     pub async fn days(&self) -> Result<Vec<Day>> {
         let mut days = self.storage.days(self.table.name()).await?;
         days.extend(self.vanished_days(&days).await);
@@ -173,6 +175,7 @@ impl TableView {
     }
 
     /// The days that should have objects, and are not among the sorted ones that are `listed`.
+    #[boxed]
     pub async fn vanished_days(&self, listed: &[Day]) -> Vec<Day> {
         let absent: Vec<Day> = self.versions.days().filter(|day| listed.binary_search(day).is_err()).collect();
         let mut vanished = Vec::new();
@@ -196,6 +199,7 @@ impl TableView {
     }
 
     /// The hours of a day that should have objects. A manifest that cannot be read gives them all.
+    #[boxed]
     pub async fn expected_hours(&self, day: Day) -> Vec<Hour> {
         let outline = self.outline(day).await.ok();
         let is_expected = |hour: &Hour| outline.as_ref().is_none_or(|it| it.head.hour(*hour).expects_objects());
@@ -206,6 +210,7 @@ impl TableView {
     ///
     /// # Errors
     /// As for [`TableView::find`].
+    #[boxed]
     pub async fn totals(&self, day: Day) -> Result<Vec<HourTotals>> {
         self.check_hot_sources()?;
         let outline = self.outline(day).await?;
@@ -247,6 +252,7 @@ impl TableView {
     ///
     /// # Errors
     /// As for that.
+    #[boxed]
     pub async fn objects(&self, partitions: &[Partition]) -> Result<Vec<Object>> {
         Ok(self.find(partitions).await?.objects)
     }
@@ -255,6 +261,7 @@ impl TableView {
     ///
     /// # Errors
     /// If the store fails, a manifest cannot be read, or no exact result is possible at the moment.
+    #[boxed]
     pub async fn find(&self, partitions: &[Partition]) -> Result<FoundObjects> {
         let mut days: BTreeMap<Day, Vec<Hour>> = BTreeMap::new();
         for hour in partitions.iter().filter_map(|partition| partition.hour()).collect::<BTreeSet<_>>() {

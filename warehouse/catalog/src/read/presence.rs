@@ -12,6 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, MINUTE};
+use metlog_runtime::boxed;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, PoisonError};
 
@@ -83,6 +84,7 @@ impl TableView {
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.
+    #[boxed]
     pub async fn changed_hours(&self, hours: &[Hour], objects_max: u64) -> Result<Vec<Hour>> {
         let mut days: BTreeMap<Day, Vec<Hour>> = BTreeMap::new();
         for hour in hours {

@@ -6,6 +6,7 @@ use crate::layout::Day;
 use crate::tally::{BUSY_OBJECTS_MIN, Grouping};
 use chrono::DateTime;
 use metlog_model::time::Hour;
+use metlog_runtime::boxed;
 use object_store::ObjectMeta;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ impl TableView {
     ///
     /// # Errors
     /// If the store fails, or the day's manifest cannot be read.
+    #[boxed]
     pub async fn busy_hours(&self, day: Day) -> Result<BusyHours> {
         let outline = self.outline(day).await?;
         // In a directory, checking a seal costs system calls, which a small warehouse is spared.

@@ -12,6 +12,7 @@ use futures::future::try_join;
 use futures::{StreamExt, TryStreamExt};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
+use metlog_runtime::boxed;
 use metlog_store::checksum::decode_json;
 use metlog_store::stored;
 use object_store::{ObjectMeta, ObjectStore};
@@ -34,6 +35,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the store fails.
+    #[boxed]
     pub async fn index_demands(&self, store: Arc<dyn ObjectStore>) -> Result<IndexDemands> {
         let storage = self.storage(store);
         let notes = storage.store.list(Some(&storage.path(stored::DIRECTORY))).take(NOTES_MAX);

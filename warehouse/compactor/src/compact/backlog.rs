@@ -8,6 +8,7 @@ use crate::storage::Storage;
 use metlog_model::merge_status::{Backlog, MergeStatus};
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
+use metlog_runtime::boxed;
 use metlog_store::Store;
 use metlog_store::checksum::{decode_json, encode_json};
 
@@ -135,6 +136,7 @@ impl BacklogPublisher<'_> {
 ///
 /// # Errors
 /// If the store fails.
+#[boxed]
 pub async fn merge_status(store: &Store) -> Result<MergeStatus> {
     read(&store.clone().into()).await
 }

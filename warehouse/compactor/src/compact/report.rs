@@ -4,6 +4,7 @@ use crate::layout::Day;
 use crate::storage::Storage;
 use metlog_model::table::Table;
 use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_runtime::boxed;
 use metlog_store::Store;
 use metlog_store::checksum::decode_json;
 use std::collections::BTreeSet;
@@ -66,6 +67,7 @@ pub struct Progress {
 ///
 /// # Errors
 /// If the store fails.
+#[boxed]
 pub async fn status(store: &Store) -> Result<Option<WarehouseStatus>> {
     read_status(&store.clone().into()).await
 }

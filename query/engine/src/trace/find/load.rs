@@ -7,6 +7,7 @@ use crate::trace::adjust::Adjustments;
 use crate::trace::{Attribute, Event, Link, Resource, Scope, Span, SpanId, Trace, TraceId, Value, halves, otlp};
 use metlog_model::span::proto::{AnyValue, TracesData};
 use metlog_model::span::read::{self, Attributes, Spans, Stored};
+use metlog_runtime::boxed;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -52,6 +53,7 @@ impl Traces {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn load(&self, ids: &[TraceId]) -> Result<Found, Error> {
         let mut found = Found { order: ids.to_vec(), memory: self.rows.memory(), ..Found::default() };
         if ids.len() > IDS_AT_ONCE {
@@ -69,6 +71,7 @@ impl Traces {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn spans(&self, condition: &str, limit: usize, offset: usize) -> Result<Found, Error> {
         self.spans_by(condition, "start_unix_nanos desc", limit, offset).await
     }

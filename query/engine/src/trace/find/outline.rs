@@ -7,6 +7,7 @@ use crate::output::batch_bytes;
 use crate::trace::adjust::Adjustments;
 use crate::trace::{Attribute, Resource, Span, SpanId, SpanKind, Status, Trace, TraceId};
 use hashbrown::HashMap;
+use metlog_runtime::boxed;
 use std::sync::Arc;
 
 /// Maximum number of spans in an outline.
@@ -33,6 +34,7 @@ impl Traces {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn outline(&self, id: TraceId) -> Result<Option<Outline>, Error> {
         let of = sql::of_traces(&[id]);
         let hosts = HOSTS.map(|key| format!("resource_attributes['{key}'] as \"{key}\"")).join(", ");
@@ -125,6 +127,7 @@ impl Outline {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn details(&self, traces: &Traces, ids: &[SpanId]) -> Result<Vec<Span>, Error> {
         if ids.is_empty() {
             return Ok(Vec::new());

@@ -1,6 +1,7 @@
 //! Rate, errors and durations of services and operations over time, computed directly from spans.
 use super::{Columns, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
+use metlog_runtime::boxed;
 use std::collections::BTreeMap;
 
 /// Maximum number of points per series.
@@ -116,6 +117,7 @@ impl Traces {
     ///
     /// # Errors
     /// [`ErrorKind::Request`] if there would be too many points, and any query error.
+    #[boxed]
     pub async fn red(&self, query: &RedQuery) -> Result<Red, Error> {
         let count = query.points();
         if count > POINTS_MAX {

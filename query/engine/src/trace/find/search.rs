@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::filter::Filter;
 use crate::output::Batches;
 use crate::trace::TraceId;
+use metlog_runtime::boxed;
 use std::collections::{HashMap, HashSet};
 
 /// How far before or after the search range a span still counts when comparing traces by duration or size, in
@@ -221,6 +222,7 @@ impl Traces {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn found_spans(&self, search: &Search) -> Result<Found, Error> {
         let order = match search.order {
             Order::Oldest => "start_unix_nanos asc",
@@ -242,6 +244,7 @@ impl Traces {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn search(&self, search: &Search) -> Result<(Vec<TraceId>, Option<String>), Error> {
         let mut ranks = HashMap::new();
         let mut partial = None;

@@ -2,6 +2,7 @@
 use super::known_calls::SpanSet;
 use super::{Columns, Traces, sql, text};
 use crate::error::Error;
+use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Spans whose calls are counted at a time: some 150 MiB at ten spans a trace.
@@ -42,6 +43,7 @@ impl Traces {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn services(&self) -> Result<Vec<String>, Error> {
         let mut names = self.distinct_services().await?;
         names.retain(|name| !name.is_empty());
@@ -50,6 +52,7 @@ impl Traces {
 
     /// Sorted service names, with [`NO_SERVICE`] if a span has none.
     #[doc(hidden)]
+    #[boxed]
     pub async fn shown_services(&self) -> Result<Vec<String>, Error> {
         let names = self.distinct_services().await?;
         Ok(Vec::from_iter(names.iter().map(|name| shown_service(name).to_owned()).collect::<BTreeSet<_>>()))
@@ -69,6 +72,7 @@ impl Traces {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn operations(&self, service: Option<&str>, kind: Option<&str>) -> Result<Vec<Operation>, Error> {
         let mut conditions: Vec<String> = Vec::new();
         conditions.extend(service.map(|service| sql::of_services(&[service])));
@@ -91,6 +95,7 @@ impl Traces {
     ///
     /// # Errors
     /// Those of the query.
+    #[boxed]
     pub async fn dependencies(&self, from: u64, until: u64) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let within = sql::near(from, until);
         let times = "min(timestamp) as first, max(timestamp) as last, bit_xor(start_unix_nanos) as mixed";

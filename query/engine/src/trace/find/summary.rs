@@ -3,6 +3,7 @@ use super::load::IN_HALVES;
 use super::{Columns, Traces, sql, text};
 use crate::error::Error;
 use crate::trace::TraceId;
+use metlog_runtime::boxed;
 use std::collections::HashMap;
 
 /// A service's span counts within a trace.
@@ -51,6 +52,7 @@ impl Traces {
     ///
     /// # Errors
     /// If the query fails.
+    #[boxed]
     pub async fn summaries(&self, ids: &[TraceId], with_orphans: bool) -> Result<Vec<Summary>, Error> {
         let mut summaries: HashMap<TraceId, (Summary, i64)> = HashMap::new();
         for ids in ids.chunks(super::load::IDS_AT_ONCE) {

@@ -15,6 +15,7 @@ use examine::{Examination, Occasion, Outcome};
 use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
 use metlog_model::time::{MINUTE, SECOND};
+use metlog_runtime::boxed;
 use reach::Reach;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ impl Drop for Running<'_> {
 
 impl Alerts {
     /// Reads the rules, evaluates those that are due, and writes the state if it changed.
+    #[boxed]
     pub async fn evaluate_due(&self, now: Micros) {
         let jobs = self.due_jobs(now).await;
         self.evaluate(jobs, now, None).await;

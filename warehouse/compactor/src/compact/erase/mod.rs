@@ -21,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::layout;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
+use metlog_runtime::boxed;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,6 +34,7 @@ impl Compactor {
     ///
     /// # Errors
     /// If the store or the filter fails.
+    #[boxed]
     pub async fn count(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         let view = self.context.verified_view(table).await?;
         let days = view.days().await?;
@@ -53,6 +55,7 @@ impl Compactor {
     ///
     /// # Errors
     /// If the store or the filter fails, or the store lacks conditional writes.
+    #[boxed]
     pub async fn erase(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         let pass = async |compactor: &mut Compactor| compactor.run_erasure(table, filter).await.map(Some);
         self.with_room(Some((table, filter)), pass).await.map(Option::unwrap_or_default)

@@ -25,6 +25,7 @@ use content::{Content, Format};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, TIMESTAMP_END};
+use metlog_runtime::boxed;
 use records::verify_records;
 use remedy::Fix;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -169,6 +170,7 @@ impl Compactor {
     ///
     /// # Errors
     /// If the store fails, a newer release has written a manifest, or an hour keeps changing.
+    #[boxed(?Send)]
     pub async fn verify(&mut self, scope: &Scope, on_event: &mut dyn FnMut(Event)) -> Result<Totals> {
         let writes = scope.repairs || scope.accepts_losses;
         if writes {
