@@ -4,7 +4,7 @@ use crate::error::{Error, ErrorKind};
 use crate::walk;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, GroupByWithModifier, ObjectName,
-    Query, Select, Statement as Sql, Value, Visit, Visitor,
+    Query, Select, Statement as Sql, Value, Visitor,
 };
 use std::collections::HashMap;
 use std::ops::ControlFlow;

@@ -15,7 +15,7 @@ use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Cast, Expr as Planned, LogicalPlan, TryCast};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Ident, OrderByKind, Query, Select, SelectItem, SetExpr, Value, VisitMut, VisitorMut,
+    BinaryOperator, Expr, Ident, OrderByKind, Query, Select, SelectItem, SetExpr, Value, VisitorMut,
 };
 use std::ops::ControlFlow;
 use std::sync::Arc;
