@@ -333,9 +333,8 @@ fn run_with(seed: u64, fault: Fault, steps: impl FnOnce(&mut World)) -> Result<(
     world.end().map_err(|what| format!("seed {seed}: {what}"))
 }
 
-/// Number of seeds: `METLOG_SIMULATION_SEEDS`, or a few hundred.
 fn seeds() -> u64 {
-    std::env::var("METLOG_SIMULATION_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(1_000)
+    metlog_test_libraries::simulation_seeds(100, 1_000)
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn names() -> BTreeSet<String> {
 /// Guarantees: a result, or an error about the query; no panics and no engine internals.
 #[test]
 fn no_arguments_get_through_to_the_engine() {
-    let calls = random_cases(1);
+    let calls = random_cases(1, 1);
     let mut numbers = Numbers(7);
     let mut queries = Vec::new();
     for name in names() {

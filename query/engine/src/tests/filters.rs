@@ -184,9 +184,9 @@ fn rows() -> impl Strategy<Value = RecordBatch> {
 
 /// A filter matches the same rows in memory and in the engine, and so does its printed form.
 #[test]
-fn memory_and_sql_agree() {
+fn memory_and_sql_agree_on_random_filters() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let cases = super::random_cases(6) as u32;
+    let cases = super::random_cases(2, 6);
     let mut runner = TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
     let cases = (rows(), prop::collection::vec(a_filter(), 12));
     let outcome = runner.run(&cases, |(rows, filters)| {

@@ -31,6 +31,7 @@ use metlog_model::table::{Table, TableMap, metrics_rows};
 use metlog_model::time::Hour;
 use metlog_model::window::Window;
 use metlog_model::wire::message::Message;
+use metlog_test_libraries::random_cases;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
@@ -221,9 +222,4 @@ const STACK_BYTES: usize = 16 << 20;
 fn on_a_workers_stack<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     let run = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work);
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run).unwrap().join().unwrap()
-}
-
-/// How many random cases a test tries. Unoptimised planning makes each query slow, so only the full tier tries many.
-fn random_cases(few: usize) -> usize {
-    few * std::env::var("METLOG_CASES_FACTOR").map_or(1, |factor| factor.parse::<usize>().unwrap())
 }

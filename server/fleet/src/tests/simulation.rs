@@ -112,7 +112,7 @@ async fn run(seed: u64) {
 
 #[tokio::test]
 async fn each_row_is_seen_once_while_segments_are_stored_and_merged() {
-    for seed in 0..std::env::var("METLOG_SIMULATION_SEEDS").map_or(4, |seeds| seeds.parse().unwrap()) {
+    for seed in 0..metlog_test_libraries::simulation_seeds(1, 4) {
         run(seed).await;
     }
 }

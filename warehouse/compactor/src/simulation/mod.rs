@@ -18,7 +18,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rows::{DEBUG, FIRST_HOUR, Tiny};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 use std::time::Duration;
 use store::{Client, World};
@@ -291,25 +291,32 @@ fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
 
 #[test]
 fn readers_see_each_row_once_whatever_fails() {
-    let seeds = std::env::var("METLOG_SIMULATION_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    let seeds = metlog_test_libraries::simulation_seeds(14, SEEDS);
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let events = Mutex::new(BTreeMap::<&str, u64>::new());
     let share = |first: usize| {
-        let mut events = BTreeMap::<&str, u64>::new();
         for seed in (0..seeds).filter(|seed| (seed / 2) as usize % threads == first) {
             let model = simulate(seed, None);
             assert_eq!(model.violations, [""; 0], "seed {seed}");
-            model.events.into_iter().for_each(|(event, count)| *events.entry(event).or_default() += count);
-        }
-        for rare in
-            ["daily objects read", "jobs of other servers", "queries of moved rows", "reads of splits", "tallies read"]
-        {
-            assert!(events[rare] > seeds / threads as u64 / 50, "{events:?}");
-        }
-        for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
-            assert!(events.get(event).is_some_and(|count| *count > seeds / threads as u64 / 10), "{event}: {events:?}");
+            for (event, count) in model.events {
+                *events.lock().unwrap().entry(event).or_default() += count;
+            }
         }
     };
     std::thread::scope(|scope| (0..threads).for_each(|first| drop(scope.spawn(move || share(first)))));
+
+    let events = events.into_inner().unwrap();
+    for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
+        assert!(events.get(event).is_some_and(|count| *count > seeds / 10), "{event}: {events:?}");
+    }
+    // The rare events need every kind of run.
+    if seeds >= SEEDS {
+        for rare in
+            ["daily objects read", "jobs of other servers", "queries of moved rows", "reads of splits", "tallies read"]
+        {
+            assert!(events[rare] > seeds / 50, "{events:?}");
+        }
+    }
 }
 
 #[test]

@@ -283,8 +283,7 @@ async fn simulate(seed: u64) {
 #[tokio::test(start_paused = true)]
 async fn no_lookup_misses_a_span() {
     // One run takes as long as hundreds of the other simulation's.
-    let more = std::env::var("METLOG_SIMULATION_SEEDS").map_or(0, |seeds| seeds.parse::<u64>().unwrap() / 1_000);
-    for seed in 0..=more {
+    for seed in 0..metlog_test_libraries::simulation_seeds(1, 1_000).div_ceil(1_000) {
         println!("seed {seed}");
         Box::pin(simulate(seed)).await;
     }

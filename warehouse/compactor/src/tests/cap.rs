@@ -3,6 +3,7 @@ use super::*;
 use crate::{CapObstacle, CapOutcome, Retention};
 use metlog_model::object_path::ObjectPath;
 use metlog_model::time::HOUR;
+use metlog_test_libraries::random_cases;
 use proptest::prelude::*;
 use rand::SeedableRng;
 use rand::distr::{Alphanumeric, SampleString};
@@ -169,10 +170,10 @@ async fn check_cap(segments: Vec<(Segment, usize)>, percent: u64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 0, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: random_cases(4, 24), max_shrink_iters: 0, ..ProptestConfig::default() })]
 
     #[test]
-    fn pass_deletes_a_minimal_oldest_part(segments in segments(), percent in 20..140_u64) {
+    fn pass_deletes_a_minimal_oldest_part_of_random_segments(segments in segments(), percent in 20..140_u64) {
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(check_cap(segments, percent));
     }
 }

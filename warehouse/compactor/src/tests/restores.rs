@@ -147,9 +147,9 @@ async fn simulate(history: &[Snapshot], seed: u64, bug: Option<Bug>) -> (Vec<Str
 }
 
 #[tokio::test(start_paused = true)]
-async fn backup_restores_to_each_row_once_or_to_a_named_gap() {
+async fn random_backup_restores_to_each_row_once_or_to_a_named_gap() {
     let history = history().await;
-    for seed in 0..std::env::var("METLOG_SIMULATION_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap()) {
+    for seed in 0..metlog_test_libraries::simulation_seeds(6, SEEDS) {
         let (keys, wrong) = simulate(&history, seed, None).await;
         assert_eq!(wrong, [""; 0], "seed {seed}: {keys:#?}");
     }

@@ -119,7 +119,7 @@ fn condition(random: &mut StdRng, depth: usize) -> String {
 }
 
 #[tokio::test]
-async fn rows_in_memory_give_what_sql_gives_for_all_rows() {
+async fn random_conditions_find_in_memory_what_sql_finds_in_all_rows() {
     let mut random = StdRng::seed_from_u64(1);
     let batches = vec![
         random_rows(&mut random, 0..150, true).slice(3, 140),
@@ -137,7 +137,7 @@ async fn rows_in_memory_give_what_sql_gives_for_all_rows() {
     let compact = engine(&store, Some(compact));
     let searched = engine(&store, Some(FakeHot::new(0, batches)));
     let whole = engine(&store, Some(cold));
-    for _ in 0..random_cases(40) {
+    for _ in 0..random_cases(10, 40) {
         let columns = pick(&mut random, &["pid", "pid, fields", "pid, fields['pod'] as pod, payload"]);
         let sql = format!("select {columns} from messages where {} order by pid", condition(&mut random, 2));
         let found = ask(&searched, &sql).await.map_err(|error| error.kind);

@@ -207,7 +207,7 @@ async fn count(engine: &Engine, sql: &str) -> Result<u64, ErrorKind> {
 async fn random_conditions_have_one_outcome_in_every_stage_and_in_delete() {
     let number = |name: &str, default| std::env::var(name).ok().and_then(|it| it.parse().ok()).unwrap_or(default);
     let mut random = StdRng::seed_from_u64(number("PROPTEST_RNG_SEED", 1));
-    let cases = number("PROPTEST_CASES", random_cases(18) as u64);
+    let cases = number("PROPTEST_CASES", random_cases(18, 18));
     let stages = stages().await;
     let rows = rows();
     let all = batch(&rows);

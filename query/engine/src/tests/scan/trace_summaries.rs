@@ -81,9 +81,9 @@ async fn agree(spans: Vec<(u64, Span)>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4, max_shrink_iters: 8, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: random_cases(1, 4), max_shrink_iters: 8, ..ProptestConfig::default() })]
     #[test]
-    fn summaries_agree_with_spans(spans in prop::collection::vec(placed(), 500..700)) {
+    fn summaries_agree_with_random_spans(spans in prop::collection::vec(placed(), 500..700)) {
         on_a_workers_stack(agree(spans));
     }
 }

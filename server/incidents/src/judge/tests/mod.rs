@@ -10,11 +10,12 @@ use super::deploys::Deploy;
 use super::figures::{Micros, Minutes};
 use super::incidents::{Diagnosis, Trouble};
 use super::system::{Operation, System};
+use metlog_test_libraries::random_cases;
 use recording::Recording;
 
-/// The seeds that `METLOG_SCENARIO_SEEDS` names, as in `1000..1300`, or else so many from 0 on.
-fn seeds(count: u64) -> std::ops::Range<u64> {
-    let Ok(named) = std::env::var("METLOG_SCENARIO_SEEDS") else { return 0..count };
+/// The seeds that `METLOG_SCENARIO_SEEDS` names, as in `1000..1300`, or else the first few or many.
+fn seeds(few: u64, many: u64) -> std::ops::Range<u64> {
+    let Ok(named) = std::env::var("METLOG_SCENARIO_SEEDS") else { return 0..random_cases(few, many) };
     let (first, end) = named.split_once("..").unwrap();
     first.parse().unwrap()..end.parse().unwrap()
 }

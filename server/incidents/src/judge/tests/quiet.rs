@@ -66,8 +66,8 @@ fn shop(seed: u64) -> Recording {
 }
 
 #[test]
-fn a_quiet_shop_has_its_two_incidents() {
-    let seeds = seeds(12);
+fn random_quiet_shops_have_their_two_incidents() {
+    let seeds = seeds(2, 12);
     let shops = seeds.start * SHOPS..seeds.end * SHOPS;
     let passes = |seed: &u64| {
         let recording = shop(*seed);

@@ -8,8 +8,6 @@ use crate::judge::figures::Micros;
 use crate::judge::incidents::Diagnosis;
 use metlog_model::time::{MINUTE, SECOND, minute_of};
 
-/// The full tier has 300.
-const SEEDS: u64 = 6;
 const PASSING_MIN: f64 = 0.98;
 
 /// Faults, the seconds for which they have lasted, and the incidents.
@@ -151,8 +149,8 @@ impl Trial {
 }
 
 #[test]
-fn nearly_all_seeds_pass_every_scenario() {
-    let seeds = seeds(SEEDS);
+fn random_traffic_passes_every_scenario_for_nearly_all_seeds() {
+    let seeds = seeds(1, 6);
     let mut passed = 0;
     for seed in seeds.clone() {
         let mut trial = Trial { seed, mistakes: Vec::new() };

@@ -237,7 +237,7 @@ fn queries(seed: u8, fixed: &[&str], random: usize) -> Vec<String> {
 }
 
 fn random_count() -> usize {
-    random_cases(6)
+    random_cases(6, 6)
 }
 
 #[tokio::test]
