@@ -1,11 +1,14 @@
-//! Which of a terminal's codes are colours. Intake and the web UI must agree, so that what is shown can be found.
+//! Strips ANSI colour codes from text. Intake and the web UI share this code, so that a search finds the text that the
+//! UI shows.
 use std::borrow::Cow;
 
-/// Text without the sequences that colour it in a terminal. Others, which move the cursor, stay visible.
+/// Removes the ANSI escape sequences that set colours. Other sequences, such as cursor movements, stay in the text.
 pub fn without_colours(text: &str) -> Cow<'_, str> {
-    // Nearly no line has one, and a single character is the quickest to look for.
-    let found = text.contains('\u{1b}').then(|| text.split_once("\u{1b}[")).flatten();
-    let Some((first, rest)) = found else { return Cow::Borrowed(text) };
+    // Few lines have an escape sequence, and searching for one character is faster than searching for two.
+    if !text.contains('\u{1b}') {
+        return Cow::Borrowed(text);
+    }
+    let Some((first, rest)) = text.split_once("\u{1b}[") else { return Cow::Borrowed(text) };
     let mut plain = first.to_owned();
     for part in rest.split("\u{1b}[") {
         // grep and gcc follow each colour with `K`, which clears the rest of the line.

@@ -2,7 +2,7 @@
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use std::sync::Arc;
 
-/// UTC, to the microsecond.
+/// The type of timestamp columns: microseconds, in UTC.
 pub fn timestamp_type() -> DataType {
     DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))
 }

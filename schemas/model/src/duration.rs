@@ -2,7 +2,7 @@
 
 const DAY_MILLIS: i64 = 86_400_000;
 
-/// Each unit's names, of which PromQL knows the first, and its milliseconds; the longest unit first.
+/// Each unit's names and its length in milliseconds, longest unit first. PromQL accepts only a unit's first name.
 const UNITS: [(&[&str], i64); 7] = [
     (&["y"], 365 * DAY_MILLIS),
     (&["w"], 7 * DAY_MILLIS),
@@ -13,17 +13,18 @@ const UNITS: [(&[&str], i64); 7] = [
     (&["ms"], 1),
 ];
 
-/// The milliseconds of `1h30m`, `1y` or `5 min`.
+/// Parses a duration such as `1h30m`, `1y` or `5 min` into milliseconds.
 pub fn millis(text: &str) -> Option<i64> {
     sum(text, |unit| UNITS.iter().find(|(names, _)| names.contains(&unit.trim())).map(|(_, length)| *length))
 }
 
-/// The milliseconds of a duration by PromQL's rules: no spaces, and each unit at most once, the longest first.
+/// Parses a duration into milliseconds by PromQL's rules: no spaces, and each unit at most once, the longest first.
 pub fn promql_millis(text: &str) -> Option<i64> {
     let mut remaining = UNITS.iter();
     sum(text, |unit| remaining.find(|(names, _)| names[0] == unit).map(|(_, length)| *length))
 }
 
+/// Adds up the terms of a duration, such as `1h` and `30m`. `length_of` returns a unit's milliseconds.
 fn sum(text: &str, mut length_of: impl FnMut(&str) -> Option<i64>) -> Option<i64> {
     let mut rest = text;
     let mut sum = 0_i64;

@@ -1,4 +1,4 @@
-//! The rows that a listener holds and that are not stored yet: what the write side passes to the read side.
+//! Hot rows: the rows that a listener has accepted but not yet stored. The write side passes them to the read side.
 use crate::table::TableMap;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -6,13 +6,13 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-/// Rows of all tables that are not in the store, as of one moment.
+/// A snapshot of one listener's unstored rows, for all tables.
 #[derive(Clone)]
 pub struct HotRows {
     /// The listener that holds these rows.
     pub listener: Arc<str>,
-    /// All rows of segments from this one on are here; the store may have some of them too, so objects of this
-    /// listener from this segment on must not be read as well.
+    /// The snapshot has all rows of this segment and later ones. The store may have some of those rows too, so a reader
+    /// must skip this listener's objects from this segment on.
     pub first_segment: u64,
     /// Rows in memory.
     pub batches: TableMap<Vec<RecordBatch>>,
@@ -20,13 +20,13 @@ pub struct HotRows {
     pub cold: Vec<Arc<dyn ColdSegment>>,
 }
 
-/// A journal segment whose rows are not in memory: bytes that a [`Decoder`] turns into rows, in this process or in
-/// another one. They stay readable as long as this value exists.
+/// A journal segment whose rows are not in memory. A [`Decoder`] turns the segment's bytes into rows, in this process
+/// or in another one. The bytes stay readable as long as this value exists.
 pub trait ColdSegment: Send + Sync {
-    /// What a decoder needs besides the bytes.
+    /// The information that a [`Decoder`] needs besides the segment's bytes.
     fn description(&self) -> String;
 
-    /// Size in bytes.
+    /// The segment's size in bytes.
     ///
     /// # Errors
     /// Any file system error.

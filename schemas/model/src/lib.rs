@@ -1,10 +1,11 @@
-//! The data model: what any two programs must agree on. It does no I/O and reads no clock.
+//! The data model that all of metlog's programs share. This crate does no I/O and reads no clock.
 //!
-//! What input is decoded to (`rows`, `streams`, `window`), how it is stored (`table`, `object_path`,
-//! `ddl`), what it is called in Graphite (`carbon`), rows that are not stored yet (`hot`), and how text is quoted in
-//! queries (`sql`).
-//!
-//! It also has the status documents that processes exchange (`fleet`, `status`, `merge_status`, `warehouse_status`).
+//! - Decoded input: `rows`, `span`, `streams` and `window`.
+//! - The layout of the warehouse: `table`, `object_path` and `ddl`.
+//! - Rows that are not stored yet: `hot`.
+//! - Metric names in Graphite: `carbon`.
+//! - Quoting of text in queries: `sql`.
+//! - Status documents that processes exchange: `fleet`, `status`, `merge_status` and `warehouse_status`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod carbon;

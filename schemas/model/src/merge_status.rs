@@ -1,24 +1,28 @@
-//! Whether merging keeps up, and which objects are lost: published by compactors, and shown by the server, the web UI and `metlog status`.
+//! Whether merging keeps up, and which objects are lost. Compactors publish this status, and the server, the web UI and
+//! `metlog status` show it.
+//!
+//! An *original* is an object that a listener wrote, as opposed to a merged object.
 use crate::time::SECOND;
 use crate::warehouse_status::WarehouseStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// With the default interval, a compactor that is at work is heard of far more often than this many seconds.
+/// After this many seconds without a report, merging counts as stopped. With the default interval, a running compactor
+/// reports far more often.
 const SILENCE_SECONDS_MAX: i64 = 30 * 60;
 
-/// What the compactors of a warehouse last said.
+/// The latest report of a warehouse's compactors.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct MergeStatus {
     /// The tables that have more to merge than fits in one round, by name.
     pub backlogs: BTreeMap<String, Backlog>,
-    /// The size of the originals that `warehouse.replace_after` would delete; 0 if it is in effect.
+    /// The size of the originals that `warehouse.replace_after` would delete; 0 if that setting is already in effect.
     pub reclaimable_bytes: u64,
     /// The objects that are missing or damaged, and whose loss has not been accepted.
     pub lost_objects: u64,
-    /// What is wrong with the first few, each beginning with its key.
+    /// A description of each of the first few lost objects, beginning with the object's key.
     pub losses: Vec<String>,
 }
 
@@ -27,38 +31,38 @@ pub struct MergeStatus {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Backlog {
-    /// When it was measured, in µs.
+    /// When the backlog was measured, in µs since 1970 UTC.
     pub updated_at: i64,
-    /// Of the hours that have been listed so far.
+    /// The size of the backlog, counting only the hours that have been listed so far.
     pub bytes: u64,
-    /// The average since the pass came to this table.
+    /// Bytes merged per second, averaged since the merge pass reached this table.
     pub merged_per_second: u64,
-    /// The average of the last minutes.
+    /// Bytes stored per second, averaged over the last few minutes.
     pub stored_per_second: u64,
 }
 
 impl Backlog {
-    /// A measurement with these fields.
+    /// Creates a backlog measurement.
     pub fn new(updated_at: i64, bytes: u64, merged_per_second: u64, stored_per_second: u64) -> Backlog {
         Backlog { updated_at, bytes, merged_per_second, stored_per_second }
     }
 }
 
-/// How the merging of a table is doing.
+/// Whether the merging of a table keeps up with new objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outlook {
-    /// It has no backlog.
+    /// The table has no backlog.
     KeepsUp,
     /// The backlog will be gone in about this many seconds.
     CatchesUp(u64),
     /// Originals arrive faster than they are merged.
     FallsBehind,
-    /// No compactor is at work.
+    /// No compactor is running.
     Stopped,
 }
 
 impl MergeStatus {
-    /// What the operator must know about lost objects, if there are any.
+    /// A warning about lost objects, if there are any.
     pub fn loss_warning(&self) -> Option<String> {
         let first = self.losses.first()?;
         let more = match self.lost_objects.saturating_sub(1) {
@@ -80,7 +84,7 @@ impl MergeStatus {
                 gain => Outlook::CatchesUp(backlog.bytes.div_ceil(gain)),
             },
             None if lag <= SILENCE_SECONDS_MAX => Outlook::KeepsUp,
-            // The pass has not got past another table.
+            // The merge pass is still working on another table.
             None if self.backlogs.values().any(is_fresh) => Outlook::FallsBehind,
             None => Outlook::Stopped,
         }
@@ -92,7 +96,8 @@ impl MergeStatus {
         stored.map(|(name, _)| name).chain(self.backlogs.keys()).map(String::as_str).collect()
     }
 
-    /// A sentence on each table that does not keep up, or one for all. `size` formats bytes.
+    /// One sentence for each table that is behind, or a single sentence if all tables keep up. `size` formats a number
+    /// of bytes.
     pub fn describe(&self, warehouse: &WarehouseStatus, now: i64, size: impl Fn(u64) -> String) -> Vec<String> {
         let tables = self.tables(warehouse);
         let mut stopped = Vec::new();
@@ -120,15 +125,16 @@ impl MergeStatus {
                 _ => continue,
             });
         }
-        sentences.extend(
-            (!stopped.is_empty())
-                .then(|| format!("No compactor has merged {} for over half an hour.", stopped.join(", "))),
-        );
-        let keeps_up = sentences.is_empty() && !tables.is_empty() && warehouse.error.is_none();
-        sentences.extend(keeps_up.then(|| "Merging keeps up.".to_owned()));
-        sentences.extend((self.reclaimable_bytes > 0).then(|| {
-            format!("Rows are kept twice; `warehouse.replace_after` would save {}.", size(self.reclaimable_bytes))
-        }));
+        if !stopped.is_empty() {
+            sentences.push(format!("No compactor has merged {} for over half an hour.", stopped.join(", ")));
+        }
+        if sentences.is_empty() && !tables.is_empty() && warehouse.error.is_none() {
+            sentences.push("Merging keeps up.".to_owned());
+        }
+        if self.reclaimable_bytes > 0 {
+            let saving = size(self.reclaimable_bytes);
+            sentences.push(format!("Rows are kept twice; `warehouse.replace_after` would save {saving}."));
+        }
         sentences
     }
 }

@@ -13,12 +13,12 @@ pub const LISTENER_BYTES_MAX: usize = 64;
 #[doc(hidden)]
 pub const MERGED: &str = "metlog.merged";
 
-/// The listener names of the objects that mark a replacement in progress. They sort first and last, so a listing that
-/// overlaps a replacement meets one.
+/// The listener names of guard objects, which mark that merged objects are replacing their inputs. One name sorts first
+/// and the other last, so a listing that overlaps a replacement sees at least one guard.
 #[doc(hidden)]
 pub const GUARDS: [&str; 2] = ["0.metlog.guard", "zzzz.metlog.guard"];
 
-/// Ends a [`recovered_name`].
+/// The suffix of a [`recovered_name`].
 #[doc(hidden)]
 pub const RECOVERED: &str = ".recovered";
 
@@ -32,14 +32,14 @@ pub const UNKNOWN_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 /// The partition that an object is in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Partition {
-    /// All its rows fall in this hour.
+    /// All of the object's rows fall in this hour.
     Hour(Hour),
-    /// Its rows span many hours, with few in each.
+    /// The object's rows span many hours, with few rows in each.
     Unknown,
 }
 
 impl Partition {
-    /// The hour of all rows, if there is one.
+    /// The partition's hour; `None` for the unknown partition.
     pub const fn hour(self) -> Option<Hour> {
         match self {
             Partition::Hour(hour) => Some(hour),
@@ -47,7 +47,7 @@ impl Partition {
         }
     }
 
-    /// `dt=2026-01-02/hour=03`
+    /// The partition's folder, such as `dt=2026-01-02/hour=03`.
     pub fn folder(self) -> String {
         match self {
             Partition::Hour(hour) => format!("dt={}/hour={:02}", hour.date(), hour.of_day()),
@@ -73,28 +73,30 @@ impl From<Hour> for Partition {
     }
 }
 
-/// One object.
+/// The parts of an object's key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectPath {
-    /// Which table it is part of.
+    /// The table that the object belongs to.
     pub table: Table,
-    /// The hour that all of its rows fall in, if they do.
+    /// The hour that all of the object's rows fall in, or the unknown partition.
     pub partition: Partition,
-    /// The listener that wrote it; see [`is_listener_name`].
+    /// The listener that wrote the object; see [`is_listener_name`].
     pub listener: String,
-    /// The journal segment that it was built from. Zero padded, so that name order is number order.
+    /// The journal segment that the object was built from. The key pads the number with zeros, so that keys sort in
+    /// segment order.
     pub segment: u64,
 }
 
-/// True for a name that is valid in a path: 1 to 64 characters from `a-z A-Z 0-9 _ .`, not starting with a dot. (No
-/// `-`: it separates the name from the segment.)
+/// True for a name that is valid in a path: 1 to 64 characters from `a-z A-Z 0-9 _ .`, not starting with a dot. `-` is
+/// not allowed, because it separates the name from the segment.
 pub fn is_listener_name(name: &str) -> bool {
     (1..=LISTENER_BYTES_MAX).contains(&name.len())
         && !name.starts_with('.')
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'.')
 }
 
-/// A listener's name in the objects of rows that were set aside, and cannot have their segment's usual keys.
+/// The listener name for objects of recovered rows. Such rows were set aside earlier, and cannot use the usual keys of
+/// their segment.
 #[doc(hidden)]
 pub fn recovered_name(listener: &str) -> String {
     format!("{}{RECOVERED}", &listener[..listener.floor_char_boundary(LISTENER_BYTES_MAX - RECOVERED.len())])

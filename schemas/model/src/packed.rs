@@ -9,10 +9,11 @@ use std::hash::BuildHasher;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Maximum capacity that a column starts the next batch with.
+/// The largest capacity, in bytes, that a column reserves for the next batch.
 const ROOM_BYTES_MAX: usize = 4 << 20;
 
-/// Strings or byte strings, stored contiguously.
+/// A column of strings or byte strings, stored contiguously. The values `a`, `bc` and `d` are the bytes `abcd` with the
+/// end offsets `[1, 3, 4]`.
 #[derive(Debug, Default, Clone)]
 pub struct Packed {
     pub bytes: Vec<u8>,
@@ -29,7 +30,7 @@ impl Packed {
     /// Ends a value whose bytes were appended to `bytes`.
     #[inline(always)]
     pub fn end(&mut self) {
-        // A column of more than 2 GiB wraps, which `offsets` refuses.
+        // The offset wraps if the column exceeds 2 GiB. `offsets` detects that and returns an error.
         self.ends.push(self.bytes.len() as i32);
     }
 
@@ -70,13 +71,13 @@ impl Packed {
         self.bytes.truncate(last(&self.ends));
     }
 
-    /// Appends all values of `other`, this many times.
+    /// Appends all values of `other`, repeated `times` times.
     pub fn repeat(&mut self, other: &Packed, times: usize) {
         repeat_ends(&mut self.ends, &other.ends, times);
         repeat_bytes(&mut self.bytes, &other.bytes, times);
     }
 
-    /// Appends these strings of an array.
+    /// Appends the strings in `range` of an Arrow array.
     #[inline]
     pub fn extend(&mut self, texts: &StringArray, range: Range<usize>) {
         let offsets = &texts.value_offsets()[range.start..=range.end];
@@ -92,7 +93,7 @@ impl Packed {
         repeat_bytes(&mut self.bytes, value.as_bytes(), times);
     }
 
-    /// Drains the values, which must be UTF-8.
+    /// Drains the values into a string array. Fails unless the values are UTF-8.
     #[allow(unsafe_code, reason = "Arrow would check every offset for a character boundary; see `strings_are_valid`")]
     pub fn texts(&mut self) -> Result<StringArray, ArrowError> {
         let (offsets, bytes, nulls) = self.binary()?.into_parts();
@@ -103,43 +104,44 @@ impl Packed {
         Ok(unsafe { StringArray::new_unchecked(offsets, bytes, nulls) })
     }
 
-    /// Drains the values.
+    /// Drains the values into a binary array.
     pub fn binary(&mut self) -> Result<BinaryArray, ArrowError> {
         let bytes = Buffer::from_vec(filled(&mut self.bytes));
         BinaryArray::try_new(offsets(&mut self.ends)?, bytes, None)
     }
 }
 
-/// Tells whether a row has a key already. The keys themselves are at the end of a column, from index `first`.
+/// Detects duplicate keys in the row being built. The set does not own the keys: the row's keys are the last values of
+/// a [`Packed`] column, starting at the index `first` that each method takes.
 #[derive(Debug, Default)]
 pub struct KeySet {
-    /// A Bloom filter, which proves most keys new without comparing them to the others.
+    /// A Bloom filter of the row's keys, which shows that most keys are new without any comparison.
     filter: u64,
-    /// Made once there are too many keys for a linear scan.
+    /// A hash index, built once the row has too many keys for a linear scan.
     index: Option<Box<KeyIndex>>,
 }
 
-/// The places of a row's keys, counted from its first.
+/// A hash table of the positions of a row's keys, relative to the row's first key.
 #[derive(Debug)]
 struct KeyIndex {
-    places: HashTable<u32>,
+    positions: HashTable<u32>,
     hasher: DefaultHashBuilder,
 }
 
 impl KeyIndex {
-    /// Notes the place of a key, unless it has one. Returns whether it did.
-    fn insert(&mut self, keys: &Packed, first: usize, key: &[u8], place: usize) -> bool {
-        let key_at = |place: &u32| keys.get(first + *place as usize);
+    /// Records the position of a key, unless the key is already in the index. Returns true if the key is new.
+    fn insert(&mut self, keys: &Packed, first: usize, key: &[u8], position: usize) -> bool {
+        let key_at = |position: &u32| keys.get(first + *position as usize);
         let hash = self.hasher.hash_one(key);
-        let is_new = self.places.find(hash, |place| key_at(place) == key).is_none();
+        let is_new = self.positions.find(hash, |position| key_at(position) == key).is_none();
         if is_new {
-            self.places.insert_unique(hash, place as u32, |place| self.hasher.hash_one(key_at(place)));
+            self.positions.insert_unique(hash, position as u32, |position| self.hasher.hash_one(key_at(position)));
         }
         is_new
     }
 
-    fn remove(&mut self, key: &[u8], place: usize) {
-        if let Ok(entry) = self.places.find_entry(self.hasher.hash_one(key), |found| *found as usize == place) {
+    fn remove(&mut self, key: &[u8], position: usize) {
+        if let Ok(entry) = self.positions.find_entry(self.hasher.hash_one(key), |found| *found as usize == position) {
             entry.remove();
         }
     }
@@ -149,7 +151,7 @@ impl KeySet {
     /// Up to this many keys, a linear scan is the cheapest lookup.
     pub const FEW: usize = 32;
 
-    /// Appends `key` to `keys`, unless the row has it. Returns whether it did.
+    /// Appends `key` to `keys`, unless the row already has that key. Returns true if the key is new.
     #[inline(always)]
     pub fn insert(&mut self, keys: &mut Packed, first: usize, key: &[u8]) -> bool {
         let bit = 1 << ((key.len() * 11 + key.last().map_or(0, |byte| usize::from(*byte))) % 64);
@@ -169,10 +171,10 @@ impl KeySet {
     fn insert_indexed(&mut self, keys: &Packed, first: usize, key: &[u8]) -> bool {
         let count = keys.len() - first;
         let index = self.index.get_or_insert_with(|| {
-            let places = HashTable::with_capacity(8 * Self::FEW);
-            let mut index = Box::new(KeyIndex { places, hasher: DefaultHashBuilder::default() });
-            for place in 0..count {
-                index.insert(keys, first, keys.get(first + place), place);
+            let positions = HashTable::with_capacity(8 * Self::FEW);
+            let mut index = Box::new(KeyIndex { positions, hasher: DefaultHashBuilder::default() });
+            for position in 0..count {
+                index.insert(keys, first, keys.get(first + position), position);
             }
             index
         });
@@ -183,7 +185,9 @@ impl KeySet {
     pub fn truncate(&mut self, keys: &mut Packed, first: usize, count: usize) {
         match &mut self.index {
             Some(index) if count >= Self::FEW => {
-                (first + count..keys.len()).for_each(|at| index.remove(keys.get(at), at - first))
+                for at in first + count..keys.len() {
+                    index.remove(keys.get(at), at - first);
+                }
             }
             index => *index = None,
         }
@@ -191,13 +195,14 @@ impl KeySet {
     }
 }
 
-/// The last end offset.
+/// The last end offset, or 0 if there is none.
 #[inline]
 pub fn last(ends: &[i32]) -> usize {
     ends.last().map_or(0, |end| *end as usize)
 }
 
-/// Continues `ends` with the lengths that `other` describes, this many times.
+/// Appends the end offsets `other` to `ends`, `times` times, shifting each copy to follow the previous one. Appending
+/// `[1, 3]` twice to `[5]` gives `[5, 6, 8, 9, 11]`.
 pub fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
     let start = last(ends) as i32;
     let step = last(other) as i32;
@@ -205,7 +210,11 @@ pub fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
     match other {
         [] => (),
         [_] => ends.extend(bases.map(|base| base.wrapping_add(step))),
-        _ => bases.for_each(|base| ends.extend(other.iter().map(|end| base.wrapping_add(*end)))),
+        _ => {
+            for base in bases {
+                ends.extend(other.iter().map(|end| base.wrapping_add(*end)));
+            }
+        }
     }
 }
 
@@ -215,15 +224,18 @@ fn repeat_bytes(bytes: &mut Vec<u8>, other: &[u8], times: usize) {
     repeat_tail(bytes, start, times);
 }
 
-/// Takes the content of a column, and leaves room for a batch of about the same size. Batches live until they are stored,
-/// so one with much spare capacity is copied; in steady traffic none is.
+/// Takes the values out of a column, and reserves capacity for a next batch of about the same size.
+///
+/// A batch stays in memory until it is stored, so a vector with much spare capacity is copied into a smaller one. With
+/// steady traffic, nothing is copied.
 pub fn filled<T: Copy>(column: &mut Vec<T>) -> Vec<T> {
     let len = column.len();
     let content = std::mem::replace(column, Vec::with_capacity((len + len / 8).min(ROOM_BYTES_MAX / size_of::<T>())));
     if content.capacity() <= len + len / 4 { content } else { content.clone() }
 }
 
-/// Drains end offsets. If they decrease there are more than 2 GiB of data, which the code that fills rows must prevent.
+/// Drains end offsets into an Arrow buffer. Decreasing offsets are an error: they mean that the column exceeds 2 GiB,
+/// which the code that adds rows must prevent.
 #[allow(unsafe_code, reason = "Arrow would check the order again, without SIMD; see `strings_are_valid`")]
 pub fn offsets(ends: &mut Vec<i32>) -> Result<OffsetBuffer<i32>, ArrowError> {
     let offsets = [&[0], ends.as_slice()].concat();
@@ -233,14 +245,14 @@ pub fn offsets(ends: &mut Vec<i32>) -> Result<OffsetBuffer<i32>, ArrowError> {
     if !is_sorted {
         return Err(ArrowError::OffsetOverflowError(offsets.len()));
     }
-    // SAFETY: they start with 0 and never decrease.
+    // SAFETY: the offsets start with 0, and the check above showed that they never decrease.
     Ok(unsafe { OffsetBuffer::new_unchecked(offsets.into()) })
 }
 
 /// Builds a list array from items, draining their end offsets.
-pub fn list(of: &DataType, ends: &mut Vec<i32>, items: ArrayRef) -> Result<ArrayRef, ArrowError> {
-    let DataType::List(item) = of else {
-        return Err(ArrowError::SchemaError(format!("{of} is not a list")));
+pub fn list(list_type: &DataType, ends: &mut Vec<i32>, items: ArrayRef) -> Result<ArrayRef, ArrowError> {
+    let DataType::List(item) = list_type else {
+        return Err(ArrowError::SchemaError(format!("{list_type} is not a list")));
     };
     Ok(Arc::new(ListArray::try_new(item.clone(), offsets(ends)?, items, None)?))
 }

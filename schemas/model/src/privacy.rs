@@ -6,7 +6,8 @@ use crate::wire::Message;
 pub const DROPPED: &str = "privacy";
 /// The refusal reason for a message that may hide data covered by a rule where no rule can inspect it.
 pub const UNREADABLE: &str = "privacy_unreadable";
-/// A covered value with fewer bytes may be in another text by chance, so finding it there does not prove a copy.
+/// The minimum length at which a redacted value is also searched for in other text. A shorter value may occur there by
+/// chance, so a match would not prove that the text has a copy.
 pub const DISTINCT_BYTES_MIN: usize = 6;
 
 /// Rules that strip from a message whatever must not reach disk.
@@ -23,8 +24,9 @@ pub trait Redactor {
     /// True if [`Redactor::tags`] would rewrite a tag with this key.
     fn covers_tag(&self, key: &str) -> bool;
 
-    /// True if [`Redactor::message`] goes by type and logger, changes only tokens, payload and fields, and leaves a message
-    /// alone if it does so with each of its parts. Fields that messages share can then be judged once.
+    /// True if the rules treat each field independently. That holds if [`Redactor::message`] selects messages only by
+    /// type and logger, changes only tokens, payload and fields, and leaves a message unchanged whenever it would leave
+    /// each part unchanged. Fields that many messages share then need to be checked only once.
     fn is_by_field(&self) -> bool {
         false
     }
@@ -37,12 +39,12 @@ pub struct Redacted {
     pub datagram: Option<Vec<u8>>,
     /// Data to journal in a different format than it arrived in, with that format's code.
     pub moved: Vec<(u8, Vec<u8>)>,
-    /// What was refused: reason and number of messages.
+    /// Each refusal reason, with the number of messages refused for that reason.
     pub rejected: Vec<(&'static str, u64)>,
 }
 
 impl Redacted {
-    /// Nothing is left, for this reason.
+    /// The result for a datagram that is refused as a whole.
     #[doc(hidden)]
     pub fn refused(reason: &'static str) -> Redacted {
         Redacted { rejected: vec![(reason, 1)], ..Redacted::default() }

@@ -47,15 +47,24 @@ pub struct MessageRows {
     streams: StreamColumn,
     /// A row was begun and not committed, so the columns may hold parts of it.
     has_open_row: bool,
-    /// Set while the rows come from a journal record.
+    /// Set while the rows come from a journal record; see [`Order`].
     order: Option<Order>,
 }
 
-/// Many logs have only seconds or milliseconds, and a record has one time of receipt. So that `timestamp, received_at`
-/// still sorts its messages as they were written, one that is no later than all before it arrives a microsecond later.
+/// Keeps the messages of one journal record in their original order when they are sorted by `timestamp, received_at`.
+///
+/// Many logs have timestamps in whole seconds or milliseconds, and all messages of a record have the same time of
+/// receipt. So each message that is not later than all earlier ones adds a microsecond to `received_at`:
+///
+/// ```text
+/// timestamp      5    6    6    4    7
+/// received_at  100  100  101  102  102
+/// ```
 #[derive(Debug)]
 struct Order {
+    /// The latest timestamp in the record so far.
     latest: i64,
+    /// The microseconds that are added to `received_at`.
     delay: i64,
 }
 
@@ -70,26 +79,28 @@ impl MessageRows {
         self.timestamp.is_empty()
     }
 
-    /// Bytes of text, a measure of its size. Shared fields count for each row that has them.
+    /// The bytes of text in the rows, as a measure of the batch's size. Shared fields count once for each row that has
+    /// them.
     pub fn text_bytes(&self) -> usize {
         let texts: usize = self.texts.iter().map(|column| column.bytes.len()).sum();
         texts + self.tokens.bytes.len() + self.keys.bytes.len() + self.values.bytes.len() + self.streams.text_bytes()
     }
 
+    /// Starts a journal record, whose messages will keep their order when sorted by `timestamp, received_at`.
     #[doc(hidden)]
     pub fn keep_order_of_record(&mut self) {
         self.order = Some(Order { latest: i64::MIN, delay: 0 });
         self.streams.forget_unused();
     }
 
-    /// Gives these fields to all later rows, except for the keys that a row has itself. Call it before
-    /// [`MessageRows::stream`].
+    /// Sets fields that are added to all later rows. A row's own field takes precedence over a constant with the same
+    /// key. Call this before [`MessageRows::stream`].
     #[doc(hidden)]
     pub fn set_constants(&mut self, fields: &[(String, String)]) {
         self.streams.set_constants(fields);
     }
 
-    /// The stream with these fields, for [`Row::share`].
+    /// Finds or creates the [stream](crate::streams) with these fields, for [`Row::share`].
     #[doc(hidden)]
     pub fn stream<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)> + Clone) -> StreamId {
         self.streams.find(fields)
@@ -107,12 +118,13 @@ impl MessageRows {
             severity: Severity::default(),
             pid: 0,
             keys: KeySet::default(),
-            number: 10,
+            next_suffix: 10,
             own_fields: 0..0,
             stream: None,
         }
     }
 
+    /// Removes the uncommitted row's values from the columns.
     fn rollback(&mut self) {
         let rows = self.timestamp.len();
         for column in &mut self.texts {
@@ -172,7 +184,7 @@ impl MessageRows {
         row.commit(received_at);
     }
 
-    /// Drains the committed rows into one batch, which is compact if they share fields.
+    /// Drains the committed rows into one batch, which is [compact](crate::streams) if rows share fields.
     pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
         let [r#type, logger, hostname, payload, env_version] = &mut self.texts;
@@ -202,16 +214,16 @@ impl MessageRows {
 #[derive(Debug)]
 pub struct Row<'r> {
     rows: &'r mut MessageRows,
-    /// µs since 1970 UTC; `None`: the time of receipt.
+    /// The message's time in µs since 1970 UTC. `None` means the time of receipt.
     pub timestamp: Option<i64>,
-    /// Its severity.
+    /// The message's severity.
     pub severity: Severity,
     /// The process id.
     pub pid: i64,
     keys: KeySet,
-    /// The next `#` suffix; each number is tried once.
-    number: usize,
-    /// The fields that came from the message's own `fields`, if it has other keys too.
+    /// The next suffix from `#10` on to try for a duplicate key. Each number is tried only once.
+    next_suffix: usize,
+    /// The positions of the fields that came from a JSON message's `fields` object, as opposed to its other keys.
     #[doc(hidden)]
     pub own_fields: std::ops::Range<usize>,
     stream: Option<StreamId>,
@@ -251,7 +263,7 @@ impl Row<'_> {
         self.stream = Some(stream);
     }
 
-    /// A row in which a key would be repeated gets a copy of the stream instead.
+    /// Attaches a stream to the row. If that would repeat a key, copies the stream's fields into the row instead.
     fn add_stream(&mut self, stream: StreamId) {
         let own = self.fields();
         let MessageRows { streams, keys, timestamp, .. } = &mut *self.rows;
@@ -273,8 +285,8 @@ impl Row<'_> {
     fn insert_duplicate(&mut self, key: &str) {
         let mut is_inserted = (2..10).any(|number| self.insert_key(&format!("{key}#{number}")));
         while !is_inserted {
-            is_inserted = self.insert_key(&format!("{key}#{}", self.number));
-            self.number += 1;
+            is_inserted = self.insert_key(&format!("{key}#{}", self.next_suffix));
+            self.next_suffix += 1;
         }
     }
 
@@ -284,8 +296,8 @@ impl Row<'_> {
         self.keys.insert(&mut self.rows.keys, first, key.as_bytes())
     }
 
-    /// A field's value, preferring the message's own `fields`, where it may be the duplicate if another message key
-    /// took its name.
+    /// Looks up a field's value, preferring the fields in `own_fields`. Such a field is stored as `key#2` if another
+    /// key of the message had already taken its name.
     pub fn field_value(&self, key: &str) -> Option<&str> {
         let all = self.fields();
         let second = format!("{key}#2");
@@ -309,12 +321,13 @@ impl Row<'_> {
         self.rows.keys.bytes.len() + self.rows.values.bytes.len()
     }
 
-    /// How many fields it has so far.
+    /// The number of fields in the row so far.
     #[doc(hidden)]
     pub fn field_count(&self) -> usize {
         self.fields().len()
     }
 
+    /// The indexes of this row's fields in the columns of keys and values.
     fn fields(&self) -> std::ops::Range<usize> {
         self.rows.fields_end.last().map_or(0, |end| *end as usize)..self.rows.keys.len()
     }
@@ -341,7 +354,7 @@ impl Row<'_> {
     /// Commits the row. `received_at` is in µs since 1970 UTC.
     #[inline(always)]
     pub fn commit(mut self, mut received_at: i64) {
-        if let Some(stream) = self.stream.or_else(|| self.rows.streams.of_constants()) {
+        if let Some(stream) = self.stream.or_else(|| self.rows.streams.constants_stream()) {
             self.add_stream(stream);
         }
         let rows = self.rows;

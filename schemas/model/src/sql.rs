@@ -1,6 +1,7 @@
-//! Quoting for standard SQL, as DataFusion and DuckDB read it: the one guard between users' text and a query.
+//! Quoting for standard SQL, as DataFusion and DuckDB read it. These functions are the only protection against SQL
+//! injection through users' text.
 //!
-//! Not for Hive or Spark, where a backslash starts an escape; `ddl` has their rules.
+//! Do not use these functions for Hive or Spark, where a backslash starts an escape; `ddl` quotes for those engines.
 
 /// Quotes text as a string literal: single quotes are doubled, and no other character is special.
 pub fn string(text: &str) -> String {

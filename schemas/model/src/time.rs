@@ -27,7 +27,7 @@ impl Hour {
     pub const fn of(timestamp: i64) -> Hour {
         Hour(timestamp.div_euclid(HOUR))
     }
-    /// Its start in µs.
+    /// The start of the hour, in µs since 1970 UTC.
     pub const fn start(self) -> i64 {
         self.0 * HOUR
     }
@@ -35,11 +35,11 @@ impl Hour {
     pub const fn days(self) -> i64 {
         self.0.div_euclid(24)
     }
-    /// 0 to 23.
+    /// The hour of the day, from 0 to 23.
     pub const fn of_day(self) -> i64 {
         self.0.rem_euclid(24)
     }
-    /// `2026-01-02`, as in the `dt` partition.
+    /// The date as in the `dt` partition, such as `2026-01-02`.
     pub fn date(self) -> String {
         let (year, month, day) = civil_from_days(self.days());
         format!("{year:04}-{month:02}-{day:02}")

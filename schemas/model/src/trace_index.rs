@@ -14,7 +14,7 @@ use crate::object_path::is_listener_name;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use std::sync::{Arc, LazyLock};
 
-/// Its folder in the warehouse.
+/// The index's folder in the warehouse.
 pub const FOLDER: &str = "trace_index";
 /// How many objects of one level are merged into one of the next.
 pub const MERGED_AT_ONCE: usize = 16;
@@ -25,7 +25,7 @@ pub const UNKNOWN_HOUR: i64 = -1;
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     Arc::new(Schema::new(vec![
-        // As in `spans`.
+        // The trace id, as in `spans`.
         Field::new("trace_id", DataType::Utf8, false),
         // The segment of the object.
         Field::new("segment", DataType::Int64, false),
@@ -34,7 +34,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     ]))
 });
 
-/// Its columns: the trace, and the segment and hour of the object.
+/// The index's columns: the trace id, and the segment and hour of the `spans` object.
 pub fn schema() -> &'static SchemaRef {
     &SCHEMA
 }
@@ -42,13 +42,13 @@ pub fn schema() -> &'static SchemaRef {
 /// An index object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IndexPath {
-    /// The listener that wrote it and its segments.
+    /// The listener that wrote the index object and the segments that it covers.
     pub listener: String,
-    /// 0 for the spans of one segment.
+    /// The merge level; 0 for the spans of one segment.
     pub level: u32,
-    /// The first segment that it covers.
+    /// The first segment that the object covers.
     pub first: u64,
-    /// The last segment that it covers.
+    /// The last segment that the object covers.
     pub last: u64,
 }
 
@@ -79,11 +79,12 @@ impl IndexPath {
     }
 }
 
-/// The objects not covered by a higher-level one; the rest have been merged.
+/// Splits index objects into the current ones, and the ones that a higher-level object covers because they were merged.
 pub fn current<T>(objects: Vec<T>, path: impl Fn(&T) -> &IndexPath) -> (Vec<T>, Vec<T>) {
     let mut merged: Vec<IndexPath> =
         objects.iter().map(|object| path(object).clone()).filter(|path| path.level > 0).collect();
-    // Where deletes are denied, all levels pile up. The few highest objects cover nearly all of them.
+    // If the store denies deletes, objects of all levels accumulate. The highest levels are checked first, because
+    // those few objects cover nearly all others.
     merged.sort_by(|one, other| one.listener.cmp(&other.listener).then(other.level.cmp(&one.level)));
     objects.into_iter().partition(|object| {
         let path = path(object);
@@ -92,14 +93,14 @@ pub fn current<T>(objects: Vec<T>, path: impl Fn(&T) -> &IndexPath) -> (Vec<T>, 
     })
 }
 
-/// A listener's oldest objects to merge next, and the resulting object; `None` if there are few enough. `objects` are
-/// its current objects, with their sizes in bytes.
+/// Chooses a listener's oldest objects to merge next, and returns them with the path of the result; `None` if no merge
+/// is needed. `objects` are the listener's current objects, with their sizes in bytes.
 pub fn to_merge(objects: &[(IndexPath, u64)]) -> Option<(Vec<IndexPath>, IndexPath)> {
     let highest = objects.iter().map(|(path, _)| path.level).max()?;
     for level in 0..=highest {
-        let mut of_level: Vec<&(IndexPath, u64)> = objects.iter().filter(|(path, _)| path.level == level).collect();
-        of_level.sort_by_key(|(path, _)| path.first);
-        for group in of_level.windows(MERGED_AT_ONCE) {
+        let mut at_level: Vec<&(IndexPath, u64)> = objects.iter().filter(|(path, _)| path.level == level).collect();
+        at_level.sort_by_key(|(path, _)| path.first);
+        for group in at_level.windows(MERGED_AT_ONCE) {
             let bytes: u64 = group.iter().map(|(_, bytes)| bytes).sum();
             let inputs: Vec<IndexPath> = group.iter().map(|(path, _)| path.clone()).collect();
             let (Some(first), Some(last)) = (inputs.first(), inputs.last()) else { continue };

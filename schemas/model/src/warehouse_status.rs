@@ -1,46 +1,49 @@
-//! What the warehouse holds: measured by the compactor, and shown by the server, the web UI and `metlog status`.
+//! What the warehouse holds. The compactor measures this status, and the server, the web UI and `metlog status` show
+//! it.
+//!
+//! An *original* is an object that a listener wrote. A *copy* is a merged object whose originals still exist.
 use crate::time::SECOND;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Replacing is recommended from this many originals that also have a copy.
+/// From this many originals that also have a copy, a warning recommends `warehouse.replace_after`.
 const COPIED_ORIGINALS_MAX: u64 = 100_000;
 
 /// The warehouse as the last pass of a compactor found it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WarehouseStatus {
-    /// When that pass ended, in µs; 0 if there was none.
+    /// When the compactor's last pass ended, in µs since 1970 UTC; 0 if there was no pass.
     pub updated_at: i64,
-    /// When objects outside the hours were last checked for expired rows, in µs.
+    /// When objects outside the hourly partitions were last checked for expired rows, in µs since 1970 UTC.
     pub swept_at: i64,
     /// True if merged objects replace their originals.
     pub replaces: bool,
-    /// By table name.
+    /// The status of each table, by name.
     pub tables: BTreeMap<String, TableStatus>,
     /// Why the last pass failed or was incomplete.
     pub error: Option<String>,
 }
 
-/// Figures of one table.
+/// Object counts and sizes of one table.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TableStatus {
     /// Stored bytes, including copies, summaries and indexes.
     pub bytes: u64,
-    /// Objects that listeners wrote.
+    /// The number of objects that listeners wrote.
     pub originals: u64,
-    /// Those of them whose rows are also in a copy.
+    /// The number of originals whose rows are also in a copy.
     pub copied_originals: u64,
-    /// Merged objects.
+    /// The number of merged objects.
     pub merged_objects: u64,
     /// The start of the oldest hour with objects, in µs.
     pub oldest: Option<i64>,
     /// When the oldest original that waits to be merged was stored, in µs.
     pub pending_since: Option<i64>,
-    /// Objects that retention and the size cap have deleted.
+    /// The number of objects that retention and the size cap have deleted.
     pub expired_objects: u64,
-    /// Their size.
+    /// The total size of the deleted objects.
     pub expired_bytes: u64,
 }
 
@@ -50,19 +53,26 @@ impl WarehouseStatus {
         self.tables.iter().filter(|(_, table)| table.bytes + table.expired_objects > 0)
     }
 
-    /// For how many seconds before `now` a table's originals may have been waiting to be merged. It keeps growing if no
-    /// compactor runs.
+    /// For how many seconds before `now` a table's originals may have been waiting to be merged. The lag keeps growing
+    /// if no compactor runs.
     pub fn merge_lag_seconds(&self, table: &TableStatus, now: i64) -> i64 {
         now.saturating_sub(table.pending_since.unwrap_or(self.updated_at)).max(0) / SECOND
     }
 
-    /// What the operator should know or do.
+    /// Warnings for the operator: a failed compaction, and advice to reclaim space.
     pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let Some(error) = &self.error {
+            warnings.push(format!("compaction failed: {error}"));
+        }
         let copied: u64 = self.tables.values().map(|table| table.copied_originals).sum();
-        let advice = (copied >= COPIED_ORIGINALS_MAX && !self.replaces).then(|| {
-            format!("{copied} small objects are kept beside their merged copies; `warehouse.replace_after` reclaims the space")
-        });
-        self.error.iter().map(|error| format!("compaction failed: {error}")).chain(advice).collect()
+        if copied >= COPIED_ORIGINALS_MAX && !self.replaces {
+            warnings.push(format!(
+                "{copied} small objects are kept beside their merged copies; \
+                 `warehouse.replace_after` reclaims the space"
+            ));
+        }
+        warnings
     }
 }
 

@@ -3,27 +3,27 @@
 //! Field names follow etsy's statsd; `table` defines how a window becomes rows of `metrics`.
 use std::sync::Arc;
 
-/// The counters in which a listener records what a logger's clients lost: datagrams that never arrived, and messages
-/// and values that were never sent. The tag `logger` says whose they are. The names have no dot, so that they belong to
-/// no service by their prefix.
+/// The names of the counters in which a listener records what clients lost: datagrams that never arrived, and messages
+/// and values that were never sent. The tag `logger` identifies the clients. The names have no dot, so that no service
+/// owns them by prefix.
 pub const LOSS_COUNTERS: [&str; 2] = ["metlog_lost_datagrams", "metlog_dropped_by_clients"];
 
-/// What a value does to its series.
+/// The type of a statsd metric, which determines how its values are aggregated.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[repr(u8)]
 pub enum MetricKind {
-    /// `c`: added up.
+    /// `c`: the values are summed.
     Counter,
     /// `g`: the last value wins.
     Gauge,
-    /// `ms`, `h` and `d`: summarised as statistics.
+    /// `ms`, `h` and `d`: the values are summarised as statistics.
     Timer,
-    /// `s`: distinct ones are counted.
+    /// `s`: the distinct values are counted.
     Set,
 }
 
 impl MetricKind {
-    /// Its name in the `kind` column of the `metrics` table.
+    /// The kind's name in the `kind` column of the `metrics` table.
     pub const fn name(self) -> &'static str {
         match self {
             MetricKind::Counter => "counter",
@@ -37,35 +37,35 @@ impl MetricKind {
 /// The aggregates of one window.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Window {
-    /// End of the window, exclusive: µs since 1970 UTC, a multiple of its length.
+    /// The end of the window, exclusive, in µs since 1970 UTC. Always a multiple of `length`.
     pub end: i64,
-    /// Its length in µs.
+    /// The window's length in µs.
     pub length: i64,
     /// The host of the listener.
     pub hostname: Arc<str>,
-    /// statsd values that it holds, as the ledger counts them.
+    /// The number of statsd values in the window, as the ledger counts them.
     pub values: u64,
-    /// Lines that were refused in it.
+    /// The number of lines that were refused during the window.
     pub bad_lines: u64,
-    /// Datagrams that carried its lines.
+    /// The number of datagrams received during the window.
     pub packets: u64,
-    /// Lines in those datagrams, including bad ones. A line may hold several values.
+    /// The number of lines in the window's datagrams, including bad lines. A line may hold several values.
     pub lines: u64,
-    /// One for each series, sorted by name, kind and tags.
+    /// One entry per series, sorted by name, kind and tags.
     pub rows: Vec<Metric>,
 }
 
 /// One series in one window.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Metric {
-    /// Sanitised as in etsy's statsd.
+    /// The metric's name, sanitised as in etsy's statsd.
     pub name: Arc<str>,
-    /// Sorted by key, with unique keys.
+    /// The series' tags, sorted by key, with unique keys.
     pub tags: Arc<[(String, String)]>,
     /// False if the series was idle in this window: Graphite gets a zero or the last gauge value, and the tables get
     /// nothing.
     pub fresh: bool,
-    /// Its aggregates.
+    /// The series' aggregates.
     pub data: MetricData,
 }
 
@@ -74,7 +74,7 @@ pub struct Metric {
 pub enum MetricData {
     /// Increments, scaled by their sample rates.
     Counter {
-        /// Their sum.
+        /// The sum of the increments.
         count: f64,
     },
     /// The last value.
@@ -84,7 +84,7 @@ pub enum MetricData {
     },
     /// Distinct values.
     Set {
-        /// How many.
+        /// The number of distinct values.
         count: u64,
     },
     /// Timers, histograms and distributions. `None`: no sample in this window.
@@ -92,7 +92,7 @@ pub enum MetricData {
 }
 
 impl MetricData {
-    /// Its name in the `kind` column.
+    /// The metric kind's name in the `kind` column.
     pub const fn kind(&self) -> &'static str {
         let kind = match self {
             MetricData::Counter { .. } => MetricKind::Counter,
@@ -107,43 +107,43 @@ impl MetricData {
 /// The exact statistics of a timer, as etsy's statsd computes them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Timer {
-    /// Samples, scaled by their sample rates.
+    /// The number of samples, scaled by their sample rates.
     pub count: f64,
-    /// Samples as received, not scaled.
+    /// The number of samples as received, not scaled.
     pub samples: u64,
     /// Sum of the samples as received. This and the remaining fields are not scaled.
     pub sum: f64,
-    /// Sum of their squares.
+    /// The sum of the squares of the samples.
     pub sum_squares: f64,
-    /// Smallest.
+    /// The smallest sample.
     pub lower: f64,
-    /// Largest.
+    /// The largest sample.
     pub upper: f64,
-    /// Mean.
+    /// The mean of the samples.
     pub mean: f64,
     /// Median: the middle sample, or the mean of the two in the middle.
     pub median: f64,
     /// Population standard deviation.
     pub std: f64,
-    /// One for each configured percentile that holds at least one sample.
+    /// Statistics for each configured percentile that covers at least one sample.
     pub percentiles: Vec<Percentile>,
     /// A DDSketch in DataDog's portable encoding, weighted by the sample rate.
     pub sketch: Vec<u8>,
 }
 
-/// The part of a timer's samples at or below a percentile; for a negative one, the top part.
+/// Statistics of a timer's samples at or below a percentile. A negative percentile selects the largest samples instead.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Percentile {
-    /// As configured: 90, 99.9, -5.
+    /// The percentile as configured, such as 90, 99.9 or -5.
     pub percent: f64,
-    /// Samples in the part.
+    /// The number of selected samples.
     pub count: u64,
-    /// Their mean.
+    /// The mean of the selected samples.
     pub mean: f64,
-    /// The largest of them; for a negative percentile the smallest.
+    /// The largest selected sample; for a negative percentile, the smallest.
     pub bound: f64,
-    /// Their sum.
+    /// The sum of the selected samples.
     pub sum: f64,
-    /// The sum of their squares.
+    /// The sum of the squares of the selected samples.
     pub sum_squares: f64,
 }

@@ -32,7 +32,7 @@ impl Engine {
         Engine::Datafusion,
     ];
 
-    /// Its name on the command line.
+    /// The engine's name on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Engine::Hive => "hive",
@@ -60,7 +60,8 @@ impl Engine {
         }
     }
 
-    /// Instructions and notes on running the statements. No semicolons: some tools split statements at every one.
+    /// SQL comments that explain how to run the statements. The comments contain no semicolons, because some tools
+    /// split a script at every semicolon.
     pub(super) const fn comment(self) -> &'static str {
         match self {
             Engine::Hive => {
@@ -131,7 +132,7 @@ impl Dialect {
     /// All dialects.
     pub const ALL: [Dialect; 5] = [Dialect::Hive, Dialect::Hive4, Dialect::Spark, Dialect::Duckdb, Dialect::Datafusion];
 
-    /// Its name on the command line.
+    /// The dialect's name on the command line.
     pub const fn name(self) -> &'static str {
         self.engine().name()
     }

@@ -39,7 +39,7 @@ impl Engine {
     /// Like [`Engine::statements`], for the Iceberg export.
     ///
     /// # Errors
-    /// If the engine cannot read it, or cannot be given this URL.
+    /// If the engine cannot declare an existing Iceberg table, or cannot quote this URL.
     pub fn iceberg_statements(self, warehouse_url: &str) -> Result<String, IcebergError> {
         let url = warehouse_url.trim_end_matches('/');
         let each_table = |statement: fn(&str, &str) -> String| {
@@ -77,7 +77,8 @@ fn hive(table: &str, location: &str) -> String {
     )
 }
 
-/// A Hadoop catalog's namespaces are directories. Its cache would keep a table's snapshot for as long as it is in use.
+/// Declares the warehouse as a Hadoop catalog, whose namespaces are directories. The catalog's cache is turned off,
+/// because Spark would otherwise keep reading an old snapshot for as long as a table is in use.
 fn spark(warehouse_url: &str) -> Result<String, IcebergError> {
     let url = hadoop_url(warehouse_url);
     if let Some(character) = url.chars().find(|it| it.is_control() || "`;$\\'\"".contains(*it)) {

@@ -1,7 +1,7 @@
 //! DDL statements that declare a warehouse's tables to other query engines.
 //!
-//! Generated from [`Table::schema`] and [`PARTITION_COLUMNS`], so they match the files. They never modify a file:
-//! tables are external, and existing definitions are left alone, except for views.
+//! The statements are generated from [`Table::schema`] and [`PARTITION_COLUMNS`], so that they match the files. No
+//! statement modifies a file: tables are external, and existing definitions are left alone, except for views.
 mod engine;
 mod iceberg;
 
@@ -52,15 +52,15 @@ impl Engine {
 
     fn table_statements(self, warehouse_url: &str, table: &str, schema: &Schema) -> Result<String, UnknownType> {
         let folder = format!("{}/{table}", warehouse_url.trim_end_matches('/'));
-        let names = Names { engine: self, table, schema };
+        let ddl = TableDdl { engine: self, table, schema };
         match self {
-            Engine::Hive => names.hive_raw(&folder),
-            Engine::Hive4 => names.hive_table(table, &folder),
-            Engine::Spark => names.spark(&folder),
-            Engine::Trino => names.trino(&folder),
-            Engine::Athena => names.athena(&folder),
-            Engine::Duckdb => names.duckdb(&folder),
-            Engine::Datafusion => names.datafusion(&folder),
+            Engine::Hive => ddl.hive_raw(&folder),
+            Engine::Hive4 => ddl.hive_table(table, &folder),
+            Engine::Spark => ddl.spark(&folder),
+            Engine::Trino => ddl.trino(&folder),
+            Engine::Athena => ddl.athena(&folder),
+            Engine::Duckdb => ddl.duckdb(&folder),
+            Engine::Datafusion => ddl.datafusion(&folder),
         }
     }
 }
@@ -86,16 +86,16 @@ pub fn table_statements(
     dialect.engine().table_statements(warehouse_url, table, schema)
 }
 
-/// Names the columns and types of a table.
+/// Generates one table's statements for one engine.
 #[derive(Clone, Copy)]
-struct Names<'a> {
+struct TableDdl<'a> {
     engine: Engine,
     table: &'a str,
     schema: &'a Schema,
 }
 
-impl Names<'_> {
-    /// Hive's `CREATE TABLE`, up to its location.
+impl TableDdl<'_> {
+    /// Hive's `CREATE TABLE` statement, without the `LOCATION` clause.
     fn external_table(self, name: &str) -> Result<String, UnknownType> {
         let partitions = self.partitions()?.map(|(name, r#type)| format!("`{name}` {type}")).join(", ");
         Ok(format!(
@@ -111,7 +111,7 @@ impl Names<'_> {
         Ok(format!("{note}{table}\nLOCATION {location};\nMSCK REPAIR TABLE `{name}`;\n"))
     }
 
-    /// Partition projection computes the directories, so there are no partitions to add.
+    /// Athena's statement. Partition projection computes the directories, so no partitions need to be added.
     fn athena(self, folder: &str) -> Result<String, UnknownType> {
         Ok(format!(
             "{}\nLOCATION {}\nTBLPROPERTIES (\n  'projection.enabled' = 'true',\n  \
@@ -140,6 +140,8 @@ impl Names<'_> {
         ))
     }
 
+    /// The statements for Hive before version 4: a table with timestamps as numbers, and a view that converts the
+    /// numbers.
     fn hive_raw(self, folder: &str) -> Result<String, UnknownType> {
         let name = self.table;
         let raw = format!("{}_raw", self.table);
@@ -172,7 +174,7 @@ impl Names<'_> {
         ))
     }
 
-    /// The view has explicit types, so they do not depend on which files exist.
+    /// DuckDB's statement. The view has explicit types, so that the types do not depend on which files exist.
     fn duckdb(self, folder: &str) -> Result<String, UnknownType> {
         self.checked()?;
         // Read as text: not every DuckDB version treats Hive's name for the unknown partition as null.
@@ -223,6 +225,7 @@ impl Names<'_> {
         self.schema.fields().iter().try_for_each(|field| self.named(field).map(drop))
     }
 
+    /// The names and SQL types of the partition columns.
     fn partitions(self) -> Result<[(&'static str, String); PARTITION_COLUMNS.len()], UnknownType> {
         let mut named = PARTITION_COLUMNS.map(|(name, _)| (name, String::new()));
         for ((name, text), (_, r#type)) in named.iter_mut().zip(&PARTITION_COLUMNS) {
@@ -251,9 +254,9 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
         },
         DataType::Date32 => either("DATE", "DATE"),
         DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => match engine {
-            // Its reader sees our timestamps only as numbers.
+            // Before version 4, Hive reads our timestamps only as numbers.
             Engine::Hive => Ok("BIGINT".to_owned()),
-            // Its Hive connector cannot create columns with a time zone.
+            // Trino's Hive connector cannot create columns with a time zone.
             Engine::Trino => Ok("TIMESTAMP(6)".to_owned()),
             _ => either("TIMESTAMP", "TIMESTAMP WITH TIME ZONE"),
         },
@@ -286,7 +289,8 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
     }
 }
 
-/// A partition column for DuckDB or DataFusion: null for objects with rows from many hours; see `tables.md`.
+/// The expression that selects a partition column in DuckDB or DataFusion. The value is null for objects with rows from
+/// many hours; see `tables.md`.
 fn known_partition(name: &str, r#type: &DataType) -> String {
     match r#type {
         DataType::Utf8 => format!("NULLIF(CAST(\"{name}\" AS VARCHAR), '{UNKNOWN_PARTITION}') AS \"{name}\""),
@@ -294,7 +298,8 @@ fn known_partition(name: &str, r#type: &DataType) -> String {
     }
 }
 
-/// Hadoop needs the account name, which an `az` URL lacks.
+/// An SQL comment for a warehouse on Azure, and otherwise nothing. Hadoop needs the account name, which an `az` URL
+/// lacks.
 fn azure_note(folder: &str) -> &'static str {
     if folder.starts_with("az://") {
         "-- Hadoop does not support `az`: write the LOCATION as abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/…\n"
@@ -303,7 +308,7 @@ fn azure_note(folder: &str) -> &'static str {
     }
 }
 
-/// Hadoop expects no percent-encoding, and `s3a` for S3.
+/// A URL as Hadoop expects it: without percent-encoding, and with the scheme `s3a` for S3.
 fn hadoop_url(folder: &str) -> String {
     let url = decoded(folder);
     match url.strip_prefix("s3://") {
@@ -317,7 +322,8 @@ fn hadoop_location(folder: &str) -> String {
     hive_string(&hadoop_url(folder))
 }
 
-/// Hive interprets variables (and, in its old shell, statement terminators) even inside quotes, so these are escaped.
+/// Quotes text as a Hive string literal. Hive interprets variables (and, in its old shell, statement terminators) even
+/// inside quotes, so those characters are escaped too.
 fn hive_string(text: &str) -> String {
     let mut literal = String::from("'");
     for c in text.chars() {
@@ -335,7 +341,7 @@ fn hive_string(text: &str) -> String {
     literal
 }
 
-/// DuckDB expects a path for local folders.
+/// A location as DuckDB expects it: a plain path for a local folder, and otherwise the URL.
 fn local_or_url(folder: &str) -> String {
     let folder = decoded(folder);
     match folder.strip_prefix("file://") {
@@ -346,13 +352,14 @@ fn local_or_url(folder: &str) -> String {
 
 /// A path with its wildcards escaped.
 fn duckdb_escaped(path: &str) -> String {
-    path.chars().fold(String::with_capacity(path.len()), |mut escaped, c| {
+    let mut escaped = String::with_capacity(path.len());
+    for c in path.chars() {
         match c {
             '*' | '?' | '[' => escaped.extend(['[', c, ']']),
             c => escaped.push(c),
         }
-        escaped
-    })
+    }
+    escaped
 }
 
 /// Decodes `%20` to a space, and so on; returns the input unchanged if the result is not UTF-8.

@@ -1,9 +1,15 @@
 //! Attribute sets as columns: a map from keys to strings, plus the data needed to restore types, repeated keys and
 //! nested values.
 //!
-//! A set's types are a string with one letter per attribute, in order, or empty if all are plain strings. Nearly all
-//! spans of an operation share the same string, so it takes no space. A capital letter marks a duplicate key that was
-//! given a suffix: `key#2`.
+//! A set's types are a string with one letter per attribute, in order, or empty if all values are plain strings. Nearly
+//! all spans of an operation have the same string, so the column compresses to almost nothing. A capital letter marks a
+//! duplicate key that was given a suffix:
+//!
+//! ```text
+//! sent   route="/a", retries=2, retries=3
+//! map    {"route": "/a", "retries": "2", "retries#2": "3"}
+//! types  "siI"
+//! ```
 use super::{Value, text};
 use crate::column::list_of;
 use crate::packed::{KeySet, Packed, last, list, map, repeat_ends};
@@ -22,14 +28,14 @@ pub(crate) fn nested_type() -> DataType {
     list_of(DataType::Binary)
 }
 
-/// Type letters.
+/// The letters that stand for value types.
 pub(super) mod letter {
     pub const STR: u8 = b's';
     pub const INT: u8 = b'i';
     pub const DOUBLE: u8 = b'd';
     pub const BOOL: u8 = b'b';
     pub const BYTES: u8 = b'x';
-    /// Its `AnyValue` is in the column of nested values.
+    /// A value whose `AnyValue` is stored in the column of nested values.
     pub const NESTED: u8 = b'j';
     /// An empty `AnyValue`.
     pub const EMPTY: u8 = b'e';
@@ -37,7 +43,8 @@ pub(super) mod letter {
     pub const MISSING: u8 = b'n';
 }
 
-/// Attribute sets, stored contiguously.
+/// Attribute sets, stored contiguously. Attributes are added to the *open* set, until [`Attributes::close`] ends that
+/// set.
 #[derive(Debug, Default)]
 pub(super) struct Attributes {
     keys: Packed,
@@ -53,6 +60,7 @@ pub(super) struct Attributes {
 #[derive(Debug, Default)]
 struct Open {
     types: Vec<u8>,
+    /// True while all attributes are strings with unique keys, so that no types need to be stored.
     is_plain: bool,
     keys: KeySet,
     /// The next `#` suffix.
@@ -118,7 +126,8 @@ impl Attributes {
         Ok(())
     }
 
-    /// Appends the text of any value, and what else is needed to restore it. Returns its type letter.
+    /// Appends a value's text, and its encoded `AnyValue` if the text cannot restore the value. Returns the type
+    /// letter.
     fn write_value(&mut self, value: Value<'_>) -> Result<u8, BadValue> {
         text::write_value(value, &mut self.values.bytes).ok_or(BadValue)?;
         Ok(match value {
@@ -146,7 +155,7 @@ impl Attributes {
         self.open.keys.insert(&mut self.keys, last(&self.ends), key.as_bytes())
     }
 
-    /// A duplicate key gets the next unused number.
+    /// Inserts a duplicate key with the next unused suffix, such as `key#2`.
     #[cold]
     fn insert_duplicate(&mut self, key: &str) {
         // Small sets restart at 2 each time, like message fields; large sets continue from the last number.
@@ -178,7 +187,7 @@ impl Attributes {
         self.nested_ends.push(self.nested.len() as i32);
     }
 
-    /// Appends the closed sets of `other`, this many times.
+    /// Appends the closed sets of `other`, repeated `times` times.
     pub(super) fn repeat(&mut self, other: &Attributes, times: usize) {
         debug_assert!(self.open_len() == 0 && other.open_len() == 0);
         repeat_ends(&mut self.ends, &other.ends, times);
@@ -189,7 +198,7 @@ impl Attributes {
         self.nested.repeat(&other.nested, times);
     }
 
-    /// Like [`Attributes::repeat`] for one set, whose keys and values go to `streams` instead, once.
+    /// Like [`Attributes::repeat`] for a single set, but stores the keys and values only once, in `streams`.
     pub(super) fn share(&mut self, other: &Attributes, times: usize, streams: &mut StreamColumn) {
         debug_assert!(self.keys.ends.is_empty() && other.len() == 1 && other.open_len() == 0);
         let rows = self.len()..self.len() + times;
@@ -212,7 +221,7 @@ impl Attributes {
         self.nested.truncate(nested);
     }
 
-    /// The map, the types and the nested values.
+    /// Drains the sets into three arrays: the map, the types and the nested values.
     pub(super) fn finish(&mut self) -> Result<[ArrayRef; 3], ArrowError> {
         let map = map(&mut self.ends, &mut self.keys, &mut self.values)?;
         let nested = Arc::new(self.nested.binary()?);

@@ -1,5 +1,5 @@
 //! OTLP as JSON: hexadecimal ids, 64-bit numbers as strings, kinds as numbers, and empty fields omitted.
-use super::proto::{AnyValue, Event, KeyValue, Link, Span, TracesData, any_value};
+use super::proto::{AnyValue, Event, KeyValue, Link, ResourceSpans, ScopeSpans, Span, TracesData, any_value};
 use super::{base64, hex};
 use serde_json::{Map, Value, json};
 
@@ -34,6 +34,7 @@ impl Object {
         self
     }
 
+    /// Adds a nested object, if there is one.
     fn some(mut self, key: &str, value: Option<Object>) -> Object {
         if let Some(value) = value {
             self.0.insert(key.to_owned(), value.done());
@@ -48,33 +49,36 @@ impl Object {
 
 /// Traces as OTLP JSON.
 pub fn traces(data: &TracesData) -> Value {
-    let scope_spans = |spans: &super::proto::ScopeSpans| {
-        let scope = spans.scope.as_ref().map(|scope| {
-            Object::default()
-                .text("name", &scope.name)
-                .text("version", &scope.version)
-                .list("attributes", &scope.attributes, pair)
-                .number("droppedAttributesCount", scope.dropped_attributes_count.into())
-        });
-        let object = Object::default().some("scope", scope).list("spans", &spans.spans, span);
-        object.text("schemaUrl", &spans.schema_url).done()
-    };
-    let resource_spans = |spans: &super::proto::ResourceSpans| {
-        let resource = spans.resource.as_ref().map(|resource| {
-            Object::default()
-                .list("attributes", &resource.attributes, pair)
-                .number("droppedAttributesCount", resource.dropped_attributes_count.into())
-        });
-        let object = Object::default().some("resource", resource).list("scopeSpans", &spans.scope_spans, scope_spans);
-        object.text("schemaUrl", &spans.schema_url).done()
-    };
     Object::default().list("resourceSpans", &data.resource_spans, resource_spans).done()
+}
+
+fn resource_spans(spans: &ResourceSpans) -> Value {
+    let resource = spans.resource.as_ref().map(|resource| {
+        Object::default()
+            .list("attributes", &resource.attributes, pair)
+            .number("droppedAttributesCount", resource.dropped_attributes_count.into())
+    });
+    let object = Object::default().some("resource", resource).list("scopeSpans", &spans.scope_spans, scope_spans);
+    object.text("schemaUrl", &spans.schema_url).done()
+}
+
+fn scope_spans(spans: &ScopeSpans) -> Value {
+    let scope = spans.scope.as_ref().map(|scope| {
+        Object::default()
+            .text("name", &scope.name)
+            .text("version", &scope.version)
+            .list("attributes", &scope.attributes, pair)
+            .number("droppedAttributesCount", scope.dropped_attributes_count.into())
+    });
+    let object = Object::default().some("scope", scope).list("spans", &spans.spans, span);
+    object.text("schemaUrl", &spans.schema_url).done()
 }
 
 /// A span as OTLP JSON.
 pub fn span(span: &Span) -> Value {
     let status = span.status.as_ref();
-    let status = status.map(|of| Object::default().text("message", &of.message).number("code", of.code.into()));
+    let status =
+        status.map(|status| Object::default().text("message", &status.message).number("code", status.code.into()));
     Object::default()
         .text("traceId", &hex(&span.trace_id))
         .text("spanId", &hex(&span.span_id))
@@ -117,15 +121,15 @@ fn link(link: &Link) -> Value {
 
 fn pair(pair: &KeyValue) -> Value {
     match &pair.value {
-        Some(of) => json!({"key": pair.key, "value": value(of)}),
+        Some(any) => json!({"key": pair.key, "value": value(any)}),
         None => json!({"key": pair.key}),
     }
 }
 
 /// A value as OTLP JSON.
-pub fn value(of: &AnyValue) -> Value {
+pub fn value(any: &AnyValue) -> Value {
     use any_value::Value as Any;
-    match &of.value {
+    match &any.value {
         None => json!({}),
         Some(Any::StringValue(text)) => json!({"stringValue": text}),
         Some(Any::BoolValue(value)) => json!({"boolValue": value}),

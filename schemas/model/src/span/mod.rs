@@ -21,7 +21,7 @@ pub(crate) use attributes::nested_type;
 pub use id::{hex, unhex};
 pub use metlog_wire::span::{SpanKind, Status};
 pub(crate) use parts::{event_fields, link_fields};
-pub use probability::of_trace_state as probability_of_trace_state;
+pub use probability::probability_of_trace_state;
 pub use row::SpanRow;
 pub use rows::SpanRows;
 pub use shared::Set;
@@ -31,9 +31,9 @@ pub use text::{base64, unbase64};
 pub const SPAN_BYTES_MAX: usize = 4 << 20;
 /// Maximum combined number of attributes, events and links per span.
 pub const SPAN_PARTS_MAX: usize = 128 * 1024;
-/// Maximum bytes of text per resource or scope, since each of its spans gets a copy.
+/// Maximum bytes of text per resource or scope. The limit is low because each span gets a copy.
 pub const SHARED_BYTES_MAX: usize = 64 * 1024;
-/// Maximum bytes of such copies per journal record, so that a small request cannot expand to gigabytes.
+/// Maximum bytes of copied resources and scopes per journal record, so that a small request cannot expand to gigabytes.
 pub const SHARED_RECORD_BYTES_MAX: usize = 256 << 20;
 /// Maximum nesting depth of an attribute value, chosen to fit protobuf readers with a limit of 100 nested messages.
 pub const NESTING_MAX: usize = 30;
@@ -45,7 +45,7 @@ pub enum Value<'a> {
     Str(&'a str),
     /// An integer.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Double(f64),
     /// A boolean.
     Bool(bool),
@@ -75,31 +75,32 @@ impl<'a> From<metlog_wire::span::Value<'a>> for Value<'a> {
 
 impl Value<'_> {
     /// Appends the text form used in attribute maps, which is empty for an empty value. Returns `None` and appends
-    /// nothing if it is not an `AnyValue` or is too deep.
+    /// nothing if a nested value is not a valid `AnyValue` or is too deep.
     pub fn write(self, to: &mut Vec<u8>) -> Option<()> {
         text::write_value(self, to)
     }
 }
 
-/// Why a span is refused. Each variant is a ledger reason.
+/// Why a span is refused. The ledger counts each variant under its own reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// Its trace id is missing or all zeros.
+    /// The span's trace id is missing or all zeros.
     NoTraceId,
-    /// Its id is missing or all zeros.
+    /// The span id is missing or all zeros.
     NoSpanId,
-    /// It starts outside of the years 1970 to 9999.
+    /// The span starts outside of the years 1970 to 9999.
     Timestamp,
-    /// It exceeds [`SPAN_BYTES_MAX`] or [`SPAN_PARTS_MAX`].
+    /// The span exceeds [`SPAN_BYTES_MAX`] or [`SPAN_PARTS_MAX`].
     TooLarge,
-    /// Its resource or scope exceeds [`SHARED_BYTES_MAX`], or their total exceeds [`SHARED_RECORD_BYTES_MAX`].
+    /// The span's resource or scope exceeds [`SHARED_BYTES_MAX`], or their copies in one journal record exceed
+    /// [`SHARED_RECORD_BYTES_MAX`].
     ResourceTooLarge,
     /// A nested value is not an `AnyValue`, or is deeper than [`NESTING_MAX`].
     Nested,
 }
 
 impl Refusal {
-    /// The reason under which it is counted.
+    /// The reason under which the ledger counts the refusal.
     pub const fn reason(self) -> &'static str {
         match self {
             Refusal::NoTraceId => "no_trace_id",

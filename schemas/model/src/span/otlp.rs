@@ -28,12 +28,12 @@ pub fn traces<'b>(spans: impl IntoIterator<Item = read::Span<'b>>) -> TracesData
         if at == data.resource_spans.len() {
             data.resource_spans.push(resource);
         }
-        let of_resource = &mut data.resource_spans[at].scope_spans;
-        let within = *scopes.entry((at, scope.encode_to_vec())).or_insert(of_resource.len());
-        if within == of_resource.len() {
-            of_resource.push(scope);
+        let scope_spans = &mut data.resource_spans[at].scope_spans;
+        let within = *scopes.entry((at, scope.encode_to_vec())).or_insert(scope_spans.len());
+        if within == scope_spans.len() {
+            scope_spans.push(scope);
         }
-        of_resource[within].spans.push(self::span(span));
+        scope_spans[within].spans.push(self::span(span));
     }
     data
 }
@@ -55,32 +55,33 @@ fn scope(span: read::Span<'_>) -> InstrumentationScope {
 }
 
 /// One span as OTLP.
-pub fn span(of: read::Span<'_>) -> Span {
-    let kept = |key| of.extra(key).and_then(|number| number.parse().ok());
-    let code: i32 = kept("otlp.status").unwrap_or(of.status().number());
-    let status = Status { message: of.status_message().to_owned(), code };
-    let is_given = status != Status::default() || of.presence() & presence::STATUS != 0;
-    let parent_span_id = match of.presence() & presence::ZERO_PARENT {
-        0 => id(of.parent_span_id()),
+pub fn span(stored: read::Span<'_>) -> Span {
+    // A kind or status code that metlog does not know is stored in `extras`.
+    let extra_number = |key| stored.extra(key).and_then(|number| number.parse().ok());
+    let code: i32 = extra_number("otlp.status").unwrap_or(stored.status().number());
+    let status = Status { message: stored.status_message().to_owned(), code };
+    let is_given = status != Status::default() || stored.presence() & presence::STATUS != 0;
+    let parent_span_id = match stored.presence() & presence::ZERO_PARENT {
+        0 => id(stored.parent_span_id()),
         _ => vec![0; 8],
     };
     Span {
-        trace_id: id(of.trace_id()),
-        span_id: id(of.span_id()),
-        trace_state: of.trace_state().to_owned(),
+        trace_id: id(stored.trace_id()),
+        span_id: id(stored.span_id()),
+        trace_state: stored.trace_state().to_owned(),
         parent_span_id,
-        name: of.name().to_owned(),
-        kind: kept("otlp.kind").unwrap_or(of.kind().number()),
-        start_time_unix_nano: of.start_unix_nanos(),
-        end_time_unix_nano: of.end_unix_nanos(),
-        attributes: pairs(of.attributes()),
-        dropped_attributes_count: of.dropped_attributes(),
-        events: of.events().map(event).collect(),
-        dropped_events_count: of.dropped_events(),
-        links: of.links().map(link).collect(),
-        dropped_links_count: of.dropped_links(),
+        name: stored.name().to_owned(),
+        kind: extra_number("otlp.kind").unwrap_or(stored.kind().number()),
+        start_time_unix_nano: stored.start_unix_nanos(),
+        end_time_unix_nano: stored.end_unix_nanos(),
+        attributes: pairs(stored.attributes()),
+        dropped_attributes_count: stored.dropped_attributes(),
+        events: stored.events().map(event).collect(),
+        dropped_events_count: stored.dropped_events(),
+        links: stored.links().map(link).collect(),
+        dropped_links_count: stored.dropped_links(),
         status: is_given.then_some(status),
-        flags: of.flags(),
+        flags: stored.flags(),
     }
 }
 
@@ -121,7 +122,7 @@ pub fn value(stored: &Stored<'_>) -> Option<AnyValue> {
         Stored::Double(number) => Value::DoubleValue(*number),
         Stored::Bool(value) => Value::BoolValue(*value),
         Stored::Bytes(bytes) => Value::BytesValue(bytes.clone()),
-        // It was validated on intake, but a file written by someone else may contain anything.
+        // The bytes were validated on intake, but a file written by another program may contain anything.
         Stored::Nested(bytes) => return Some(AnyValue::decode(*bytes).unwrap_or_default()),
         Stored::Empty => return Some(AnyValue::default()),
         Stored::Missing => return None,

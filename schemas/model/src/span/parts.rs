@@ -8,7 +8,7 @@ use arrow::datatypes::{DataType, Field, Fields};
 use arrow::error::ArrowError;
 use std::sync::Arc;
 
-/// What an event holds.
+/// The fields of the struct that stores an event.
 pub(crate) fn event_fields() -> Fields {
     Fields::from(vec![
         Field::new("time_unix_nanos", Int64, false),
@@ -20,7 +20,7 @@ pub(crate) fn event_fields() -> Fields {
     ])
 }
 
-/// What a link holds.
+/// The fields of the struct that stores a link.
 pub(crate) fn link_fields() -> Fields {
     Fields::from(vec![
         Field::new("trace_id", Utf8, false),
@@ -34,18 +34,22 @@ pub(crate) fn link_fields() -> Fields {
     ])
 }
 
-/// The events or links of all spans.
+/// The columns of a batch's events, or of its links. A *part* is one event or one link.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
+    /// For each span, the index after its last part.
     pub(super) ends: Vec<i32>,
+    /// An event's name, or a link's trace id, span id and trace state.
     pub(super) texts: [Packed; 3],
+    /// An event's time, or a link's flags.
     pub(super) numbers: Vec<i64>,
+    /// The number of attributes that the sender dropped.
     pub(super) dropped: Vec<i64>,
     pub(super) attributes: Attributes,
 }
 
 impl Parts {
-    /// Closes the attributes of the last one.
+    /// Closes the attribute set of the last part, unless the set is already closed.
     #[inline]
     pub(super) fn close(&mut self) {
         if self.attributes.len() < self.numbers.len() {
@@ -53,6 +57,7 @@ impl Parts {
         }
     }
 
+    /// The number of parts of the span being written.
     pub(super) fn open_len(&self) -> usize {
         self.numbers.len() - last(&self.ends)
     }
@@ -61,10 +66,13 @@ impl Parts {
         self.texts.iter().map(|texts| texts.bytes.len()).sum::<usize>() + self.attributes.text_bytes()
     }
 
+    /// Keeps only the parts of the first `rows` spans.
     pub(super) fn rollback(&mut self, rows: usize) {
         self.ends.truncate(rows);
         let parts = last(&self.ends);
-        self.texts.iter_mut().for_each(|texts| texts.truncate(parts));
+        for texts in &mut self.texts {
+            texts.truncate(parts);
+        }
         self.numbers.truncate(parts);
         self.dropped.truncate(parts);
         self.attributes.truncate(parts);
@@ -72,10 +80,10 @@ impl Parts {
 
     pub(super) fn finish(
         &mut self,
-        of: &DataType,
+        list_type: &DataType,
         fields: Fields,
         columns: Vec<ArrayRef>,
     ) -> Result<ArrayRef, ArrowError> {
-        list(of, &mut self.ends, Arc::new(StructArray::try_new(fields, columns, None)?))
+        list(list_type, &mut self.ends, Arc::new(StructArray::try_new(fields, columns, None)?))
     }
 }

@@ -1,13 +1,13 @@
 //! A trace's sampling probability, if its trace state records one.
 
-/// Digits of OpenTelemetry's rejection threshold.
+/// The maximum number of hexadecimal digits in OpenTelemetry's rejection threshold.
 const THRESHOLD_DIGITS: usize = 14;
 /// The largest exponent in the legacy `p`; higher values mean zero probability.
 const POWER_MAX: u32 = 62;
 
 /// The probability in the `ot` member of a W3C trace state, from `th` (56-bit rejection threshold) or the legacy `p`
-/// (negative power of two). Above 0, at most 1.
-pub fn of_trace_state(state: &str) -> Option<f64> {
+/// (negative power of two). The result is above 0 and at most 1: `ot=th:8` gives 0.5, and `ot=p:3` gives 0.125.
+pub fn probability_of_trace_state(state: &str) -> Option<f64> {
     if !state.contains("ot=") {
         return None;
     }
@@ -44,7 +44,7 @@ mod tests {
             ("", None),
         ];
         for (state, expected) in cases {
-            assert_eq!(of_trace_state(state), expected, "{state}");
+            assert_eq!(probability_of_trace_state(state), expected, "{state}");
         }
     }
 }

@@ -17,7 +17,7 @@ pub enum Stored<'b> {
     Str(&'b str),
     /// An integer.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Double(f64),
     /// A boolean.
     Bool(bool),
@@ -34,11 +34,11 @@ pub enum Stored<'b> {
 /// An attribute as it is stored.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Attribute<'b> {
-    /// Its key as it was sent.
+    /// The key as it was sent, without the suffix that a duplicate key has in the map.
     pub key: &'b str,
-    /// Its value as text.
+    /// The value as text.
     pub text: &'b str,
-    /// Its value as it was sent.
+    /// The value with its original type.
     pub value: Stored<'b>,
 }
 
@@ -118,7 +118,7 @@ impl<'b> Iterator for Attributes<'b> {
 struct Columns<'b>(Cow<'b, [(String, ArrayRef)]>);
 
 impl Columns<'_> {
-    fn of(batch: &RecordBatch, schema: &Schema) -> Result<Columns<'static>, ArrowError> {
+    fn from_batch(batch: &RecordBatch, schema: &Schema) -> Result<Columns<'static>, ArrowError> {
         let mut columns = Vec::new();
         for field in schema.fields() {
             let column = batch.column_by_name(field.name());
@@ -129,8 +129,8 @@ impl Columns<'_> {
         Ok(Columns(columns.into()))
     }
 
-    fn parts(of: &StructArray) -> Columns<'static> {
-        Columns(of.column_names().into_iter().map(str::to_owned).zip(of.columns().iter().cloned()).collect())
+    fn from_struct(array: &StructArray) -> Columns<'static> {
+        Columns(array.column_names().into_iter().map(str::to_owned).zip(array.columns().iter().cloned()).collect())
     }
 
     fn get<A: Array + Clone + 'static>(&self, name: &str) -> Result<A, ArrowError> {
@@ -155,8 +155,9 @@ struct Parts {
 }
 
 impl Parts {
-    fn of(list: ListArray, texts: &[&str], numbers: &str) -> Result<Parts, ArrowError> {
-        let parts = Columns::parts(list.values().as_struct());
+    /// `texts` names the string fields of the list's structs, and `numbers` the field with the time or the flags.
+    fn new(list: ListArray, texts: &[&str], numbers: &str) -> Result<Parts, ArrowError> {
+        let parts = Columns::from_struct(list.values().as_struct());
         Ok(Parts {
             texts: texts.iter().map(|name| parts.get(name)).collect::<Result<_, _>>()?,
             numbers: parts.get(numbers)?,
@@ -175,30 +176,30 @@ impl Parts {
 /// An event of a span.
 #[derive(Debug, Clone)]
 pub struct Event<'b> {
-    /// ns since 1970 UTC.
+    /// The event's time in ns since 1970 UTC.
     pub unix_nanos: u64,
-    /// What happened.
+    /// The event's name.
     pub name: &'b str,
-    /// Its attributes.
+    /// The event's attributes.
     pub attributes: Attributes<'b>,
-    /// Attributes that the sender left out.
+    /// The number of attributes that the sender dropped.
     pub dropped_attributes: u32,
 }
 
 /// A link of a span.
 #[derive(Debug, Clone)]
 pub struct Link<'b> {
-    /// Hexadecimal, usually 32 digits.
+    /// The linked trace's id: hexadecimal, usually 32 digits.
     pub trace_id: &'b str,
-    /// Hexadecimal, usually 16 digits.
+    /// The linked span's id: hexadecimal, usually 16 digits.
     pub span_id: &'b str,
     /// W3C `tracestate`.
     pub trace_state: &'b str,
     /// W3C flags.
     pub flags: u32,
-    /// Its attributes.
+    /// The link's attributes.
     pub attributes: Attributes<'b>,
-    /// Attributes that the sender left out.
+    /// The number of attributes that the sender dropped.
     pub dropped_attributes: u32,
 }
 
@@ -221,7 +222,7 @@ pub struct Spans {
     presence: Int32Array,
 }
 
-/// In the order of [`Span`]'s methods.
+/// The names of the string columns. [`Span`]'s methods refer to these columns by index.
 const TEXTS: [&str; 14] = [
     "trace_id",
     "span_id",
@@ -238,6 +239,7 @@ const TEXTS: [&str; 14] = [
     "resource_schema_url",
     "scope_schema_url",
 ];
+/// The names of the integer columns. [`Span`]'s methods refer to these columns by index.
 const NUMBERS: [&str; 6] = [
     "flags",
     "dropped_attributes",
@@ -250,7 +252,7 @@ const NUMBERS: [&str; 6] = [
 impl Spans {
     /// The spans in a batch, with its columns converted to the table's schema.
     pub(crate) fn with_schema(batch: &RecordBatch, schema: &Schema) -> Result<Spans, ArrowError> {
-        let columns = Columns::of(batch, schema)?;
+        let columns = Columns::from_batch(batch, schema)?;
         Ok(Spans {
             timestamp: columns.get("timestamp")?,
             received_at: columns.get("received_at")?,
@@ -261,8 +263,8 @@ impl Spans {
             attributes: columns.sets("attributes", "attribute_types", "attribute_nested")?,
             resource: columns.sets("resource_attributes", "resource_types", "resource_nested")?,
             scope: columns.sets("scope_attributes", "scope_types", "scope_nested")?,
-            events: Parts::of(columns.get("events")?, &["name"], "time_unix_nanos")?,
-            links: Parts::of(columns.get("links")?, &["trace_id", "span_id", "trace_state"], "flags")?,
+            events: Parts::new(columns.get("events")?, &["name"], "time_unix_nanos")?,
+            links: Parts::new(columns.get("links")?, &["trace_id", "span_id", "trace_state"], "flags")?,
             extras: columns.get("extras")?,
             probability: columns.get("sampling_probability")?,
             presence: columns.get("presence")?,
@@ -274,14 +276,14 @@ impl Spans {
         self.timestamp.len()
     }
 
-    /// True if it is empty.
+    /// True if the batch has no spans.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// The span in a row.
     pub fn get(&self, row: usize) -> Span<'_> {
-        Span { of: self, row }
+        Span { spans: self, row }
     }
 
     /// All spans.
@@ -290,17 +292,17 @@ impl Spans {
     }
 }
 
-/// A span.
+/// One row of [`Spans`].
 #[derive(Debug, Clone, Copy)]
 pub struct Span<'b> {
-    of: &'b Spans,
+    spans: &'b Spans,
     row: usize,
 }
 
 macro_rules! texts {
     ($($at:literal $name:ident),* $(,)?) => {
         $(#[doc = concat!("`", stringify!($name), "`")] pub fn $name(self) -> &'b str {
-            self.of.texts[$at].value(self.row)
+            self.spans.texts[$at].value(self.row)
         })*
     };
 }
@@ -308,7 +310,7 @@ macro_rules! texts {
 macro_rules! counts {
     ($($at:literal $name:ident),* $(,)?) => {
         $(#[doc = concat!("`", stringify!($name), "`")] pub fn $name(self) -> u32 {
-            u32::try_from(self.of.numbers[$at].value(self.row)).unwrap_or_default()
+            u32::try_from(self.spans.numbers[$at].value(self.row)).unwrap_or_default()
         })*
     };
 }
@@ -324,59 +326,59 @@ impl<'b> Span<'b> {
         5 scope_dropped_attributes,
     }
 
-    /// Its role in a call.
+    /// The span's role in a call, such as client or server.
     pub fn kind(self) -> SpanKind {
-        SpanKind::of_word(self.of.texts[5].value(self.row)).unwrap_or_default()
+        SpanKind::of_word(self.spans.texts[5].value(self.row)).unwrap_or_default()
     }
 
-    /// How it ended.
+    /// The span's status.
     pub fn status(self) -> Status {
-        Status::of_word(self.of.texts[6].value(self.row)).unwrap_or_default()
+        Status::of_word(self.spans.texts[6].value(self.row)).unwrap_or_default()
     }
 
-    /// Start, µs since 1970 UTC.
+    /// The start time in µs since 1970 UTC.
     pub fn timestamp(self) -> i64 {
-        self.of.timestamp.value(self.row)
+        self.spans.timestamp.value(self.row)
     }
 
-    /// When the listener received it, µs since 1970 UTC.
+    /// When the listener received the span, in µs since 1970 UTC.
     pub fn received_at(self) -> i64 {
-        self.of.received_at.value(self.row)
+        self.spans.received_at.value(self.row)
     }
 
-    /// Start, ns since 1970 UTC.
+    /// The start time in ns since 1970 UTC.
     pub fn start_unix_nanos(self) -> u64 {
-        self.of.start.value(self.row).cast_unsigned()
+        self.spans.start.value(self.row).cast_unsigned()
     }
 
-    /// ns; `None` if the sender gave no end. Negative if it ended before it started.
+    /// The duration in ns; `None` if the sender gave no end. Negative if the span ended before it started.
     pub fn duration_nanos(self) -> Option<i64> {
-        self.of.duration.is_valid(self.row).then(|| self.of.duration.value(self.row))
+        self.spans.duration.is_valid(self.row).then(|| self.spans.duration.value(self.row))
     }
 
-    /// End, ns since 1970 UTC; 0 if the sender gave none.
+    /// The end time in ns since 1970 UTC; 0 if the sender gave none.
     pub fn end_unix_nanos(self) -> u64 {
         self.duration_nanos().map_or(0, |nanos| self.start_unix_nanos().wrapping_add(nanos.cast_unsigned()))
     }
 
-    /// Its own attributes.
+    /// The span's own attributes.
     pub fn attributes(self) -> Attributes<'b> {
-        self.of.attributes.get(self.row)
+        self.spans.attributes.get(self.row)
     }
 
-    /// Its resource's attributes.
+    /// The attributes of the span's resource.
     pub fn resource_attributes(self) -> Attributes<'b> {
-        self.of.resource.get(self.row)
+        self.spans.resource.get(self.row)
     }
 
-    /// Its scope's attributes.
+    /// The attributes of the span's instrumentation scope.
     pub fn scope_attributes(self) -> Attributes<'b> {
-        self.of.scope.get(self.row)
+        self.spans.scope.get(self.row)
     }
 
-    /// Its events, in the sender's order.
+    /// The span's events, in the sender's order.
     pub fn events(self) -> impl ExactSizeIterator<Item = Event<'b>> {
-        let events = &self.of.events;
+        let events = &self.spans.events;
         events.range(self.row).map(|at| Event {
             unix_nanos: events.numbers.value(at).cast_unsigned(),
             name: events.texts[0].value(at),
@@ -385,9 +387,9 @@ impl<'b> Span<'b> {
         })
     }
 
-    /// Its links, in the sender's order.
+    /// The span's links, in the sender's order.
     pub fn links(self) -> impl ExactSizeIterator<Item = Link<'b>> {
-        let links = &self.of.links;
+        let links = &self.spans.links;
         links.range(self.row).map(|at| Link {
             trace_id: links.texts[0].value(at),
             span_id: links.texts[1].value(at),
@@ -398,9 +400,9 @@ impl<'b> Span<'b> {
         })
     }
 
-    /// Its trace's sampling probability, if known.
+    /// The trace's sampling probability, if known.
     pub fn sampling_probability(self) -> Option<f64> {
-        self.of.probability.is_valid(self.row).then(|| self.of.probability.value(self.row))
+        self.spans.probability.is_valid(self.row).then(|| self.spans.probability.value(self.row))
     }
 
     /// Looks up format-specific data by key.
@@ -410,14 +412,14 @@ impl<'b> Span<'b> {
 
     /// All format-specific data.
     pub fn extras(self) -> impl Iterator<Item = (&'b str, &'b str)> {
-        let keys = self.of.extras.keys().as_string::<i32>();
-        let values = self.of.extras.values().as_string::<i32>();
-        let offsets = self.of.extras.value_offsets();
+        let keys = self.spans.extras.keys().as_string::<i32>();
+        let values = self.spans.extras.values().as_string::<i32>();
+        let offsets = self.spans.extras.value_offsets();
         (offsets[self.row] as usize..offsets[self.row + 1] as usize).map(|at| (keys.value(at), values.value(at)))
     }
 
     /// See [`super::presence`].
     pub fn presence(self) -> i32 {
-        self.of.presence.value(self.row)
+        self.spans.presence.value(self.row)
     }
 }

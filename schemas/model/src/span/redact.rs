@@ -1,10 +1,12 @@
 //! Privacy rules for spans of every format. Rules see a span as a message of type `span`, with its service as the
 //! logger, its attributes as fields and its free-form text as payloads.
 //!
-//! Attributes of spans, resources, scopes, events and links are checked with nested values as the JSON that SQL shows;
-//! an attribute that a rule changes becomes a string. Those of a span, its events and its links are checked together,
-//! because one may be a copy of the line that others were parsed from. Free-form text means the span name, status
-//! message and event names. It also loses the [copies](super::copies) of those attributes.
+//! The rules check the attributes of spans, resources, scopes, events and links. A nested value is checked as the JSON
+//! that SQL shows, and an attribute that a rule changes becomes a string. The attributes of a span, its events and its
+//! links are checked together, because one attribute may hold the log line that the others were parsed from.
+//!
+//! Free-form text means the span name, the status message and event names. [Copies](super::copies) of redacted
+//! attribute values are replaced in that text too.
 use super::copies::Copies;
 use super::proto::{AnyValue, KeyValue, TracesData, any_value};
 use super::{Value, text};
@@ -13,25 +15,26 @@ use crate::wire::Message;
 use prost::Message as _;
 use std::collections::HashMap;
 
-/// The type that rules see.
+/// The message type under which rules see a span.
 pub const TYPE: &str = "span";
 
 /// What to do with an attribute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// Keep it unchanged.
+    /// Keep the attribute unchanged.
     Keep,
-    /// Replace it with this string.
+    /// Replace the attribute's value with this string.
     Replace(String),
-    /// Remove it.
+    /// Remove the attribute.
     Drop,
 }
 
-/// What rules leave of some fields, by their keys and former values; `None` for a field that they remove.
+/// Maps a field's key and original value to its redacted value, or to `None` if the rules remove the field.
 #[doc(hidden)]
 pub type Left = HashMap<(String, String), Option<String>>;
 
-/// Applies the rules to all fields of a message at once. Returns each field in order, with what is left of its text.
+/// Applies the rules to all fields of a message at once. Returns each original field in order, with its redacted value,
+/// or `None` if the field was removed.
 ///
 /// # Errors
 /// Why the whole message must be refused.
@@ -40,23 +43,23 @@ pub fn together(
     rules: &dyn Redactor,
     mut message: Message,
 ) -> Result<impl Iterator<Item = ((String, String), Option<String>)> + use<>, &'static str> {
-    let former = message.fields.clone();
+    let original = message.fields.clone();
     rules.message(&mut message)?;
-    // Rules keep the order, and remove all fields with a key or none.
-    let mut left = message.fields.into_iter().peekable();
-    let with_left = move |field: (String, String)| {
-        let value = left.next_if(|(key, _)| *key == field.0).map(|(_, value)| value);
+    // Rules keep the order of fields, and remove either all fields with a given key or none.
+    let mut redacted = message.fields.into_iter().peekable();
+    Ok(original.into_iter().map(move |field| {
+        let value = redacted.next_if(|(key, _)| *key == field.0).map(|(_, value)| value);
         (field, value)
-    };
-    Ok(former.into_iter().map(with_left))
+    }))
 }
 
-/// The rules, for the spans of one service.
+/// Applies privacy rules to the spans of one service.
 pub struct SpanRules<'r> {
     rules: &'r dyn Redactor,
+    /// The template of the messages that the rules see, with only the type and the logger set.
     message: Message,
-    /// For the attributes of the current span.
-    left: Left,
+    /// The redacted values of the current span's attributes.
+    redacted: Left,
     copies: Copies,
 }
 
@@ -70,10 +73,10 @@ impl<'r> SpanRules<'r> {
     /// Creates the rules for a service's spans.
     pub fn new(rules: &'r dyn Redactor, service: &str) -> SpanRules<'r> {
         let message = Message { r#type: TYPE.to_owned(), logger: service.to_owned(), ..Message::default() };
-        SpanRules { rules, message, left: Left::new(), copies: Copies::default() }
+        SpanRules { rules, message, redacted: Left::new(), copies: Copies::default() }
     }
 
-    /// Starts a span with this name, whose own attributes and those of its events and links are these.
+    /// Starts a span. `attributes` are the span's own attributes, together with those of its events and links.
     ///
     /// # Errors
     /// Why the whole span must be refused.
@@ -87,9 +90,10 @@ impl<'r> SpanRules<'r> {
     }
 
     fn begin_with(&mut self, name: &str, fields: Vec<(String, String)>) -> Result<(), &'static str> {
-        self.left =
+        self.redacted =
             together(self.rules, Message { payload: name.to_owned(), fields, ..self.message.clone() })?.collect();
-        self.copies = Copies::of(self.left.iter().map(|((_, former), left)| (former.as_str(), left.as_deref())))?;
+        let values = self.redacted.iter().map(|((_, original), redacted)| (original.as_str(), redacted.as_deref()));
+        self.copies = Copies::of(values)?;
         Ok(())
     }
 
@@ -99,18 +103,18 @@ impl<'r> SpanRules<'r> {
     /// Why the whole span must be refused.
     pub fn field(&mut self, key: &str, value: &str) -> Result<Change, &'static str> {
         let field = (key.to_owned(), value.to_owned());
-        let left = match self.left.get(&field) {
-            Some(left) => left.clone(),
+        let redacted = match self.redacted.get(&field) {
+            Some(redacted) => redacted.clone(),
             None => {
                 let mut message = Message { fields: vec![field], ..self.message.clone() };
                 self.rules.message(&mut message)?;
-                message.fields.pop().map(|(_, put)| put)
+                message.fields.pop().map(|(_, text)| text)
             }
         };
-        Ok(match left {
+        Ok(match redacted {
             None => Change::Drop,
-            Some(put) if put == value => Change::Keep,
-            Some(put) => Change::Replace(put),
+            Some(text) if text == value => Change::Keep,
+            Some(text) => Change::Replace(text),
         })
     }
 
@@ -137,7 +141,7 @@ impl<'r> SpanRules<'r> {
     /// # Errors
     /// Why the whole span must be refused.
     pub fn attributes(&mut self, attributes: &mut Vec<KeyValue>) -> Result<(), &'static str> {
-        let mut fault = None;
+        let mut refusal = None;
         attributes.retain_mut(|pair| match text_of_pair(pair).and_then(|text| self.field(&pair.key, &text)) {
             Ok(Change::Keep) => true,
             Ok(Change::Drop) => false,
@@ -146,11 +150,11 @@ impl<'r> SpanRules<'r> {
                 true
             }
             Err(reason) => {
-                fault = Some(reason);
+                refusal = Some(reason);
                 false
             }
         });
-        fault.map_or(Ok(()), Err)
+        refusal.map_or(Ok(()), Err)
     }
 }
 
@@ -177,17 +181,24 @@ fn text_of_pair(pair: &KeyValue) -> Result<String, &'static str> {
 /// Applies the rules to traces. Refused spans are removed and reported by reason.
 pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str, u64)> {
     let mut rejected = Vec::new();
-    for of_resource in &mut data.resource_spans {
-        let named = of_resource.resource.iter().flat_map(|resource| &resource.attributes);
-        let service = named.filter(|pair| pair.key == "service.name").find_map(|pair| match &pair.value {
+    for resource_spans in &mut data.resource_spans {
+        let attributes = resource_spans.resource.iter().flat_map(|resource| &resource.attributes);
+        let service = attributes.filter(|pair| pair.key == "service.name").find_map(|pair| match &pair.value {
             Some(AnyValue { value: Some(any_value::Value::StringValue(text)) }) => Some(text.clone()),
             _ => None,
         });
-        let mut of_service = SpanRules::new(rules, service.as_deref().unwrap_or_default());
-        let shared = of_resource.resource.as_mut().map_or(Ok(()), |of| of_service.attributes(&mut of.attributes));
-        for of_scope in &mut of_resource.scope_spans {
-            let scope = of_scope.scope.as_mut().map_or(Ok(()), |of| of_service.attributes(&mut of.attributes));
-            of_scope.spans.retain_mut(|span| match shared.and(scope).and_then(|()| of_service.span(span)) {
+        let mut span_rules = SpanRules::new(rules, service.as_deref().unwrap_or_default());
+        let resource_result = match &mut resource_spans.resource {
+            Some(resource) => span_rules.attributes(&mut resource.attributes),
+            None => Ok(()),
+        };
+        for scope_spans in &mut resource_spans.scope_spans {
+            let scope_result = match &mut scope_spans.scope {
+                Some(scope) => span_rules.attributes(&mut scope.attributes),
+                None => Ok(()),
+            };
+            let shared_result = resource_result.and(scope_result);
+            scope_spans.spans.retain_mut(|span| match shared_result.and_then(|()| span_rules.span(span)) {
                 Ok(()) => true,
                 Err(reason) => {
                     rejected.push((reason, 1));
@@ -195,9 +206,9 @@ pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str,
                 }
             });
         }
-        // If redaction failed halfway through a resource, none of it may remain.
-        if shared.is_err() {
-            of_resource.resource = None;
+        // A resource whose redaction failed may still hold covered values, so the whole resource is removed.
+        if resource_result.is_err() {
+            resource_spans.resource = None;
         }
     }
     rejected
@@ -207,10 +218,10 @@ impl SpanRules<'_> {
     /// Rewrites an OTLP span.
     ///
     /// # Errors
-    /// Why it must be refused.
+    /// Why the span must be refused.
     pub fn span(&mut self, span: &mut super::proto::Span) -> Result<(), &'static str> {
-        let of_events = span.events.iter().flat_map(|event| &event.attributes);
-        let all = span.attributes.iter().chain(of_events).chain(span.links.iter().flat_map(|link| &link.attributes));
+        let in_events = span.events.iter().flat_map(|event| &event.attributes);
+        let all = span.attributes.iter().chain(in_events).chain(span.links.iter().flat_map(|link| &link.attributes));
         let fields = all.map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
         self.begin_with(&span.name, fields.collect::<Result<_, &'static str>>()?)?;
         span.name = self.text(&span.name)?;

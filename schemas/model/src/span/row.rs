@@ -5,7 +5,7 @@ use super::shared::Shared;
 use super::{
     Refusal, SHARED_BYTES_MAX, SHARED_RECORD_BYTES_MAX, SPAN_BYTES_MAX, SPAN_PARTS_MAX, SpanKind, Status, Value,
 };
-use super::{presence, probability};
+use super::{presence, probability_of_trace_state};
 
 const NANOS_PER_MICRO: u64 = 1_000;
 
@@ -21,6 +21,7 @@ pub struct SpanRow<'r> {
     presence: i32,
     /// The size of the span's own columns before this row.
     own_bytes: usize,
+    /// The number of attributes, events, links and extras added so far.
     parts: usize,
     refusal: Option<Refusal>,
 }
@@ -66,21 +67,21 @@ impl<'r> SpanRow<'r> {
         ids.end();
     }
 
-    /// The trace id; all zeros means missing.
+    /// Sets the trace id; all zeros means missing.
     pub fn trace_id(&mut self, id: [u8; 16]) -> &mut Self {
         self.has_trace_id = id != [0; 16];
         self.id(Text::TraceId, &id);
         self
     }
 
-    /// The span id; all zeros means missing.
+    /// Sets the span id; all zeros means missing.
     pub fn span_id(&mut self, id: [u8; 8]) -> &mut Self {
         self.has_span_id = id != [0; 8];
         self.id(Text::SpanId, &id);
         self
     }
 
-    /// The parent id; all zeros means none, as for a root.
+    /// Sets the parent id; all zeros means none, as for a root.
     pub fn parent_span_id(&mut self, id: [u8; 8]) -> &mut Self {
         if id != [0; 8] {
             self.id(Text::ParentSpanId, &id);
@@ -88,27 +89,27 @@ impl<'r> SpanRow<'r> {
         self
     }
 
-    /// W3C `tracestate`.
+    /// Sets the W3C `tracestate`.
     pub fn trace_state(&mut self, state: &str) -> &mut Self {
         self.text(Text::TraceState, state.as_bytes())
     }
 
-    /// W3C flags, and OTLP's bits above them.
+    /// Sets the flags: W3C's trace flags, with OTLP's bits above them.
     pub fn flags(&mut self, flags: u32) -> &mut Self {
         self.number(Number::Flags, flags)
     }
 
-    /// The operation.
+    /// Sets the operation name.
     pub fn name(&mut self, name: &str) -> &mut Self {
         self.text(Text::Name, name.as_bytes())
     }
 
-    /// The service, if it differs from the resource's `service.name`.
+    /// Sets the service. Without this call, the service is the resource's `service.name`.
     pub fn service(&mut self, service: &str) -> &mut Self {
         self.text(Text::Service, service.as_bytes())
     }
 
-    /// Its role in a call.
+    /// Sets the span's role in a call, such as client or server.
     pub fn kind(&mut self, kind: SpanKind) -> &mut Self {
         self.text(Text::Kind, kind.word().as_bytes())
     }
@@ -121,7 +122,7 @@ impl<'r> SpanRow<'r> {
         }
     }
 
-    /// How it ended.
+    /// Sets the status and its message.
     pub fn status(&mut self, status: Status, message: &str) -> &mut Self {
         self.text(Text::Status, status.word().as_bytes()).text(Text::StatusMessage, message.as_bytes())
     }
@@ -134,19 +135,19 @@ impl<'r> SpanRow<'r> {
         }
     }
 
-    /// Start, ns since 1970 UTC.
+    /// Sets the start time, in ns since 1970 UTC.
     pub fn start(&mut self, unix_nanos: u64) -> &mut Self {
         self.start = unix_nanos;
         self
     }
 
-    /// End, ns since 1970 UTC; 0 if the sender gave none.
+    /// Sets the end time, in ns since 1970 UTC; 0 means that the sender gave none.
     pub fn end(&mut self, unix_nanos: u64) -> &mut Self {
         self.end = (unix_nanos != 0).then_some(unix_nanos);
         self
     }
 
-    /// The duration in ns, for formats that give it instead of an end time. Call after [`SpanRow::start`].
+    /// Sets the duration in ns, for formats that have no end time. Call this after [`SpanRow::start`].
     pub fn duration(&mut self, nanos: u64) -> &mut Self {
         self.end = Some(self.start.wrapping_add(nanos));
         self
@@ -157,29 +158,30 @@ impl<'r> SpanRow<'r> {
         self.start
     }
 
-    /// Attributes, events and links that the sender left out.
+    /// Sets the numbers of attributes, events and links that the sender dropped.
     pub fn dropped(&mut self, attributes: u32, events: u32, links: u32) -> &mut Self {
         self.number(Number::DroppedAttributes, attributes)
             .number(Number::DroppedEvents, events)
             .number(Number::DroppedLinks, links)
     }
 
-    /// Attributes that the sender left out.
+    /// Sets the number of attributes that the sender dropped.
     pub fn dropped_attributes(&mut self, count: u32) -> &mut Self {
         self.number(Number::DroppedAttributes, count)
     }
 
-    /// Events that the sender left out.
+    /// Sets the number of events that the sender dropped.
     pub fn dropped_events(&mut self, count: u32) -> &mut Self {
         self.number(Number::DroppedEvents, count)
     }
 
-    /// Links that the sender left out.
+    /// Sets the number of links that the sender dropped.
     pub fn dropped_links(&mut self, count: u32) -> &mut Self {
         self.number(Number::DroppedLinks, count)
     }
 
-    /// Its trace's sampling probability, above 0 and at most 1. If unset, the trace state may supply it.
+    /// Sets the trace's sampling probability, which must be above 0 and at most 1. If unset, the probability is read
+    /// from the trace state.
     pub fn sampling_probability(&mut self, probability: f64) -> &mut Self {
         self.probability = (probability > 0.0 && probability <= 1.0).then_some(probability);
         self
@@ -248,7 +250,8 @@ impl<'r> SpanRow<'r> {
         self.part(|rows| rows.links.open_len() == 0 || rows.links.attributes.push(key, value).is_ok())
     }
 
-    /// Adds a repeated part, if the span still has room.
+    /// Calls `push` to add an attribute, event, link or extra, unless the span is already refused or too large. `push`
+    /// returns false for an invalid nested value.
     #[inline(always)]
     fn part(&mut self, push: impl FnOnce(&mut SpanRows) -> bool) -> &mut Self {
         self.parts += 1;
@@ -257,7 +260,7 @@ impl<'r> SpanRow<'r> {
         } else if self.refusal.is_none() && !push(self.rows) {
             self.refusal = Some(Refusal::Nested);
         }
-        // Checked periodically, so that an oversized span stops growing.
+        // The size is checked periodically, so that an oversized span stops growing.
         if self.parts.is_multiple_of(64) && self.rows.own_bytes() - self.own_bytes > SPAN_BYTES_MAX {
             self.refusal = Some(Refusal::TooLarge);
         }
@@ -280,12 +283,21 @@ impl<'r> SpanRow<'r> {
             return Err(refusal);
         }
         let trace_state = self.rows.texts[Text::TraceState as usize].text(self.rows.timestamp.len());
-        let probability = self.probability.or_else(|| probability::of_trace_state(trace_state?));
+        let probability = self.probability.or_else(|| probability_of_trace_state(trace_state?));
         let rows = self.rows;
         rows.join();
         let at = rows.timestamp.len();
-        rows.texts[..OWN_TEXTS].iter_mut().filter(|column| column.len() == at).for_each(|column| column.push(b""));
-        rows.numbers[..OWN_NUMBERS].iter_mut().filter(|column| column.len() == at).for_each(|column| column.push(0));
+        // Columns that the span did not set get their default values.
+        for column in &mut rows.texts[..OWN_TEXTS] {
+            if column.len() == at {
+                column.push(b"");
+            }
+        }
+        for column in &mut rows.numbers[..OWN_NUMBERS] {
+            if column.len() == at {
+                column.push(0);
+            }
+        }
         rows.attributes.close();
         rows.extras.close();
         for parts in [&mut rows.events, &mut rows.links] {
@@ -305,7 +317,7 @@ impl<'r> SpanRow<'r> {
         Ok(())
     }
 
-    /// Why it cannot be committed.
+    /// The reason why the span cannot be committed, if there is one.
     fn fault(&mut self) -> Option<Refusal> {
         if self.rows.own_bytes() - self.own_bytes > SPAN_BYTES_MAX {
             return Some(Refusal::TooLarge);
@@ -318,7 +330,7 @@ impl<'r> SpanRow<'r> {
             (!(crate::time::TIMESTAMP_MIN..crate::time::TIMESTAMP_END).contains(&timestamp), Refusal::Timestamp),
             (shared > SHARED_RECORD_BYTES_MAX, Refusal::ResourceTooLarge),
         ];
-        let fault = faults.into_iter().find(|(is_so, _)| *is_so).map(|(_, refusal)| refusal);
+        let fault = faults.into_iter().find(|(applies, _)| *applies).map(|(_, refusal)| refusal);
         let shared = [&self.rows.resource, &self.rows.scope].into_iter().find_map(|shared| match shared.bytes() {
             bytes if bytes > SHARED_BYTES_MAX => Some(Refusal::ResourceTooLarge),
             _ => shared.refusal,

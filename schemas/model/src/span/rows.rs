@@ -36,7 +36,7 @@ pub(super) enum Text {
 }
 
 const TEXTS: usize = 14;
-/// The columns from here on come from the resource and the scope.
+/// The number of string columns that a span sets itself. The later columns come from the resource and the scope.
 pub(super) const OWN_TEXTS: usize = Text::ScopeName as usize;
 
 /// A row's integer columns that default to 0.
@@ -52,7 +52,7 @@ pub(super) enum Number {
 }
 
 const NUMBERS: usize = 6;
-/// The columns from here on come from the resource and the scope.
+/// The number of integer columns that a span sets itself. The later columns come from the resource and the scope.
 pub(super) const OWN_NUMBERS: usize = Number::ResourceDropped as usize;
 
 /// Builds a [`RecordBatch`] for the `spans` table.
@@ -71,7 +71,7 @@ pub struct SpanRows {
     pub(super) probability: Vec<Option<f64>>,
     pub(super) presence: Vec<i32>,
     pub(super) attributes: Attributes,
-    /// Only their types and nested values: the keys and texts are in `resources`.
+    /// Only the types and nested values of resource attributes. The keys and texts are in `resources`.
     pub(super) resource_attributes: Attributes,
     resources: StreamColumn,
     pub(super) scope_attributes: Attributes,
@@ -101,7 +101,7 @@ impl SpanRows {
         self.timestamp.is_empty()
     }
 
-    /// Bytes of text, a measure of its size. A resource counts for each of its rows.
+    /// The bytes of text in the rows, as a measure of the batch's size. A resource counts once for each of its rows.
     pub fn text_bytes(&self) -> usize {
         let sets = [&self.attributes, &self.resource_attributes, &self.scope_attributes, &self.extras];
         self.texts.iter().map(|column| column.bytes.len()).sum::<usize>()
@@ -112,7 +112,8 @@ impl SpanRows {
             + self.links.text_bytes()
     }
 
-    /// Begins the spans of a resource, from a format such as `otlp`. They have no scope until [`SpanRows::scope`].
+    /// Starts a new resource for the following spans, which have no scope until [`SpanRows::scope`] is called. `source`
+    /// names the input format, such as `otlp`.
     pub fn resource(&mut self, source: &'static str) -> Set<'_> {
         self.share();
         self.source = source;
@@ -121,7 +122,7 @@ impl SpanRows {
         Set { shared: &mut self.resource }
     }
 
-    /// Begins the spans of another scope of the same resource.
+    /// Starts a new scope for the following spans, within the same resource.
     pub fn scope(&mut self) -> Set<'_> {
         self.share();
         self.scope.clear();
@@ -137,6 +138,7 @@ impl SpanRows {
         SpanRow::new(self)
     }
 
+    /// The bytes of text in the columns that count towards a span's size limit.
     #[inline]
     pub(super) fn own_bytes(&self) -> usize {
         let texts =
@@ -148,10 +150,15 @@ impl SpanRows {
             + self.links.text_bytes()
     }
 
+    /// Removes the uncommitted span's values from the columns.
     pub(super) fn rollback(&mut self) {
         let rows = self.timestamp.len();
-        self.texts.iter_mut().for_each(|column| column.truncate(rows));
-        self.numbers.iter_mut().for_each(|column| column.truncate(rows));
+        for column in &mut self.texts {
+            column.truncate(rows);
+        }
+        for column in &mut self.numbers {
+            column.truncate(rows);
+        }
         for set in [&mut self.attributes, &mut self.resource_attributes, &mut self.scope_attributes, &mut self.extras] {
             set.truncate(rows);
         }
@@ -159,7 +166,7 @@ impl SpanRows {
         self.links.rollback(rows);
     }
 
-    /// Drains the committed rows into one batch, which is compact if a resource has attributes.
+    /// Drains the committed rows into one batch, which is [compact](crate::streams) if a resource has attributes.
     pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
         self.share();
@@ -179,9 +186,9 @@ impl SpanRows {
         for column in &mut self.texts {
             texts.push(Arc::new(column.texts()?) as ArrayRef);
         }
-        let text = |of: Text| texts[of as usize].clone();
+        let text = |column: Text| texts[column as usize].clone();
         let numbers = self.numbers.each_mut().map(|column| Arc::new(Int64Array::from(filled(column))) as ArrayRef);
-        let number = |of: Number| numbers[of as usize].clone();
+        let number = |column: Number| numbers[column as usize].clone();
         let columns: Vec<ArrayRef> = vec![
             time(&mut self.timestamp),
             time(&mut self.received_at),
@@ -228,7 +235,7 @@ impl SpanRows {
         RecordBatch::try_new(schema, columns)
     }
 
-    fn finish_events(&mut self, of: &DataType) -> Result<ArrayRef, ArrowError> {
+    fn finish_events(&mut self, list_type: &DataType) -> Result<ArrayRef, ArrowError> {
         let events = &mut self.events;
         let [attributes, types, nested] = events.attributes.finish()?;
         let columns: Vec<ArrayRef> = vec![
@@ -239,10 +246,10 @@ impl SpanRows {
             nested,
             Arc::new(Int64Array::from(filled(&mut events.dropped))),
         ];
-        events.finish(of, event_fields(), columns)
+        events.finish(list_type, event_fields(), columns)
     }
 
-    fn finish_links(&mut self, of: &DataType) -> Result<ArrayRef, ArrowError> {
+    fn finish_links(&mut self, list_type: &DataType) -> Result<ArrayRef, ArrowError> {
         let links = &mut self.links;
         let [attributes, types, nested] = links.attributes.finish()?;
         let [trace_id, span_id, trace_state] = &mut links.texts;
@@ -256,24 +263,26 @@ impl SpanRows {
             nested,
             Arc::new(Int64Array::from(filled(&mut links.dropped))),
         ];
-        links.finish(of, link_fields(), columns)
+        links.finish(list_type, link_fields(), columns)
     }
 }
 
 impl SpanRows {
-    /// Resets the limit on what a journal record's spans share.
+    /// Resets the count of copied resource and scope bytes, which is limited per journal record.
     #[doc(hidden)]
     pub fn reset_shared_bytes(&mut self) {
         self.shared_bytes = 0;
     }
 
-    /// Gives later resources these attributes, except for the keys that they have.
+    /// Sets attributes that are added to all later resources. A resource's own attribute takes precedence over a
+    /// constant with the same key.
     #[doc(hidden)]
     pub fn set_constants(&mut self, attributes: &[(String, String)]) {
         attributes.clone_into(&mut self.constants);
     }
 
-    /// Gives the row that is being written its service, and accounts for what [`SpanRows::share`] will add to it.
+    /// Joins the row being committed to the current resource and scope: sets the row's default service, and counts the
+    /// bytes that [`SpanRows::share`] will copy to the row.
     pub(super) fn join(&mut self) {
         if self.unshared_rows() == 0 {
             self.resource.close(&self.constants);
@@ -286,12 +295,12 @@ impl SpanRows {
         }
     }
 
-    /// Committed rows that still lack their resource and scope.
+    /// The number of committed rows whose resource and scope columns are not filled yet.
     fn unshared_rows(&self) -> usize {
         self.len() - self.resource_attributes.len()
     }
 
-    /// Gives the resource and the scope to all their rows at once.
+    /// Fills the resource and scope columns of all rows that were committed since the last call.
     fn share(&mut self) {
         let rows = self.len();
         let times = self.unshared_rows();

@@ -1,4 +1,4 @@
-//! What spans share: the resource and the scope they belong to, described once.
+//! The resource and the instrumentation scope, which are built once and shared by many spans.
 use super::attributes::Attributes;
 use super::{Refusal, SHARED_BYTES_MAX, SPAN_PARTS_MAX, Value};
 
@@ -10,7 +10,9 @@ pub(super) struct Shared {
     pub(super) version: String,
     pub(super) schema_url: String,
     pub(super) dropped: u32,
+    /// False if the OTLP request left out the resource or scope.
     pub(super) is_given: bool,
+    /// Why the spans of this resource or scope must be refused.
     pub(super) refusal: Option<Refusal>,
 }
 
@@ -29,7 +31,8 @@ impl Shared {
         self.attributes.text_bytes() + self.name.len() + self.version.len() + self.schema_url.len()
     }
 
-    /// Its attributes, and the constants that it lacks, as one closed set.
+    /// Adds each constant whose key is missing, and closes the attribute set. Does nothing if the set is already
+    /// closed.
     pub(super) fn close(&mut self, constants: &[(String, String)]) {
         if self.attributes.len() > 0 {
             return;
@@ -60,25 +63,25 @@ impl Set<'_> {
         self
     }
 
-    /// Name of a scope.
+    /// Sets the name of a scope.
     pub fn name(&mut self, name: &str) -> &mut Self {
         name.clone_into(&mut self.shared.name);
         self
     }
 
-    /// Version of a scope.
+    /// Sets the version of a scope.
     pub fn version(&mut self, version: &str) -> &mut Self {
         version.clone_into(&mut self.shared.version);
         self
     }
 
-    /// Its schema, or that of its spans.
+    /// Sets the schema URL of the resource or scope.
     pub fn schema_url(&mut self, url: &str) -> &mut Self {
         url.clone_into(&mut self.shared.schema_url);
         self
     }
 
-    /// How many attributes the sender left out.
+    /// Sets the number of attributes that the sender dropped.
     pub fn dropped_attributes(&mut self, count: u32) -> &mut Self {
         self.shared.dropped = count;
         self

@@ -89,7 +89,7 @@ pub(super) fn double(text: &str) -> Option<f64> {
     }
 }
 
-/// True if its text form round-trips bit for bit.
+/// True if the number's text form round-trips bit for bit. Only a NaN with unusual bits does not.
 pub(super) fn is_exact(number: f64) -> bool {
     !number.is_nan() || number.to_bits() == f64::NAN.to_bits()
 }
@@ -142,9 +142,10 @@ fn field<'a>(bytes: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
     (tag >> 3 != 0).then_some((tag >> 3, field))
 }
 
-/// Appends an `AnyValue` as compact JSON, with bytes as base64 and numbers that JSON cannot represent as strings.
-/// `depth` is its nesting depth, starting at 1. `None` if it is not an `AnyValue` or is too deep; the appended bytes
-/// must then be discarded.
+/// Appends an `AnyValue` as compact JSON. Bytes become base64, and numbers that JSON cannot represent become strings.
+/// `depth` is the value's nesting depth, starting at 1.
+///
+/// Returns `None` if the bytes are not an `AnyValue` or are nested too deeply. The caller must then discard the output.
 pub(super) fn write_any(mut bytes: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
     if depth > NESTING_MAX {
         return None;
@@ -156,7 +157,7 @@ pub(super) fn write_any(mut bytes: &[u8], depth: usize, to: &mut Vec<u8>) -> Opt
         if !(1..=7).contains(&number) {
             continue;
         }
-        // If there are several, the last wins.
+        // If a protobuf `oneof` is set several times, the last value wins.
         to.truncate(start);
         match (number, value) {
             (1, Field::Bytes(text)) => write_string(std::str::from_utf8(text).ok()?, to),
@@ -185,6 +186,7 @@ fn write_json_double(number: f64, to: &mut Vec<u8>) {
     to.push(b'"');
 }
 
+/// Appends an `ArrayValue` as a JSON array.
 fn write_items(mut items: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
     to.push(b'[');
     let mut is_first = true;
@@ -200,6 +202,7 @@ fn write_items(mut items: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
+/// Appends a `KeyValueList` as a JSON object.
 fn write_pairs(mut pairs: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
     to.push(b'{');
     let mut is_first = true;

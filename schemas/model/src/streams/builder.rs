@@ -1,4 +1,4 @@
-//! The streams of a batch that is being built, and which rows have them.
+//! Builds the [streams](super) of a batch, and records which stream each row has.
 use crate::packed::{Packed, filled, map};
 use arrow::array::{Array, ArrayRef, DictionaryArray, StructArray, UInt32Array};
 use arrow::datatypes::Field;
@@ -8,42 +8,47 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A stream of the rows that made it, until their next record or batch.
+/// Identifies a stream within the row builder that created it. The id is valid until that builder's next journal record
+/// or batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamId {
     index: u32,
-    /// How many of its fields are not constants.
+    /// The number of fields that the caller gave. The stream's remaining fields are constants.
     given: u32,
 }
 
-/// What is known of a stream, so that no row has to read it.
+/// Facts about a stream that are computed once, so that adding a row need not scan the stream's fields.
 #[derive(Debug, Default)]
 struct Stream {
+    /// The indexes of the stream's fields in the column's `keys` and `values`.
     entries: Range<usize>,
-    /// The indexes in `entries`, in the order of their keys.
+    /// The indexes in `entries`, sorted by key.
     by_key: Vec<u32>,
-    /// A Bloom filter of its keys.
+    /// A Bloom filter of the stream's keys.
     filter: u128,
     has_repeated_key: bool,
     text_bytes: usize,
 }
 
-/// The streams of a batch that is being built, and which rows have them. The index 0 is for rows without a stream.
+/// The streams of a batch that is being built, and each row's stream. Stream index 0 means that a row has no stream.
 #[derive(Debug, Default)]
 pub(crate) struct StreamColumn {
     keys: Packed,
     values: Packed,
-    /// From index 1 on.
+    /// The stream with index `n` is `streams[n - 1]`.
     streams: Vec<Stream>,
+    /// Finds a stream by its keys and values, each encoded with a length prefix.
     by_content: HashMap<Box<[u8]>, StreamId>,
+    /// A reusable buffer for the key of `by_content`.
     content: Vec<u8>,
-    /// It ends with the last row that has a stream.
-    of_rows: Vec<u32>,
-    /// Of the streams, once for each of their rows.
+    /// Each row's stream index, up to the last row that has a stream.
+    row_streams: Vec<u32>,
+    /// The bytes of text in the streams, counted once for each row of a stream.
     text_bytes: usize,
+    /// Fields that are added to every stream that lacks their keys.
     constants: Vec<(String, String)>,
-    /// The stream of only the constants, once a row has needed it.
-    of_constants: Option<StreamId>,
+    /// The stream that has only the constants, created when a row first needs it.
+    constants_stream: Option<StreamId>,
 }
 
 impl StreamColumn {
@@ -55,21 +60,21 @@ impl StreamColumn {
     pub fn set_constants(&mut self, constants: &[(String, String)]) {
         if self.constants != constants {
             constants.clone_into(&mut self.constants);
-            self.of_constants = None;
+            self.constants_stream = None;
             self.by_content.clear();
         }
     }
 
-    /// The stream of a row that was given none.
+    /// The stream for a row that was given no stream: only the constants, or `None` if there are no constants.
     #[inline]
-    pub fn of_constants(&mut self) -> Option<StreamId> {
-        if self.of_constants.is_none() && !self.constants.is_empty() {
-            self.of_constants = Some(self.find(std::iter::empty()));
+    pub fn constants_stream(&mut self) -> Option<StreamId> {
+        if self.constants_stream.is_none() && !self.constants.is_empty() {
+            self.constants_stream = Some(self.find(std::iter::empty()));
         }
-        self.of_constants
+        self.constants_stream
     }
 
-    /// The stream with these fields, followed by the constants that they lack.
+    /// Finds or creates the stream that has these fields, followed by the constants whose keys the fields lack.
     pub fn find<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)> + Clone) -> StreamId {
         self.content.clear();
         for text in fields.clone().flat_map(|(key, value)| [key, value]) {
@@ -107,7 +112,8 @@ impl StreamColumn {
         id
     }
 
-    /// Gives a stream to the row at an index, unless that would repeat a key. Returns whether it did.
+    /// Attaches a stream to the row at index `row`. Returns false, and changes nothing, if the row would then have a
+    /// duplicate key.
     #[inline]
     pub fn share<'k>(&mut self, id: StreamId, row: usize, mut own_keys: impl Iterator<Item = &'k [u8]>) -> bool {
         let stream = &self.streams[id.index as usize - 1];
@@ -119,20 +125,21 @@ impl StreamColumn {
             return false;
         }
         if !stream.entries.is_empty() {
-            self.of_rows.resize(row, 0);
-            self.of_rows.push(id.index);
+            self.row_streams.resize(row, 0);
+            self.row_streams.push(id.index);
             self.text_bytes += stream.text_bytes;
         }
         true
     }
 
-    /// Gives these fields, whose keys differ, to rows that have none of their own.
+    /// Attaches one stream to a range of rows. The stream's keys must be unique, and the rows must have no fields of
+    /// their own.
     pub fn share_all(&mut self, keys: &Packed, values: &Packed, rows: Range<usize>) {
         if keys.ends.is_empty() {
             return;
         }
         // Some formats repeat the resource in every span, and comparing is quicker than hashing.
-        let previous = self.of_rows.last().copied().filter(|index| {
+        let previous = self.row_streams.last().copied().filter(|index| {
             let entries = self.streams[*index as usize - 1].entries.clone();
             let is_same = |(nth, at): (usize, usize)| {
                 equal(keys.get(nth), self.keys.get(at)) && equal(values.get(nth), self.values.get(at))
@@ -141,8 +148,8 @@ impl StreamColumn {
         });
         let field = |at: usize| (keys.text(at).unwrap_or_default(), values.text(at).unwrap_or_default());
         let index = previous.unwrap_or_else(|| self.find((0..keys.len()).map(field)).index);
-        self.of_rows.resize(rows.start, 0);
-        self.of_rows.resize(rows.end, index);
+        self.row_streams.resize(rows.start, 0);
+        self.row_streams.resize(rows.end, index);
         self.text_bytes += rows.len() * self.streams[index as usize - 1].text_bytes;
     }
 
@@ -155,26 +162,27 @@ impl StreamColumn {
         })
     }
 
-    /// Drains the streams into a column, of which `own` is the other part.
+    /// Drains the streams, and combines them with the rows' `own` fields into a compact column. Returns `own` unchanged
+    /// if no row has a stream.
     pub fn drain(&mut self, own: ArrayRef) -> Result<ArrayRef, ArrowError> {
-        let column = if self.of_rows.is_empty() { Ok(own) } else { self.compact(own) };
+        let column = if self.row_streams.is_empty() { Ok(own) } else { self.compact(own) };
         self.clear();
         column
     }
 
     fn compact(&mut self, own: ArrayRef) -> Result<ArrayRef, ArrowError> {
-        self.of_rows.resize(own.len(), 0);
+        self.row_streams.resize(own.len(), 0);
         let mut ends = Vec::from_iter([0].into_iter().chain(self.streams.iter().map(|it| it.entries.end as i32)));
         let streams = map(&mut ends, &mut self.keys, &mut self.values)?;
-        let stream = DictionaryArray::try_new(UInt32Array::from(filled(&mut self.of_rows)), streams)?;
+        let stream = DictionaryArray::try_new(UInt32Array::from(filled(&mut self.row_streams)), streams)?;
         let part = |name, array: &dyn Array| Field::new(name, array.data_type().clone(), false);
         let parts = vec![part("own", &own), part("stream", &stream)];
         Ok(Arc::new(StructArray::try_new(parts.into(), vec![own, Arc::new(stream)], None)?))
     }
 
-    /// Forgets the streams if no row has one: those of rejected rows must not pile up.
+    /// Discards the streams if no row uses any, so that the streams of rejected rows do not accumulate.
     pub fn forget_unused(&mut self) {
-        if self.of_rows.is_empty() && !self.streams.is_empty() {
+        if self.row_streams.is_empty() && !self.streams.is_empty() {
             self.clear();
         }
     }
@@ -184,6 +192,7 @@ impl StreamColumn {
     }
 }
 
+/// The bit that stands for a key in a stream's Bloom filter.
 #[inline(always)]
 fn bit(key: &[u8]) -> u128 {
     let byte = |byte: Option<&u8>| byte.map_or(0, |byte| usize::from(*byte));

@@ -1,10 +1,19 @@
 //! Streams: fields that many rows share, such as the labels of a pod, held once for all rows of a batch.
 //!
-//! A message's fields are its own, then its stream's, and no key is among both. In a *compact* batch, the column `fields`
-//! is a struct of the two, so that code which expects the table's map fails instead of losing fields. A batch in which no
-//! row has a stream has the table's schema.
+//! A message's fields are its own fields followed by its stream's, and no key occurs in both. In a *compact* batch, the
+//! column `fields` is a struct of the two, and [`expand`] converts that struct to the table's map:
 //!
-//! For spans that column is `resource_attributes`: a resource is a stream, and no row has attributes of its own there.
+//! ```text
+//! own            stream            expanded
+//! {status: 200}  1: {pod: web-1}   {status: 200, pod: web-1}
+//! {status: 404}  1                 {status: 404, pod: web-1}
+//! {status: 500}  0: {}             {status: 500}
+//! ```
+//!
+//! Because the type differs, code that expects the map fails on a compact batch instead of losing fields. A batch in
+//! which no row has a stream has the table's schema.
+//!
+//! For spans, the compact column is `resource_attributes`. Each resource is a stream, and the `own` part is empty.
 mod builder;
 #[cfg(test)]
 mod tests;
@@ -20,12 +29,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A column of maps in either kind of batch.
+/// A view of a map column that works for both compact and expanded batches.
 #[derive(Debug, Clone, Copy)]
 pub struct FieldsColumn<'a> {
     /// Each row's own fields.
     pub own: &'a MapArray,
-    /// `None` unless the batch is compact.
+    /// The fields that rows share; `None` unless the batch is compact.
     pub shared: Option<SharedColumn<'a>>,
 }
 
@@ -39,7 +48,7 @@ pub struct SharedColumn<'a> {
 }
 
 impl<'a> FieldsColumn<'a> {
-    /// `None` if the column is neither a map nor compact.
+    /// Views a column; `None` if the column is neither a map nor compact.
     pub fn of(column: &'a dyn Array) -> Option<FieldsColumn<'a>> {
         let Some(parts) = column.as_struct_opt() else {
             return Some(FieldsColumn { own: column.as_map_opt()?, shared: None });
@@ -59,14 +68,15 @@ fn compact_column(batch: &RecordBatch) -> Option<(usize, &MapArray, SharedColumn
     })
 }
 
-/// The batch with the table's types. It may have any of the columns, and is free unless it is compact.
+/// Converts a compact batch to the table's types, by copying each stream's fields into its rows. Any other batch is
+/// returned as it is, at no cost. The batch may have any subset of the table's columns.
 ///
 /// # Errors
 /// If the fields take more than 2 GiB.
 pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     let Some((at, own, shared)) = compact_column(batch) else { return Ok(batch.clone()) };
-    let own = Entries::of(own);
-    let streams = Entries::of(shared.streams);
+    let own = Entries::new(own);
+    let streams = Entries::new(shared.streams);
     let mut keys = Packed::default();
     let mut values = Packed::default();
     let mut ends = Vec::with_capacity(shared.of_rows.len());
@@ -85,12 +95,12 @@ pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
 /// About how much memory [`expand`] adds to a batch.
 pub fn shared_bytes(batch: &RecordBatch) -> usize {
     let Some((_, _, shared)) = compact_column(batch) else { return 0 };
-    let streams = Entries::of(shared.streams);
+    let streams = Entries::new(shared.streams);
     let bytes = Vec::from_iter((0..shared.streams.len()).map(|stream| streams.bytes(stream)));
     shared.of_rows.iter().map(|stream| bytes[*stream as usize]).sum()
 }
 
-/// A schema in which one column has the type of an array.
+/// A copy of `schema` in which the field at index `at` has the type of `column`.
 pub(crate) fn with_type_of(schema: &SchemaRef, at: usize, column: &ArrayRef) -> SchemaRef {
     let mut fields = schema.fields().to_vec();
     fields[at] = Arc::new(schema.field(at).clone().with_data_type(column.data_type().clone()));
@@ -105,7 +115,7 @@ struct Entries<'a> {
 }
 
 impl<'a> Entries<'a> {
-    fn of(map: &'a MapArray) -> Entries<'a> {
+    fn new(map: &'a MapArray) -> Entries<'a> {
         Entries { offsets: map.value_offsets(), keys: map.keys().as_string(), values: map.values().as_string() }
     }
 
@@ -124,43 +134,53 @@ impl<'a> Entries<'a> {
     }
 }
 
-/// The distinct streams of several batches, numbered in the order of their fields. Stream 0 has none, and is that of all
-/// rows in a batch that is not compact.
+/// The distinct streams of several batches, numbered in the sort order of their fields. Stream 0 has no fields, and is
+/// the stream of every row in a batch that is not compact.
 #[derive(Debug)]
 pub struct Streams<'a> {
     fields: Vec<Vec<(&'a str, &'a str)>>,
-    /// For each batch, its rows' indexes of streams, and the number for each index.
+    /// For each batch: every row's stream index within the batch, and the stream number that each such index maps to.
     batches: Vec<(&'a [u32], Vec<u32>)>,
 }
 
 impl<'a> Streams<'a> {
-    /// Reads the streams, but not the rows.
-    pub fn of(batches: &'a [RecordBatch]) -> Streams<'a> {
+    /// Collects the streams of the batches, without visiting their rows.
+    pub fn new(batches: &'a [RecordBatch]) -> Streams<'a> {
+        // Number the streams in order of first appearance.
         let mut found = BTreeMap::from([(Vec::new(), 0)]);
-        let of_batch = |batch: &'a RecordBatch| {
-            let Some((_, _, shared)) = compact_column(batch) else { return (&[][..], Vec::new()) };
-            let streams = Entries::of(shared.streams);
-            let number = |stream| {
-                let next = found.len() as u32;
-                *found.entry(streams.pairs(stream)).or_insert(next)
+        let mut numbered: Vec<(&[u32], Vec<u32>)> = Vec::with_capacity(batches.len());
+        for batch in batches {
+            let Some((_, _, shared)) = compact_column(batch) else {
+                numbered.push((&[], Vec::new()));
+                continue;
             };
-            (shared.of_rows, Vec::from_iter((0..shared.streams.len()).map(number)))
-        };
-        let mut batches = Vec::from_iter(batches.iter().map(of_batch));
+            let streams = Entries::new(shared.streams);
+            let mut numbers = Vec::with_capacity(shared.streams.len());
+            for stream in 0..shared.streams.len() {
+                let next = found.len() as u32;
+                numbers.push(*found.entry(streams.pairs(stream)).or_insert(next));
+            }
+            numbered.push((shared.of_rows, numbers));
+        }
+        // Renumber the streams in sort order.
         let mut ranks = vec![0; found.len()];
-        found.values().enumerate().for_each(|(rank, number)| ranks[*number as usize] = rank as u32);
-        batches.iter_mut().flat_map(|(_, numbers)| numbers).for_each(|number| *number = ranks[*number as usize]);
-        Streams { fields: found.into_keys().collect(), batches }
+        for (rank, number) in found.values().enumerate() {
+            ranks[*number as usize] = rank as u32;
+        }
+        for number in numbered.iter_mut().flat_map(|(_, numbers)| numbers) {
+            *number = ranks[*number as usize];
+        }
+        Streams { fields: found.into_keys().collect(), batches: numbered }
     }
 
-    /// How many there are: at least one.
+    /// The number of streams, which is at least one.
     pub fn count(&self) -> usize {
         self.fields.len()
     }
 
-    /// The stream of a row.
+    /// The number of a row's stream.
     #[inline]
-    pub fn of_row(&self, batch: usize, row: usize) -> u32 {
+    pub fn row_stream(&self, batch: usize, row: usize) -> u32 {
         let (of_rows, numbers) = &self.batches[batch];
         of_rows.get(row).map_or(0, |index| numbers[*index as usize])
     }

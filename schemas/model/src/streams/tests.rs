@@ -123,8 +123,8 @@ fn streams_are_numbered_across_batches_by_their_fields() {
         rows.finish_compact().unwrap()
     };
     let batches = [batch(&["c", "", "a"]), batch(&[""]), batch(&["b", "c"])];
-    let streams = Streams::of(&batches);
-    let numbers = [(0, 0), (0, 1), (0, 2), (1, 0), (2, 0), (2, 1)].map(|(batch, row)| streams.of_row(batch, row));
+    let streams = Streams::new(&batches);
+    let numbers = [(0, 0), (0, 1), (0, 2), (1, 0), (2, 0), (2, 1)].map(|(batch, row)| streams.row_stream(batch, row));
     assert_eq!(numbers, [3, 0, 1, 0, 2, 3]);
     assert_eq!((streams.count(), streams.fields(0), streams.fields(2)), (4, &[][..], &[("pod", "b")][..]));
 }

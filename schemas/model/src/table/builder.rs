@@ -10,15 +10,16 @@ pub trait RowBuilder: Any + Send + Debug {
     /// The number of finished rows.
     fn len(&self) -> usize;
 
-    /// True if it is empty.
+    /// True if there are no finished rows.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Bytes of text held, a measure of its size.
+    /// The bytes of text in the rows, as a measure of the batch's size.
     fn text_bytes(&self) -> usize;
 
-    /// Resets any limits on a journal record. They must not depend on batches, which a replay cuts elsewhere.
+    /// Starts a journal record, and resets the limits that apply per record. No limit may apply per batch, because a
+    /// replay of the journal ends batches at different rows.
     fn begin_record(&mut self) {}
 
     /// Drains the rows into one batch with the table's schema.
@@ -36,11 +37,11 @@ pub trait RowBuilder: Any + Send + Debug {
 
 /// A row builder for a statically known table.
 pub trait TableRows: RowBuilder + Default {
-    /// The table.
+    /// The table whose rows this type builds.
     const TABLE: Table;
 }
 
-/// Rows of every table.
+/// One row builder for each table.
 #[derive(Debug)]
 pub struct Builders(TableMap<Box<dyn RowBuilder>>);
 
@@ -51,7 +52,7 @@ impl Default for Builders {
 }
 
 impl Builders {
-    /// A table's builder. Cheap, but better called once per datagram than once per row.
+    /// The builder of type `B`. The lookup is cheap, but is better done once per datagram than once per row.
     #[inline]
     pub fn of<B: TableRows>(&mut self) -> &mut B {
         let builder: &mut dyn Any = &mut **self.0.get_mut(B::TABLE);
@@ -63,7 +64,9 @@ impl Builders {
 
     /// See [`RowBuilder::begin_record`].
     pub fn begin_record(&mut self) {
-        self.0.iter_mut().for_each(|(_, builder)| builder.begin_record());
+        for (_, builder) in self.0.iter_mut() {
+            builder.begin_record();
+        }
     }
 
     /// The number of rows across all tables.
@@ -76,7 +79,7 @@ impl Builders {
         self.0.iter().all(|(_, builder)| builder.is_empty())
     }
 
-    /// Bytes of text in all of them, a measure of their size.
+    /// The bytes of text in all builders, as a measure of their size.
     pub fn text_bytes(&self) -> usize {
         self.0.iter().map(|(_, builder)| builder.text_bytes()).sum()
     }
@@ -89,7 +92,7 @@ impl Builders {
         self.drain(|builder| builder.finish())
     }
 
-    /// Like [`Builders::batches`], but they may be [compact](crate::streams).
+    /// Like [`Builders::batches`], but the batches may be [compact](crate::streams).
     #[doc(hidden)]
     pub fn compact_batches(&mut self) -> Result<TableMap<Option<RecordBatch>>, ArrowError> {
         self.drain(|builder| builder.finish_compact())

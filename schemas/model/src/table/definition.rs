@@ -2,13 +2,14 @@
 use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use std::sync::Arc;
 
-/// The partition columns that every table has besides its own. They come from Hive paths and are not stored in files.
+/// The partition columns that every table has besides its own. Their values come from Hive paths and are not stored in
+/// files.
 pub const PARTITION_COLUMNS: [(&str, DataType); 2] = [("dt", DataType::Utf8), ("hour", DataType::Int32)];
 
 /// How a column's leaf is encoded in a file, which determines how readers can skip data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ColumnEncoding {
-    /// A timestamp or a duration: delta encoding, which is small in sorted rows. Bounds of each page.
+    /// A timestamp or a duration: delta encoding, which is small in sorted rows, and per-page bounds.
     Time,
     /// Few distinct values, queried by equality: a dictionary, per-page bounds, and a small Bloom filter.
     Label,
@@ -36,7 +37,7 @@ pub struct Column {
     pub field: Field,
     /// The encoding of each Parquet leaf, depth first: one for a primitive type, more for nested types.
     pub lays: &'static [ColumnEncoding],
-    /// What it holds, in a line of Markdown.
+    /// The column's description, as a line of Markdown.
     pub meaning: &'static str,
 }
 
@@ -68,7 +69,7 @@ pub enum Owner {
 pub struct Definition {
     /// What one row is, in a sentence.
     pub row: &'static str,
-    /// Its columns, in order.
+    /// The table's columns, in order.
     pub columns: Vec<Column>,
     /// A file's sort columns, most significant first: ascending, nulls last. Each has a primitive type.
     pub order: &'static [&'static str],
@@ -76,7 +77,8 @@ pub struct Definition {
     pub key: &'static [&'static str],
     /// The timestamp column whose hour determines a row's partition.
     pub time: &'static str,
-    /// True if each row is a fact in the ledger; false if some rows aggregate values counted elsewhere.
+    /// True if the ledger counts each row as one accepted message (a *fact*); false if some rows aggregate values that
+    /// are counted elsewhere.
     pub rows_are_facts: bool,
     /// Who owns each row. If unknown, the table is visible only to unrestricted users.
     pub owner: Option<Owner>,
@@ -119,14 +121,14 @@ impl Definition {
         self
     }
 
-    /// Marks its rows as aggregates of values counted elsewhere.
+    /// Marks the table's rows as aggregates of values that the ledger counts elsewhere.
     #[must_use]
     pub fn of_sums(mut self) -> Definition {
         self.rows_are_facts = false;
         self
     }
 
-    /// Sets the owner of its rows.
+    /// Sets [`Definition::owner`].
     #[must_use]
     pub fn owned_by(mut self, owner: Owner) -> Definition {
         self.owner = Some(owner);
@@ -140,7 +142,7 @@ impl Definition {
         self
     }
 
-    /// Marks its rows as descriptions of other rows, which the ledger does not count.
+    /// Marks the table's rows as metadata about other rows. The ledger does not count metadata.
     #[must_use]
     pub fn uncounted(mut self) -> Definition {
         self.is_counted = false;
@@ -148,18 +150,18 @@ impl Definition {
         self
     }
 
-    /// The columns that identify a series, if the table's order keeps the rows of each together. A merged object of such
-    /// a table has a summary with one row of each series.
+    /// The columns that identify a series, if the table's sort order keeps each series' rows together. A merged object
+    /// of such a table has a summary with one row per series.
     pub fn series(&self) -> Option<&'static [&'static str]> {
         self.series
     }
 
-    /// How many of this many decoded rows the ledger counts.
+    /// The number that the ledger counts for `rows` decoded rows: all of them, or 0 for a table of metadata.
     pub fn counted(&self, rows: u64) -> u64 {
         if self.is_counted { rows } else { 0 }
     }
 
-    /// Its Arrow schema.
+    /// The table's Arrow schema.
     pub fn schema(&self) -> &SchemaRef {
         &self.schema
     }

@@ -50,7 +50,10 @@ impl TableMap<Vec<RecordBatch>> {
     /// If [`expand`] fails for a batch.
     #[doc(hidden)]
     pub fn expand(&mut self) -> Result<(), ArrowError> {
-        self.0.iter_mut().flatten().try_for_each(|batch| expand(batch).map(|expanded| *batch = expanded))
+        for batch in self.0.iter_mut().flatten() {
+            *batch = expand(batch)?;
+        }
+        Ok(())
     }
 }
 

@@ -104,7 +104,8 @@ pub(super) fn definition() -> Definition {
     .with_key(&["timestamp", "name", "kind", "hostname"]).owned_by(Owner::Series)
 }
 
-/// The fresh rows of windows, as rows of `metrics`. `count` and `sum` of a counter are the same number.
+/// Converts windows to rows of `metrics`, skipping the series that received no value. A counter's `count` and `sum` are
+/// the same number.
 ///
 /// # Errors
 /// Only if Arrow refuses the columns, which would be a bug.
@@ -119,35 +120,35 @@ pub fn metrics_rows<'a>(windows: impl IntoIterator<Item = &'a Window>) -> Result
 /// A row aggregated by the sender rather than by a window.
 #[derive(Debug, Clone, Default)]
 pub struct Row<'a> {
-    /// End, µs since 1970 UTC.
+    /// The end of the interval, in µs since 1970 UTC.
     pub time: i64,
-    /// Start, in the same unit; not after the end.
+    /// The start of the interval, in µs since 1970 UTC; not after the end.
     pub start: i64,
     /// Name of the series.
     pub name: &'a str,
-    /// As in the column.
+    /// The metric kind: `counter`, `gauge`, `set` or `timer`.
     pub kind: &'static str,
     /// Host of the sender; may be empty.
     pub hostname: &'a str,
-    /// Sorted by key, with unique keys.
+    /// The series' tags, sorted by key, with unique keys.
     pub tags: &'a [(String, String)],
-    /// This and the remaining fields match their columns.
+    /// The `count` column.
     pub count: Option<f64>,
-    /// Sum.
+    /// The `sum` column.
     pub sum: Option<f64>,
-    /// Smallest.
+    /// The smallest sample of a timer.
     pub min: Option<f64>,
-    /// Largest.
+    /// The largest sample of a timer.
     pub max: Option<f64>,
     /// Value of a gauge.
     pub value: Option<f64>,
-    /// Sketch of a timer.
+    /// The DDSketch of a timer.
     pub sketch: Option<Vec<u8>>,
-    /// Samples of a timer.
+    /// The number of samples of a timer.
     pub samples: Option<i64>,
 }
 
-/// Sorted tags, with those of the constants whose keys they lack.
+/// Adds to the sorted `tags` each constant whose key is missing, keeping the order.
 #[doc(hidden)]
 pub fn with_constants<'t>(tags: &'t [(String, String)], constants: &[(String, String)]) -> Cow<'t, [(String, String)]> {
     let mut all = Cow::Borrowed(tags);
@@ -168,13 +169,13 @@ pub struct MetricRows {
     kind: StringBuilder,
     tags: MapBuilder<StringBuilder, StringBuilder>,
     hostname: StringBuilder,
-    /// `count`, `sum`, `min`, `max`, `value`.
+    /// The columns `count`, `sum`, `min`, `max` and `value`.
     numbers: [Float64Builder; 5],
     sketch: BinaryBuilder,
     samples: Int64Builder,
     start: Vec<i64>,
-    /// `sum_squares`, `std`, `median`.
-    of_timers: [Float64Builder; 3],
+    /// The columns `sum_squares`, `std` and `median`.
+    timer_statistics: [Float64Builder; 3],
     percentiles: MapBuilder<StringBuilder, Float64Builder>,
     text_bytes: usize,
     constants: Vec<(String, String)>,
@@ -196,7 +197,7 @@ impl Default for MetricRows {
             sketch: BinaryBuilder::new(),
             samples: Int64Builder::new(),
             start: Vec::new(),
-            of_timers: [(); 3].map(|()| Float64Builder::new()),
+            timer_statistics: [(); 3].map(|()| Float64Builder::new()),
             percentiles: MapBuilder::new(Some(parts()), StringBuilder::new(), Float64Builder::new()),
             text_bytes: 0,
             constants: Vec::new(),
@@ -248,7 +249,8 @@ impl MetricRows {
         }
     }
 
-    /// Gives these tags to the later rows that do not come from a window, except for the keys that they have.
+    /// Sets tags that are added to all later rows, except rows from a window. A row's own tag takes precedence over a
+    /// constant with the same key.
     #[doc(hidden)]
     pub fn set_constants(&mut self, tags: &[(String, String)]) {
         tags.clone_into(&mut self.constants);
@@ -259,13 +261,14 @@ impl MetricRows {
         self.push_with_quantiles(row, &[]);
     }
 
-    /// Appends such a row with the quantiles that its sender computed: pairs of a rank from 0 to 1 and a value.
+    /// Like [`MetricRows::push_row`], with the quantiles that the sender computed: pairs of a rank from 0 to 1 and a
+    /// value.
     #[doc(hidden)]
     pub fn push_with_quantiles(&mut self, row: &Row<'_>, quantiles: &[(f64, f64)]) {
         self.push_point(row, quantiles, None);
     }
 
-    /// Appends a row with its sender's quantiles, and with what else is kept of an OTLP point.
+    /// Like [`MetricRows::push_with_quantiles`], and also stores the details of the OTLP point that the row came from.
     #[doc(hidden)]
     pub fn push_point(&mut self, row: &Row<'_>, quantiles: &[(f64, f64)], point: Option<SentPoint<'_>>) {
         let at_rank = |wanted: f64| quantiles.iter().find(|(rank, _)| *rank == wanted).map(|(_, value)| *value);
@@ -290,12 +293,12 @@ impl MetricRows {
         self.sketch.append_option(row.sketch.as_deref());
         self.samples.append_option(row.samples);
         self.start.push(row.start);
-        for (builder, number) in self.of_timers.iter_mut().zip([None, None, at_rank(0.5)]) {
+        for (builder, number) in self.timer_statistics.iter_mut().zip([None, None, at_rank(0.5)]) {
             builder.append_option(number);
         }
         let mut names = HashSet::new();
         for (rank, value) in quantiles {
-            // Rounded, since 0.07 * 100 is not 7.
+            // The percentage is rounded, because 0.07 * 100 is not exactly 7 in floating point.
             let [_, _, name, ..] = percentile_names((rank * 1e10).round() / 1e8);
             if *rank > 0.0 && names.insert(name.clone()) {
                 self.percentiles.keys().append_value(&name);
@@ -309,7 +312,8 @@ impl MetricRows {
         let _ = self.percentiles.append(!names.is_empty() || point.is_some());
     }
 
-    /// Those of the `stored` tags that are not the point's `own` count as attributes of its resource.
+    /// Stores the details of an OTLP point in the `percentiles` map. `own` are the point's tags, and `stored` also
+    /// includes the constants, which are recorded as attributes of the resource.
     fn push_sent(&mut self, own: &[(String, String)], stored: &[(String, String)], point: SentPoint<'_>) {
         const ADDED: TagSource = TagSource { origin: Origin::Resource, is_numbered: false };
         let mut own = own.iter().zip(point.tags).peekable();
@@ -323,11 +327,12 @@ impl MetricRows {
         });
     }
 
-    /// The timer statistics that Graphite gets beyond what a sketch holds.
+    /// Appends a timer's exact statistics, which Graphite gets but a sketch does not hold. Appends nulls for other
+    /// kinds.
     fn push_exact(&mut self, data: &MetricData) {
         let timer = if let MetricData::Timer(Some(timer)) = data { Some(timer) } else { None };
         let numbers = timer.map(|timer| [timer.sum_squares, timer.std, timer.median]);
-        for (nth, builder) in self.of_timers.iter_mut().enumerate() {
+        for (nth, builder) in self.timer_statistics.iter_mut().enumerate() {
             builder.append_option(numbers.map(|numbers| numbers[nth]));
         }
         let percentiles = timer.map_or(&[][..], |timer| &timer.percentiles);
@@ -370,7 +375,7 @@ impl RowBuilder for MetricRows {
         columns.push(Arc::new(self.sketch.finish()));
         columns.push(Arc::new(self.samples.finish()));
         columns.push(time(&mut self.start));
-        columns.extend(self.of_timers.iter_mut().map(|builder| Arc::new(builder.finish()) as ArrayRef));
+        columns.extend(self.timer_statistics.iter_mut().map(|builder| Arc::new(builder.finish()) as ArrayRef));
         columns.push(Arc::new(self.percentiles.finish()));
         RecordBatch::try_new(Table::Metrics.schema(), columns)
     }
@@ -380,7 +385,7 @@ impl TableRows for MetricRows {
     const TABLE: Table = Table::Metrics;
 }
 
-/// `count`, `sum`, `min`, `max`, `value`.
+/// The values of the columns `count`, `sum`, `min`, `max` and `value`.
 fn numbers_of(data: &MetricData) -> [Option<f64>; 5] {
     match data {
         MetricData::Counter { count } => [Some(*count), Some(*count), None, None, None],

@@ -45,7 +45,7 @@ macro_rules! tables {
             /// All tables.
             pub const ALL: [Table; Table::COUNT] = [$($(#[$attribute])* Table::$table),*];
 
-            /// Its name in SQL and in paths.
+            /// The table's name in SQL and in paths.
             pub const fn name(self) -> &'static str {
                 match self {
                     $($(#[$attribute])* Table::$table => stringify!($module)),*
@@ -58,7 +58,7 @@ macro_rules! tables {
                 }
             }
 
-            /// Creates its row builder.
+            /// Creates the table's row builder.
             fn builder(self) -> Box<dyn RowBuilder> {
                 match self {
                     $($(#[$attribute])* Table::$table => Box::<$module::Rows>::default()),*
@@ -88,12 +88,12 @@ impl Table {
         Table::ALL.into_iter().find(|table| table.name() == name)
     }
 
-    /// Its definition.
+    /// The table's definition.
     pub fn definition(self) -> &'static Definition {
         &DEFINITIONS[self]
     }
 
-    /// Its columns, excluding [`PARTITION_COLUMNS`].
+    /// The table's columns, excluding [`PARTITION_COLUMNS`].
     pub fn schema(self) -> SchemaRef {
         self.definition().schema().clone()
     }

@@ -104,12 +104,12 @@ impl Pairs {
     }
 }
 
-/// An Arrow array of timestamps, µs since 1970 UTC.
+/// Drains a column of µs since 1970 UTC into an Arrow array of timestamps.
 pub(super) fn times(column: &mut Vec<i64>) -> ArrayRef {
     Arc::new(TimestampMicrosecondArray::from(std::mem::take(column)).with_data_type(timestamp_type()))
 }
 
-/// Converts a wire number, saturating if it is too large for SQL.
+/// Converts an unsigned number from the wire to SQL's signed type, saturating on overflow.
 pub(super) fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
@@ -120,12 +120,13 @@ pub struct Rows {
     timestamp: Vec<i64>,
     received_at: Vec<i64>,
     pairs: Pairs,
-    /// Up to `rtt_count`.
+    /// The columns from `payload_bytes` to `rtt_count`.
     counts: [Int64Builder; 10],
+    /// The columns `rtt_min`, `rtt_max` and `rtt_sum`.
     rtt: [Int64Builder; 3],
     sketch: BinaryBuilder,
     interval: Float64Builder,
-    /// `source_port`, `refused`, `sequence`.
+    /// The columns `source_port`, `refused` and `sequence`.
     others: [Int64Builder; 3],
     sketch_bytes: usize,
 }
@@ -155,7 +156,7 @@ impl Rows {
         for (column, rtt) in self.rtt.iter_mut().zip([ping.rtt_min, ping.rtt_max, ping.rtt_sum]) {
             column.append_option(is_measured.then_some(signed(rtt)));
         }
-        // Null if measured without a sketch, since an empty one could not be merged.
+        // An empty sketch is stored as null, because it could not be merged.
         self.sketch.append_option((is_measured && !ping.sketch.is_empty()).then_some(ping.sketch));
         self.sketch_bytes += ping.sketch.len();
         self.interval.append_value(ping.interval as f64 / crate::time::SECOND as f64);

@@ -1,6 +1,6 @@
 //! The `probes` table: individual mesh probes, both a sampled fraction and those that had a problem.
 //!
-//! It is a table of its own, because in `pings` these rows would be counted twice in sums.
+//! These rows have their own table, because sums over `pings` would otherwise count the probes twice.
 use super::pings::{Pairs, pair_columns, signed, times};
 use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
 use crate::wire::v1::Probe;
@@ -53,14 +53,14 @@ pub struct Rows {
     timestamp: Vec<i64>,
     received_at: Vec<i64>,
     pairs: Pairs,
-    /// `payload_bytes`, `source_port`.
-    before: [Int64Builder; 2],
+    /// The columns `payload_bytes` and `source_port`.
+    leading: [Int64Builder; 2],
     outcome: StringBuilder,
-    /// `rtt`, `syn_retransmits`.
+    /// The columns `rtt` and `syn_retransmits`.
     measured: [Int64Builder; 2],
     host_late: BooleanBuilder,
-    /// From `source_late` on.
-    behind: [Int64Builder; 4],
+    /// The columns `source_late`, `target_late`, `sequence` and `number`.
+    trailing: [Int64Builder; 4],
     outcome_bytes: usize,
 }
 
@@ -70,7 +70,7 @@ impl Rows {
         self.timestamp.push(probe.timestamp);
         self.received_at.push(received_at);
         self.pairs.push(&probe.pair);
-        for (column, number) in self.before.iter_mut().zip([probe.payload_bytes, probe.source_port]) {
+        for (column, number) in self.leading.iter_mut().zip([probe.payload_bytes, probe.source_port]) {
             column.append_value(signed(number));
         }
         self.outcome.append_value(probe.outcome);
@@ -80,8 +80,8 @@ impl Rows {
             column.append_option(number);
         }
         self.host_late.append_value(probe.host_late);
-        let behind = [probe.source_late, probe.target_late, probe.sequence, probe.number];
-        for (column, number) in self.behind.iter_mut().zip(behind) {
+        let trailing = [probe.source_late, probe.target_late, probe.sequence, probe.number];
+        for (column, number) in self.trailing.iter_mut().zip(trailing) {
             column.append_value(signed(number));
         }
     }
@@ -101,11 +101,11 @@ impl RowBuilder for Rows {
         let mut columns = vec![times(&mut self.timestamp), times(&mut self.received_at)];
         columns.extend(self.pairs.finish());
         let numbers = |column: &mut Int64Builder| Arc::new(column.finish()) as ArrayRef;
-        columns.extend(self.before.iter_mut().map(numbers));
+        columns.extend(self.leading.iter_mut().map(numbers));
         columns.push(Arc::new(self.outcome.finish()));
         columns.extend(self.measured.iter_mut().map(numbers));
         columns.push(Arc::new(self.host_late.finish()));
-        columns.extend(self.behind.iter_mut().map(numbers));
+        columns.extend(self.trailing.iter_mut().map(numbers));
         RecordBatch::try_new(Table::Probes.schema(), columns)
     }
 }

@@ -7,7 +7,7 @@ use arrow::datatypes::DataType::Utf8;
 use arrow::error::ArrowError;
 use std::sync::Arc;
 
-/// See [`super::Table::definition`]. It has no owner, since remote write 1.0 sends metadata without labels.
+/// See [`super::Table::definition`]. The table has no owner, because remote write 1.0 sends metadata without labels.
 pub(super) fn definition() -> Definition {
     let word = &[ColumnEncoding::Word];
     let types = "`counter`, `gauge`, `histogram`, `gaugehistogram`, `summary`, `info`, `stateset` or `unknown`";
@@ -30,11 +30,13 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Appends a row. `texts` are its `name`, `type`, `help` and `unit`.
+    /// Appends a row. `texts` holds the columns `name`, `type`, `help` and `unit`.
     #[doc(hidden)]
     pub fn push(&mut self, timestamp: i64, texts: [&str; 4]) {
         self.timestamp.push(timestamp);
-        self.texts.iter_mut().zip(texts).for_each(|(column, text)| column.push(text));
+        for (column, text) in self.texts.iter_mut().zip(texts) {
+            column.push(text);
+        }
     }
 }
 

@@ -18,11 +18,11 @@ pub(super) fn definition() -> Definition {
         Column::new("job", Utf8, word, "a copy of the label `job`; may be empty"),
         Column::new("instance", Utf8, label, "a copy of the label `instance`; may be empty"),
         Column::new("labels", Utf8, word, labels),
-        // With a dictionary, values take twice the space.
+        // Values are encoded as `Text`, without a dictionary, because a dictionary doubles their size.
         Column::new("value", Float64, &[ColumnEncoding::Text], "may be NaN or infinite. Null for a staleness marker")
             .or_null(),
     ];
-    // By `instance` first, so that a query for one host skips the pages of the others.
+    // `instance` sorts before `labels`, so that a query for one host skips the pages of other hosts.
     let order = &["name", "instance", "labels", "timestamp"];
     Definition::new("One row per sample of remote write. `name` and `labels` identify its series.", order, columns)
         .with_time("timestamp")
@@ -40,12 +40,14 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Appends a row. `texts` are its `name`, `job`, `instance` and `labels`, in UTF-8.
+    /// Appends a row. `texts` holds the columns `name`, `job`, `instance` and `labels`, in UTF-8.
     #[inline]
     #[doc(hidden)]
     pub fn push(&mut self, timestamp: i64, texts: [&[u8]; 4], value: Option<f64>) {
         self.timestamp.push(timestamp);
-        self.texts.iter_mut().zip(texts).for_each(|(column, text)| column.push(text));
+        for (column, text) in self.texts.iter_mut().zip(texts) {
+            column.push(text);
+        }
         self.value.append_option(value);
     }
 }

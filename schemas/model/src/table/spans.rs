@@ -9,14 +9,14 @@ use arrow::error::ArrowError;
 
 pub use crate::span::SpanRows as Rows;
 
-/// An attribute map, followed by the data that restores its types.
+/// The encodings of an attribute map's keys and values.
 const MAP: &[ColumnEncoding] = &[ColumnEncoding::Word, ColumnEncoding::Word];
 const WORD: &[ColumnEncoding] = &[ColumnEncoding::Word];
 const NUMBER: &[ColumnEncoding] = &[ColumnEncoding::Number];
 
 /// See [`super::Table::definition`].
 pub(super) fn definition() -> Definition {
-    let columns = [promised(), exact()].concat();
+    let columns = [query_columns(), round_trip_columns()].concat();
     Definition::new("One row per span.", &["service", "name", "timestamp"], columns)
         .with_time("timestamp")
         .with_key(&["trace_id", "span_id"])
@@ -45,7 +45,7 @@ const LINK_ENCODINGS: &[ColumnEncoding] = &[
 ];
 
 /// The columns that span queries rely on.
-fn promised() -> Vec<Column> {
+fn query_columns() -> Vec<Column> {
     let label = &[ColumnEncoding::Label];
     let text = &[ColumnEncoding::Text];
     let list = |fields| list_of(DataType::Struct(fields));
@@ -89,8 +89,8 @@ fn promised() -> Vec<Column> {
     ]
 }
 
-/// The columns that restore the rest exactly.
-fn exact() -> Vec<Column> {
+/// The remaining columns, which are needed to restore a span exactly as it was sent.
+fn round_trip_columns() -> Vec<Column> {
     let types = "types of `attributes`, one letter each, in order; empty if all are strings";
     let nested = "values of `attributes` that cannot be restored from their text, as OTLP's `AnyValue`";
     vec![

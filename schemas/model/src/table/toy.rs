@@ -57,17 +57,17 @@ pub struct Rows {
 /// One row.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Toy {
-    /// µs since 1970 UTC.
+    /// The time of receipt, in µs since 1970 UTC.
     pub timestamp: i64,
-    /// See the table.
+    /// An id that is unique to the row.
     pub id: u128,
-    /// See the table.
+    /// The text before the `=`.
     pub name: String,
-    /// See the table.
+    /// The number after the `=`; `None` if the text there is not a number.
     pub value: Option<f64>,
-    /// See the table.
+    /// A time and an optional note for each `;`.
     pub marks: Vec<(i64, Option<String>)>,
-    /// See the table.
+    /// The lengths of the name and of the value, in bytes.
     pub sizes: Vec<(String, i64)>,
 }
 

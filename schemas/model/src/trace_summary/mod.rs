@@ -13,7 +13,7 @@ use crate::table::timestamp_type;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use std::sync::{Arc, LazyLock};
 
-/// Its name in SQL, and its folder below the warehouse.
+/// The table's name in SQL, and its folder below the warehouse.
 pub const NAME: &str = "trace_summaries";
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
@@ -31,7 +31,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     ]))
 });
 
-/// Its columns, which `schemas/tables.md` describes.
+/// The table's columns, which `schemas/tables.md` describes.
 pub fn schema() -> &'static SchemaRef {
     &SCHEMA
 }

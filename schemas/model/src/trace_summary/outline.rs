@@ -1,11 +1,19 @@
 //! The columns `shape` and `span_ids`: the parent and the service of each span of a summary.
 //!
-//! `span_ids` holds every id that the spans have or name as a parent, once, as 8 big-endian bytes. `shape` refers to ids by
-//! position, so traces that took the same path have equal shapes, which compress to almost nothing. A shape is the number
-//! of spans (1 byte); for each span its id, parent (255: none), service and flags (1 byte each); then each service name as
-//! a little-endian `u32` length and UTF-8.
+//! `span_ids` holds each distinct span id and parent id once, as 8 big-endian bytes. `shape` refers to ids by position,
+//! so traces that took the same path have equal shapes, which compress to almost nothing.
+//!
+//! A shape is the number of spans (1 byte); for each span its id, parent (255: none), service and flags (1 byte each);
+//! then each service name as a little-endian `u32` length and UTF-8. For a call from `web` to `db`:
+//!
+//! ```text
+//! 2                  two spans
+//! 0 255 0 2          id 0, no parent, service 0, CLIENT
+//! 1 0 1 1            id 1, parent 0, service 1, SERVER
+//! 3 "web" 2 "db"     services 0 and 1
+//! ```
 
-/// Most spans of one summary: their ids and those of their parents can be numbered in a byte.
+/// The maximum number of spans in one summary, chosen so that the positions of all span and parent ids fit in a byte.
 pub const SPANS_MAX: usize = 127;
 /// Flag: the span's kind is `server`.
 pub const SERVER: u8 = 1;
@@ -18,17 +26,17 @@ const NO_PARENT: u8 = u8::MAX;
 /// One span of a shape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Node<'a> {
-    /// Position of its id in `span_ids`.
+    /// The position of the span's id in `span_ids`.
     pub id: u8,
-    /// Position of its parent's id; `None` for a root.
+    /// The position of the parent's id in `span_ids`; `None` for a root.
     pub parent: Option<u8>,
-    /// Its service.
+    /// The span's service.
     pub service: &'a str,
-    /// [`SERVER`], [`CLIENT`] and [`ERROR`].
+    /// A combination of [`SERVER`], [`CLIENT`] and [`ERROR`].
     pub flags: u8,
 }
 
-/// The spans of a shape; `None` if the bytes are not one.
+/// Parses a shape into its spans; `None` if the bytes are not a valid shape.
 pub fn read(shape: &[u8]) -> Option<Vec<Node<'_>>> {
     let (count, rest) = shape.split_first()?;
     let (nodes, mut names) = rest.split_at_checked(usize::from(*count) * 4)?;
@@ -70,7 +78,7 @@ impl<'a> Writer<'a> {
         self.nodes.push([id, parent, position(&mut self.services, service), flags]);
     }
 
-    /// `shape` and `span_ids`.
+    /// Returns the bytes of `shape` and of `span_ids`.
     pub(super) fn finish(&mut self) -> (&[u8], &[u8]) {
         self.shape.clear();
         self.shape.push(self.nodes.len() as u8);
@@ -83,15 +91,16 @@ impl<'a> Writer<'a> {
     }
 }
 
+/// The position of `item` in `known`. A new item is appended.
 fn position<T: PartialEq>(known: &mut Vec<T>, item: T) -> u8 {
-    let found = known.iter().rposition(|other| *other == item);
-    found.unwrap_or_else(|| {
-        known.push(item);
-        known.len() - 1
-    }) as u8
+    if let Some(at) = known.iter().rposition(|other| *other == item) {
+        return at as u8;
+    }
+    known.push(item);
+    (known.len() - 1) as u8
 }
 
-/// The value of 16 hexadecimal digits. They are not checked: id columns hold nothing else.
+/// Parses an id of 16 hexadecimal digits. The digits are not validated, because id columns hold nothing else.
 #[inline]
 pub fn id_number(hex: &str) -> u64 {
     hex.bytes().fold(0_u64, |id, digit| id << 4 | u64::from((digit & 15) + 9 * (digit >> 6)))

@@ -1,4 +1,4 @@
-//! From rows of `spans` to rows of `trace_summaries`.
+//! Computes rows of `trace_summaries` from rows of `spans`.
 use super::outline::{self, CLIENT, ERROR, SERVER, SPANS_MAX};
 use crate::table::timestamp_type;
 use crate::time::Hour;
@@ -22,8 +22,9 @@ pub const SPAN_COLUMNS: [&str; 10] = [
     "duration_nanos",
 ];
 
-/// A batch ends after this many rows, or bytes of names.
+/// A batch of summaries ends after this many rows.
 const BATCH_ROWS: usize = 8 * 1024;
+/// A batch of summaries also ends after this many bytes of shapes and root names.
 const BATCH_BYTES: usize = 8 << 20;
 
 /// Summarises spans. Each batch of the result covers spans of one hour, earlier hours first. The same input always gives
@@ -36,9 +37,9 @@ pub fn summarize(spans: &[RecordBatch]) -> Result<Vec<(Hour, RecordBatch)>, Arro
     let places = by_trace(&batches);
     let mut summaries = Vec::new();
     let mut rows = Rows::default();
-    for of_hour in places.chunk_by(|a, b| a.hour == b.hour) {
-        let hour = Hour(of_hour[0].hour.into());
-        for part in of_hour.chunk_by(|a, b| a.trace == b.trace).flat_map(|trace| trace.chunks(SPANS_MAX)) {
+    for in_hour in places.chunk_by(|a, b| a.hour == b.hour) {
+        let hour = Hour(in_hour[0].hour.into());
+        for part in in_hour.chunk_by(|a, b| a.trace == b.trace).flat_map(|trace| trace.chunks(SPANS_MAX)) {
             if rows.is_full() {
                 summaries.push((hour, rows.finish()?));
             }
@@ -49,7 +50,8 @@ pub fn summarize(spans: &[RecordBatch]) -> Result<Vec<(Hour, RecordBatch)>, Arro
     Ok(summaries)
 }
 
-/// Where a span is. Traces are numbered as they first appear, so that neighbours stay close in memory.
+/// A span's hour, trace and location in the input. Traces are numbered in order of first appearance, so that spans that
+/// are close in memory stay close after sorting.
 struct Place {
     hour: i32,
     trace: u32,
@@ -57,6 +59,7 @@ struct Place {
     row: u32,
 }
 
+/// The places of all spans, sorted by hour and trace.
 fn by_trace(batches: &[Spans<'_>]) -> Vec<Place> {
     let mut numbers: HashMap<&str, u32> = HashMap::new();
     let mut places = Vec::with_capacity(batches.iter().map(|spans| spans.times.len()).sum());
@@ -78,6 +81,7 @@ fn by_trace(batches: &[Spans<'_>]) -> Vec<Place> {
     places
 }
 
+/// The [`SPAN_COLUMNS`] of one batch.
 struct Spans<'a> {
     times: &'a TimestampMicrosecondArray,
     traces: &'a StringArray,
@@ -127,11 +131,12 @@ impl<'a> Spans<'a> {
     }
 }
 
+/// Builds a batch of summaries.
 #[derive(Default)]
 struct Rows<'a> {
     times: TimestampMicrosecondBuilder,
     traces: StringBuilder,
-    /// Start, end, spans, errors.
+    /// The columns `start_unix_nanos`, `end_unix_nanos`, `spans` and `errors`.
     numbers: [Int64Builder; 4],
     root_services: StringBuilder,
     root_names: StringBuilder,
@@ -141,7 +146,7 @@ struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// Adds the summary of at least one span.
+    /// Adds one summary of the spans in `part`, which must not be empty.
     fn push(&mut self, batches: &[Spans<'a>], part: &[Place]) {
         let mut time = i64::MAX;
         let mut start = i64::MAX;
