@@ -1,4 +1,4 @@
-//! The waits between attempts at something that keeps failing.
+//! Exponential backoff between retries.
 use std::time::Duration;
 
 /// Doubles the wait after each failure, up to a limit.
@@ -10,19 +10,19 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Begins with the `first` wait.
+    /// Creates a backoff whose waits start at `first` and grow to `longest`.
     pub const fn new(first: Duration, longest: Duration) -> Backoff {
         Backoff { first, longest, next: first }
     }
 
-    /// The wait after another failure.
+    /// Returns how long to wait after a failure, and doubles the next wait.
     pub fn next_wait(&mut self) -> Duration {
         let wait = self.next;
         self.next = (2 * wait).min(self.longest);
         wait
     }
 
-    /// Begins again, after a success.
+    /// Goes back to the first wait. Call this after a success.
     pub fn reset(&mut self) {
         self.next = self.first;
     }

@@ -1,8 +1,9 @@
 //! The one memory budget, shared by everything that grows with outside input.
 //!
-//! Memory that can still be refused is **reserved** before use, for as long as the [`Reservation`] lives. Memory of data
-//! that is already accepted is **measured** or **charged**: it leaves less to reserve. Uses that a client can drive up
-//! are limited to a [share](Budget::share), so that none of them starves the others.
+//! Memory for work that can still be refused is **reserved** before use, for as long as the [`Reservation`] lives.
+//! Memory for data that is already accepted is **measured** or **charged**, which cannot fail but leaves less to
+//! reserve. Each use that a client can drive up is limited to a [share](Budget::share), so that no use starves the
+//! others.
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -43,7 +44,7 @@ impl Use {
         Use::Sinks,
     ];
 
-    /// Its name in metrics.
+    /// The use's name in metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Use::Intake => "intake",
@@ -95,7 +96,7 @@ impl Budget {
         reservation.grow(bytes).then_some(reservation)
     }
 
-    /// Takes bytes whether or not they are left, for work that frees memory when it ends.
+    /// Takes bytes even if that exceeds the budget. This is for work that frees memory when it ends.
     pub fn charge(&self, of: Use, bytes: u64) -> Reservation {
         self.0.used[of as usize].fetch_add(bytes, Ordering::Relaxed);
         Reservation { budget: self.clone(), of, bytes }
@@ -112,12 +113,13 @@ impl Budget {
         self.0.bytes_max / divisor
     }
 
-    /// Bytes in use, without the rows that wait for the store: those are evicted as soon as their memory is needed.
+    /// The bytes in use, not counting [`Use::Waiting`]: rows that wait for the store are evicted as soon as their
+    /// memory is needed.
     pub fn committed(&self) -> u64 {
         Use::ALL.iter().filter(|of| **of != Use::Waiting).map(|of| self.used_by(*of)).fold(0, u64::saturating_add)
     }
 
-    /// Records the size of a measured use. Such a use has no reservations.
+    /// Records the current size of a measured use. A use that is measured must have no reservations.
     pub fn measured(&self, of: Use, bytes: u64) {
         self.0.used[of as usize].store(bytes, Ordering::Relaxed);
     }
@@ -166,7 +168,7 @@ impl Reservation {
     pub fn grow(&mut self, bytes: u64) -> bool {
         let more = bytes.saturating_sub(self.bytes);
         let inner = &self.budget.0;
-        let _one = inner.reserving.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = inner.reserving.lock().unwrap_or_else(PoisonError::into_inner);
         let left = inner.bytes_max.saturating_sub(self.budget.committed());
         if more > left.min(self.budget.share(self.of).saturating_sub(self.budget.used_by(self.of))) {
             self.budget.refuse(self.of);

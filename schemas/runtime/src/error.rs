@@ -1,18 +1,18 @@
-//! Error formatting.
+//! Formats an error together with its causes.
 use std::error::Error;
 
 /// An error and its causes, outermost first, in one line. A cause whose text is already included is not repeated.
 pub fn with_causes(error: &dyn Error) -> String {
-    let mut words = error.to_string();
+    let mut message = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {
-        let told = cause.to_string();
-        if !words.contains(&told) {
-            words = format!("{words}: {told}");
+        let cause_text = cause.to_string();
+        if !message.contains(&cause_text) {
+            message = format!("{message}: {cause_text}");
         }
         next = cause.source();
     }
-    words
+    message
 }
 
 #[cfg(test)]

@@ -1,19 +1,19 @@
 //! Writes metrics in Prometheus's text format, version 0.0.4, and turns keys into the names that it allows.
 use std::fmt::{Display, Write};
 
-/// A page of metrics. One whose name ends in `_total` is a counter, and any other a gauge.
+/// A page of metrics. A metric whose name ends in `_total` is a counter, and any other metric is a gauge.
 #[derive(Debug, Default)]
 pub struct Exposition {
     text: String,
 }
 
 impl Exposition {
-    /// Describes the metric that comes next.
+    /// Adds the `HELP` line for the metric that is added next.
     pub fn help(&mut self, name: &str, help: &str) {
         let _ = writeln!(self.text, "# HELP {name} {help}");
     }
 
-    /// Adds a metric's values, each with the name and value of its label if it has one.
+    /// Adds a metric with its values. Each value may have one label, given as a name and a value.
     pub fn metric<'l>(
         &mut self,
         name: &str,
@@ -34,18 +34,19 @@ impl Exposition {
         self.metric(name, [(None::<(&str, &str)>, value)]);
     }
 
-    /// The text.
+    /// Returns the page's text.
     pub fn finish(self) -> String {
         self.text
     }
 }
 
-/// A key with `_` for each character that a label's name cannot have. What a name may start with is left to the caller:
-/// OTLP, statsd and alerts each have their own rule.
+/// Replaces each character that is not allowed in a label name with `_`. The caller must check the first character,
+/// because OTLP, statsd and alerts each have their own rule for it.
 pub fn underscored(key: &str) -> String {
     key.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
 }
 
+/// Escapes a label value.
 fn escaped(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

@@ -1,6 +1,6 @@
-//! What metlog's running processes share, as opposed to their data: the memory budget (`budget`), the waits between
-//! attempts (`backoff`), errors with their causes (`error`), their own metrics as text (`exposition`), and the parts
-//! of the HTTP API's description (`openapi`).
+//! Run-time utilities that metlog's processes share: the memory budget (`budget`), retry delays (`backoff`), errors
+//! with their causes (`error`), the processes' own metrics as text (`exposition`), and the HTTP API's description
+//! (`openapi`).
 //!
 //! This crate is internal: its API may change in any release, except where `metlog_schemas` re-exports it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -30,7 +30,8 @@ impl Description {
         routes.into_iter().fold(router, |router, (path, handlers)| add(router, path, handlers))
     }
 
-    /// The paths that are only routed or only described. A route that ends in a wildcard serves every path below it.
+    /// The paths that have a route but no description, or a description but no route. A route that ends in a wildcard
+    /// serves every path below its prefix.
     fn mismatches(self, routes: &[&str]) -> Vec<String> {
         let json = self.to_json();
         let described: Vec<&String> = json["paths"].as_object().into_iter().flat_map(|paths| paths.keys()).collect();
