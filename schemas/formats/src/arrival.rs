@@ -1,17 +1,19 @@
-//! What only the listener knows about a message. Formats that need it have it journaled in front of each datagram.
+//! The facts about a message that only the listener knows: the time, the time zone and the sending host. For formats
+//! that need these facts, the listener journals them in front of each message.
 //!
-//! Its bytes are a marker, the time as a little-endian `i64`, then the zone and the host, each after a length byte.
+//! The encoding is a marker byte, the time as a little-endian `i64`, then the zone and the host, each after a length
+//! byte.
 use metlog_wire::limits::NAME_BYTES_MAX;
 
-/// It begins no UTF-8 text and no datagram of another format.
+/// The first byte of an encoded arrival. Neither UTF-8 text nor a datagram of another format starts with this byte.
 const MARKER: u8 = 0xF6;
 
 /// When and from which host a message arrived, and the time zone in which to read its times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival<'a> {
-    /// µs since 1970 UTC.
+    /// The time of arrival, in µs since 1970 UTC.
     pub time: i64,
-    /// The zone of times that name none: see [`Arrival::is_zone`].
+    /// The time zone for timestamps that do not name one; see [`Arrival::is_zone`].
     pub zone: &'a str,
     /// The sender's address or name.
     pub host: &'a str,
@@ -23,7 +25,7 @@ impl<'a> Arrival<'a> {
         zone.parse::<arrow::array::timezone::Tz>().is_ok()
     }
 
-    /// Appends a datagram: this, followed by the message.
+    /// Appends a datagram to `out`: the encoded arrival, followed by the message.
     pub fn write(&self, message: &[u8], out: &mut Vec<u8>) {
         out.push(MARKER);
         out.extend_from_slice(&self.time.to_le_bytes());
@@ -41,15 +43,18 @@ impl<'a> Arrival<'a> {
 
     /// Splits a datagram into its arrival and its message.
     pub(super) fn read(datagram: &'a [u8]) -> Option<(Arrival<'a>, &'a [u8])> {
-        let text = |bytes: &'a [u8]| {
-            let (length, rest) = bytes.split_first()?;
-            let (text, rest) = rest.split_at_checked(usize::from(*length))?;
-            Some((metlog_wire::short::utf8(text).ok()?, rest))
-        };
         let (time, rest) = datagram.strip_prefix(&[MARKER])?.split_first_chunk()?;
-        let (zone, rest) = text(rest)?;
-        let (host, message) = text(rest)?;
+        let (zone, rest) = split_text(rest)?;
+        let (host, message) = split_text(rest)?;
         let time = Some(i64::from_le_bytes(*time)).filter(|time| super::decoded::in_range(*time))?;
         Some((Arrival { time, zone, host }, message))
     }
+}
+
+/// Splits a length byte and its UTF-8 text off the front of `bytes`.
+#[inline]
+fn split_text(bytes: &[u8]) -> Option<(&str, &[u8])> {
+    let (length, rest) = bytes.split_first()?;
+    let (text, rest) = rest.split_at_checked(usize::from(*length))?;
+    Some((metlog_wire::short::utf8(text).ok()?, rest))
 }

@@ -1,4 +1,5 @@
-//! The output of decoding: rows, counts, values for the window, and a sample of refused input.
+//! The output of decoding (rows, counts, values for the open window, and examples of refused input), and the
+//! [`InOrder`] interface to the state that decoding updates.
 use crate::sample::{Sample, Value};
 use metlog_model::sent::TimerTypes;
 use metlog_model::table::Builders;
@@ -7,30 +8,30 @@ use metlog_wire::v1::{Header, Heartbeat};
 
 /// Maximum number of rejected input samples kept between drains.
 pub const REJECTS_MAX: usize = 8;
-/// Bytes kept per sample.
+/// Maximum bytes kept of each rejected input.
 pub const REJECT_BYTES_MAX: usize = 256;
 
 /// A datagram's position in its record, and its arrival time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
-    /// Its zero-based index in the record.
+    /// The datagram's zero-based index in the journal record.
     pub index: usize,
-    /// µs since 1970 UTC.
+    /// The time of receipt, in µs since 1970 UTC.
     pub received_at: i64,
 }
 
 /// How a datagram fits into its sender's sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// The next one, or one after a gap.
+    /// The next datagram in the sequence, or the first after a gap.
     New,
-    /// One that was counted as lost.
+    /// A datagram that had already been counted as lost.
     Late,
-    /// Already seen: its messages must not be accepted again.
+    /// A datagram that was seen before, whose messages must not be accepted again.
     Duplicate,
-    /// Too old to be distinguished from a replay.
+    /// A datagram too old to be distinguished from a replay.
     Stale,
-    /// No sender can have sent this many: forged or corrupt.
+    /// A sequence number higher than any sender can have reached, so the datagram is forged or corrupt.
     Implausible,
 }
 
@@ -44,22 +45,23 @@ pub struct Total {
     pub start: u64,
     /// When the total was observed, ns since 1970 UTC.
     pub time: u64,
-    /// How many of the numbers are monotonic, barring a reset.
+    /// How many of the leading `numbers` can only grow, except at a reset.
     pub growing: usize,
-    /// Its numbers; NaN for one that the sender did not give.
+    /// The cumulative numbers, such as a count and a sum; NaN for a number that the sender did not give.
     pub numbers: Vec<f64>,
     /// The scale of exponential buckets: a bucket at one scale covers two at the next.
     pub scale: i32,
-    /// Buckets, if it is a histogram.
+    /// The bucket counts, if the series is a histogram.
     pub buckets: Buckets,
 }
 
-/// What identifies a cumulative series: bytes that are equal only if all its parts are.
+/// The identity of a cumulative series, as bytes that are equal only for the same series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SeriesId<'a> {
     /// The whole identity.
     pub bytes: &'a [u8],
-    /// The part by which [`super::Revision::First`] kept its total, which a state file may still hold.
+    /// The shorter identity under which [`super::Revision::First`] stored the series' total. A state file may still use
+    /// this identity.
     pub first_revision: &'a [u8],
 }
 
@@ -70,14 +72,15 @@ pub struct Delta {
     pub since: u64,
     /// The increase.
     pub by: Total,
-    /// True if it covers everything since the series started.
+    /// True if the increase covers everything since the series started.
     pub is_whole: bool,
 }
 
 /// Another name for [`Delta`].
 pub type Grown = Delta;
 
-/// State that depends on journal order.
+/// The listener's state that must be updated in journal order: senders' sequence numbers, the open window, and the
+/// totals of cumulative series.
 pub trait InOrder {
     /// Records a datagram from a sender.
     fn sender(&mut self, header: &Header<'_>, received_at: i64) -> Verdict;
@@ -91,7 +94,7 @@ pub trait InOrder {
     /// The refusal reason.
     fn add(&mut self, sample: &Sample<'_>) -> Result<(), &'static str>;
 
-    /// Like [`InOrder::add`], with the type that a timer's value came as.
+    /// Like [`InOrder::add`], and also records the statsd type (`ms`, `h` or `d`) that a timer's value was sent as.
     ///
     /// # Errors
     /// The refusal reason.
@@ -110,8 +113,8 @@ pub trait InOrder {
         Ok(Delta { since: total.start, by: total, is_whole: true })
     }
 
-    /// Records the total of one writer of a cumulative series, and returns its increase since that writer's previous
-    /// total. Writers are told apart by their start times.
+    /// Records the total of one writer of a cumulative series, and returns the increase since that writer's previous
+    /// total. Writers are distinguished by their start times.
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
@@ -119,17 +122,17 @@ pub trait InOrder {
         self.grown(series.bytes, total, received_at)
     }
 
-    /// Like [`InOrder::increase`], by the rules of [`super::Revision::Third`]. Also returns true if the total is exactly
-    /// that of the writer's previous row plus the increase.
+    /// Like [`InOrder::increase`], by the rules of [`super::Revision::Third`]. Also returns true if the new total is
+    /// exactly the total of the writer's previous row plus the increase.
     ///
     /// # Errors
-    /// Those of [`InOrder::increase`].
+    /// The same as for [`InOrder::increase`].
     fn advance(&mut self, series: SeriesId<'_>, total: Total, received_at: i64) -> Result<(Delta, bool), &'static str> {
         Ok((self.increase(series, total, received_at)?, false))
     }
 
-    /// Applies the open window's limits on names and tags to a value that bypasses it, and returns the host name for
-    /// the value's row.
+    /// Checks a value that bypasses the open window against the window's limits on names and tags. Returns the host
+    /// name for the value's row.
     ///
     /// # Errors
     /// The refusal reason.
@@ -140,7 +143,7 @@ pub trait InOrder {
     /// Records a datagram of values and its line count.
     fn packet(&mut self, lines: u64);
 
-    /// A line or a value was refused.
+    /// Records that a line or a value was refused.
     fn bad_line(&mut self);
 }
 
@@ -160,21 +163,21 @@ impl InOrder for AcceptAll {
     fn bad_line(&mut self) {}
 }
 
-/// Counts in messages; each value counts as one.
+/// How many messages were received, accepted and refused. A metric value counts as one message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Everything received, valid or not.
+    /// All messages received, valid or not.
     pub received: u64,
-    /// Those that became rows or window values.
+    /// The accepted messages, which became rows or window values.
     pub facts: u64,
-    /// The datagrams that carried them.
+    /// The datagrams that carried the messages.
     pub datagrams: u64,
-    /// Refused, by reason; each reason once.
+    /// The number of refused messages for each reason. No reason occurs twice.
     pub rejected: Vec<(&'static str, u64)>,
 }
 
 impl Counts {
-    /// Counts a row or value.
+    /// Counts an accepted row or value.
     #[inline(always)]
     pub fn fact(&mut self) {
         self.received += 1;
@@ -194,18 +197,18 @@ impl Counts {
     }
 }
 
-/// A value that outlives its datagram.
+/// A metric value that owns its text, so that it can outlive its datagram.
 #[derive(Debug, Clone, PartialEq)]
 pub struct OwnedSample {
     /// The metric kind.
     pub kind: MetricKind,
-    /// Not sanitised yet.
+    /// The metric's name, not sanitised yet.
     pub name: String,
-    /// As after `|#`: `key:value,key:value`.
+    /// The tags as they follow `|#` in a statsd line: `key:value,key:value`.
     pub tags: String,
-    /// Finite.
+    /// The value, which is finite.
     pub value: f64,
-    /// Finite and above 0.
+    /// The sample rate, which is finite and above 0.
     pub rate: f64,
 }
 
@@ -224,9 +227,9 @@ impl OwnedSample {
 pub struct Reject {
     /// The datagram's index in its record.
     pub index: usize,
-    /// Why.
+    /// The refusal reason.
     pub reason: &'static str,
-    /// Its first [`REJECT_BYTES_MAX`] bytes.
+    /// The first [`REJECT_BYTES_MAX`] bytes of the input.
     pub bytes: Vec<u8>,
 }
 
@@ -235,9 +238,10 @@ pub struct Reject {
 pub struct Decoded {
     /// Rows of every table.
     pub rows: Builders,
-    /// The counts.
+    /// The numbers of accepted and refused messages.
     pub counts: Counts,
-    /// Values that were found out of order; [`Decoded::settle`] adds them to the window.
+    /// Metric values from [`Format::decode`](crate::Format::decode), which runs out of order. [`Decoded::settle`] adds
+    /// these values to the window.
     pub samples: Vec<OwnedSample>,
     /// Up to [`REJECTS_MAX`] samples of refused input.
     pub rejects: Vec<Reject>,
@@ -271,12 +275,13 @@ impl Decoded {
         }
     }
 
-    /// Phase three, in journal order again: adds `samples` to the open window. `at` identifies the record.
+    /// The third phase of decoding, which runs in journal order again: adds `samples` to the open window. `at`
+    /// identifies the record.
     pub fn settle(&mut self, state: &mut impl InOrder, at: Entry) {
         self.settle_typed(TimerTypes::MILLISECONDS, state, at);
     }
 
-    /// Like `settle`, for a record whose timers have this type.
+    /// Like [`Decoded::settle`], for a record whose timers were sent as this statsd type.
     #[doc(hidden)]
     pub fn settle_typed(&mut self, types: TimerTypes, state: &mut impl InOrder, at: Entry) {
         let mut samples = std::mem::take(&mut self.samples);

@@ -2,7 +2,7 @@
 use metlog_wire::Message;
 use serde_json::{Value, json};
 
-/// Describes a message. `timestamp` is `None` if it has none of its own and so gets its arrival time.
+/// Describes a message. `timestamp` is `None` if the message has no time of its own, and so gets its arrival time.
 pub(super) fn message(message: &Message, timestamp: Option<i64>) -> Value {
     let fields: serde_json::Map<_, _> = message.fields.iter().map(|(k, v)| (k.clone(), v.as_str().into())).collect();
     json!({

@@ -1,6 +1,7 @@
-//! Takes rows out of datagrams, and puts changed ones back, for the listener's rules.
+//! Extracts messages and spans from datagrams, and writes changed ones back, for the listener's rules.
 //!
-//! A datagram with a sequence number keeps it, even if no row is left: otherwise it would count as lost.
+//! A datagram with a sequence number is kept even if no row is left, because the datagram would otherwise count as
+//! lost.
 use crate::metlog_json::{MetlogJson, objects};
 use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_message};
 use crate::otlp::{self, Signal};
@@ -16,20 +17,20 @@ use prost::Message as _;
 pub use crate::fate::{Fate, Judge};
 pub use crate::wire::edit::{Splice, splice};
 
-/// What a datagram may hold, and how that is changed.
+/// The kinds of rows that a datagram may hold, which determine how to edit the datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Messages and spans, for [`splice`] and [`edit_spans`].
+    /// Messages and spans in the wire format. Edit these with [`splice`] and [`edit_spans`].
     Wire,
-    /// Messages, for a [`streams::Reader`].
+    /// Messages with shared fields. Read these with a [`streams::Reader`].
     Streams,
-    /// Messages, perhaps among values, for [`take_messages`].
+    /// Messages, perhaps mixed with metric values. Extract the messages with [`take_messages`].
     Messages,
-    /// Spans, for [`edit_spans`].
+    /// Spans. Edit these with [`edit_spans`].
     Spans,
     /// Spans that must be [converted](convert) first.
     Convertible {
-        /// It may hold messages too.
+        /// True if the datagram may hold messages too.
         has_messages: bool,
     },
     /// Neither messages nor spans.
@@ -67,7 +68,8 @@ pub fn convert(code: u8, datagram: &[u8]) -> Redacted {
     crate::redact(code, datagram, &NoRules)
 }
 
-/// Decodes a datagram's messages into the rows of `out`, and returns the rest of it; `None` if it has no valid message.
+/// Decodes a datagram's messages into the rows of `out`. Returns the rest of the datagram (its metric values) and the
+/// refusals, or `None` if the datagram has no valid message.
 pub fn take_messages(
     code: u8,
     datagram: &[u8],
@@ -92,7 +94,9 @@ pub fn take_messages(
         Wire::CODE | streams::CODE => {
             for object in objects(datagram) {
                 MetlogJson::decode(object, at, scratch, out);
-                out.samples.drain(..).for_each(|_| keep(object));
+                for _ in out.samples.drain(..) {
+                    keep(object);
+                }
             }
         }
         _ => crate::decode(code, datagram, at, scratch, out),
@@ -103,10 +107,12 @@ pub fn take_messages(
     (out.rows.of::<MessageRows>().len() > before).then_some(left)
 }
 
-/// True if [`edit_spans`] can read the datagram, and it may hold a span.
+/// True if [`edit_spans`] can read the datagram, and the datagram may hold a span.
 pub fn has_spans(code: u8, datagram: &[u8]) -> bool {
     match kind(code, datagram) {
-        Kind::Wire => Datagram::decode(datagram).is_ok_and(|it| it.frames().any(|it| matches!(it, Ok(Frame::Span(_))))),
+        Kind::Wire => {
+            Datagram::decode(datagram).is_ok_and(|wire| wire.frames().any(|frame| matches!(frame, Ok(Frame::Span(_)))))
+        }
         _ => code != Signal::Traces.code() || otlp::count(Signal::Traces, datagram).is_ok(),
     }
 }
@@ -123,28 +129,35 @@ pub fn edit_spans(code: u8, datagram: &[u8], judge: Judge<'_>) -> Redacted {
     let mut replaced = Vec::new();
     let mut has_spans = false;
     let mut is_kept = |span: &[u8]| {
-        let mut id = &span[..0];
-        // The decoder rejects such a span, and counts it.
-        let _ = otlp::each(span, 2, |found| {
-            id = found;
-            Ok(())
-        });
-        let fate = judge(id);
+        let fate = judge(otlp_span_id(span));
         has_spans |= !matches!(fate, Fate::Drop);
         if let Fate::Replace(data) = &fate {
             replaced.append(&mut data.encode_to_vec());
         }
         matches!(fate, Fate::Keep)
     };
+    // The path of field numbers is `resource_spans`, `scope_spans`, `spans`.
     if let Err(malformed) = retain(datagram, &[1, 2, 2], &mut is_kept, &mut request) {
         return Redacted::refused(malformed.into());
     }
-    // Two requests after each other are one.
+    // In protobuf, two concatenated requests form one request with the spans of both.
     request.append(&mut replaced);
     Redacted { datagram: has_spans.then_some(request), ..Redacted::default() }
 }
 
-/// Copies a protobuf message, with only some of the items that a path of field numbers leads to.
+/// The id of an OTLP span; empty if the span has none.
+fn otlp_span_id(span: &[u8]) -> &[u8] {
+    let mut id = &span[..0];
+    // A malformed span is no error here, because the decoder will reject and count it.
+    let _ = otlp::each(span, 2, |found| {
+        id = found;
+        Ok(())
+    });
+    id
+}
+
+/// Copies a protobuf message, but leaves out the nested items at `path` for which `is_kept` returns false. `path` lists
+/// the field numbers from the outermost message to the items.
 fn retain(
     message: &[u8],
     path: &[u32],

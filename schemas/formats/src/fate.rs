@@ -1,17 +1,17 @@
-//! What the listener's rules decide about a span, for the formats that can edit theirs.
+//! What the listener's rules decide about a span, for the formats whose spans can be edited.
 use metlog_model::span::proto::TracesData;
 
 /// What becomes of a span.
 #[derive(Debug, Default)]
 pub enum Fate {
-    /// It stays as it is.
+    /// The span stays unchanged.
     #[default]
     Keep,
-    /// It is left out.
+    /// The span is removed.
     Drop,
-    /// This span, alone with its resource and scope, takes its place.
+    /// The span is replaced. The data holds exactly one span, with its resource and scope.
     Replace(TracesData),
 }
 
-/// Decides on the next span of a datagram, given its ID.
+/// A callback that decides the fate of a datagram's next span, given the span's ID.
 pub type Judge<'j> = &'j mut dyn FnMut(&[u8]) -> Fate;

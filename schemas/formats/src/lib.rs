@@ -1,8 +1,15 @@
 //! The input formats: one folder per format, and one registry that all other code uses.
 //!
-//! A journal record's code determines which formats its datagrams may have; the first of these to recognise a datagram
-//! decodes it. Bytes in, rows out: pure, except for state that depends on journal order, which is behind [`InOrder`].
-//! Nothing outside this crate matches on formats.
+//! A journal record's code determines which formats its datagrams may have. The first such format that recognises a
+//! datagram decodes it, in three phases:
+//!
+//! ```text
+//! enter             in journal order   updates order-dependent state, such as senders' sequence numbers
+//! decode            in any order       turns the bytes into rows and metric values
+//! Decoded::settle   in journal order   adds the metric values to the open window
+//! ```
+//!
+//! Decoding is pure, except for the state behind [`InOrder`]. Nothing outside this crate matches on formats.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod arrival;
@@ -44,7 +51,7 @@ pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// Lower codes belong to the journal or predate the registry; codes for new formats start here.
+/// The first journal record code for new formats. Lower codes belong to the journal or predate the registry.
 pub const CODE_FIRST_NEW: u8 = 16;
 
 /// How datagrams of a format arrive.
@@ -63,65 +70,66 @@ pub enum Transport {
 /// A socket through which a format arrives, as configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Socket {
-    /// Its key in the configuration's `[listener]`.
+    /// The socket's key in the configuration's `[listener]`.
     pub key: &'static str,
-    /// Its name in logs and user-facing messages.
+    /// The socket's name in logs and user-facing messages.
     pub name: &'static str,
-    /// Its journal record code.
+    /// The journal record code of the socket's datagrams.
     pub code: u8,
-    /// How its datagrams arrive.
+    /// How the socket's datagrams arrive.
     pub transport: Transport,
-    /// Its default address; `None`: it does not listen by default.
+    /// The default port; `None` if the socket is off by default.
     pub default_port: Option<u16>,
-    /// If another program holds the default address, skip it with a warning instead of failing.
+    /// If true and another program holds the default address, the listener skips the socket with a warning instead of
+    /// failing.
     pub yields: bool,
 }
 
-/// A format: which datagrams it reads, and how.
+/// An input format: which datagrams the format reads, and how.
 ///
-/// It handles the datagrams that [`Format::recognises`] accepts. Each goes through [`Format::enter`] in journal order,
-/// then through [`Format::decode`] in any order, with the same [`Entry`] and [`Scratch`].
+/// A format handles the datagrams that [`Format::recognises`] accepts. Each datagram goes through [`Format::enter`] in
+/// journal order, then through [`Format::decode`] in any order, with the same [`Entry`] and [`Scratch`].
 pub trait Format {
-    /// Its name.
+    /// The format's name.
     const NAME: &'static str;
-    /// The kind of journal record that holds its datagrams. Formats that share sockets share it.
+    /// The code of the journal records that hold the format's datagrams. Formats that share sockets share a code.
     const CODE: u8;
     /// The name for records with this code.
     const CODE_NAME: &'static str;
     /// True if a datagram is a whole request of any length, with its structure already validated; false if it is a
     /// socket datagram.
     const IS_WHOLE: bool = false;
-    /// True if intake must put an [`Arrival`] in front of each message. Its streams are then split into single
-    /// messages as in RFC 6587, by [`syslog::Framer`].
+    /// True if intake must put an [`Arrival`] in front of each message. Stream connections of such a format are split
+    /// into single messages as in RFC 6587, by [`syslog::Framer`].
     const NEEDS_ARRIVAL: bool = false;
-    /// The sockets it arrives on. If formats share a code, only one lists them.
+    /// The sockets that the format arrives on. If formats share a code, only one of them lists the sockets.
     const SOCKETS: &'static [Socket];
 
     /// True for a datagram that this format should read.
     fn recognises(datagram: &[u8]) -> bool;
 
-    /// Messages in a datagram, at least 1: an unreadable datagram counts as one.
+    /// The number of messages in a datagram, which is at least 1: an unreadable datagram counts as one message.
     fn count(datagram: &[u8]) -> u64;
 
-    /// Checks that one of the keys signed it, if the format supports signatures.
+    /// Checks that one of the keys signed the datagram, if the format supports signatures.
     ///
     /// # Errors
     /// The refusal reason.
     fn verify(datagram: &[u8], keys: &[SigningKey]) -> Result<(), &'static str>;
 
-    /// Applies the privacy rules. Unreadable input is refused, since it must not reach a disk either.
+    /// Applies the privacy rules. Unreadable input is refused, because it might hold data that must not reach the disk.
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted;
 
-    /// Phase one, in journal order: the order-dependent work.
+    /// The first phase of decoding, which runs in journal order and does the work that depends on that order.
     fn enter(datagram: &[u8], at: Entry, scratch: &mut Scratch, state: &mut impl InOrder, out: &mut Decoded);
 
-    /// Phase two, in any order.
+    /// The second phase of decoding, which may run in any order and produces rows and metric values.
     fn decode(datagram: &[u8], at: Entry, scratch: &mut Scratch, out: &mut Decoded);
 
-    /// Describes its content, each message as a JSON value, for an operator.
+    /// Describes each message in the datagram as a JSON value, for an operator.
     ///
     /// # Errors
-    /// The reason, if it cannot be read at all.
+    /// The reason, if the datagram cannot be read at all.
     fn describe(datagram: &[u8]) -> Result<Vec<Value>, String>;
 }
 
@@ -134,7 +142,7 @@ macro_rules! formats {
             pub options: Options,
             /// The rules to decode by.
             pub revision: Revision,
-            /// The fields that the listener gives to all rows of the record.
+            /// The constant fields that the listener adds to all rows of the record.
             pub constants: Vec<(String, String)>,
             $($(#[$attribute])* $module: $module::Scratch),*
         }
@@ -238,7 +246,7 @@ macro_rules! formats {
         /// See [`Format::describe`].
         ///
         /// # Errors
-        /// The reason, if it cannot be read at all.
+        /// The reason, if the datagram cannot be read at all.
         pub fn describe(code: u8, datagram: &[u8]) -> Result<Vec<Value>, String> {
             $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
                 return $module::$format::describe(datagram);
@@ -249,7 +257,7 @@ macro_rules! formats {
         /// Describes a datagram with an unknown code, using the first format that can read it.
         ///
         /// # Errors
-        /// If none can, the reason given by the first that recognises it.
+        /// If no format can read the datagram, the reason given by the first format that recognises it.
         pub fn describe_any(datagram: &[u8]) -> Result<Vec<Value>, String> {
             let mut why = None;
             $($(#[$attribute])* if $module::$format::recognises(datagram) {
@@ -292,19 +300,19 @@ pub struct Options {
     pub gauge_deltas: statsd::GaugeDeltas,
 }
 
-/// The rules that decide which input is accepted. A journal is replayed by the rules that it was written with: its
-/// messages were counted, and perhaps acknowledged, by them.
+/// A version of the rules that decide which input is accepted. A journal is replayed under the revision that it was
+/// written with, because its messages were counted, and perhaps acknowledged, under those rules.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[serde(from = "u32", into = "u32")]
 #[non_exhaustive]
 pub enum Revision {
-    /// Each value of a statsd line stands alone, names are ASCII, and `|T` is ignored. A cumulative series has one
-    /// total, whatever its start time and scope, and a summary is no total.
+    /// Each value of a statsd line is decoded separately, names are ASCII, and `|T` is ignored. A cumulative series has
+    /// a single total, regardless of its start time and scope, and a summary is not treated as cumulative.
     First,
-    /// A row keeps only the increase of an OTLP point, and not the type of a statsd timer. A cumulative series counts in
-    /// full after each new start time, and without one.
+    /// A row keeps only the increase of an OTLP point, and does not record the type of a statsd timer. A cumulative
+    /// series' whole total counts as an increase after each new start time, and also when the start time is missing.
     Second,
-    /// The rules that the formats describe.
+    /// The current rules, as each format's documentation describes them.
     #[default]
     Third,
 }

@@ -1,5 +1,5 @@
 //! Decodes a Thrift `Batch` straight into columns. Source: jaeger-idl, thrift/jaeger.thrift.
-use super::tags::{self, Learned};
+use super::tags::{self, DerivedColumns};
 use crate::thrift::{Error, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
@@ -9,12 +9,13 @@ const NANOS_PER_MICRO: u64 = 1_000;
 /// The span flag shared with W3C trace flags: sampled.
 const FLAG_SAMPLED: i32 = 1;
 
-/// Where the parts of a batch begin; process and spans may come in any order.
+/// Readers positioned at a batch's process and at its spans, which may come in either order.
 pub(super) struct Parts<P> {
     pub process: Option<P>,
     pub spans: Option<P>,
 }
 
+/// Finds the process and the spans in a batch.
 pub(super) fn parts<'a, P: Protocol<'a>>(from: &mut P) -> Result<Parts<P>> {
     let mut parts = Parts { process: None, spans: None };
     let mut last = 0;
@@ -82,6 +83,7 @@ pub(super) fn decode<'a, P: Protocol<'a>>(mut from: P, at: Entry, out: &mut Deco
     }
 }
 
+/// Reads a `Process` as the resource of the following spans.
 fn read_process<'a, P: Protocol<'a>>(mut from: P, rows: &mut SpanRows) -> Result<()> {
     let mut tags = None;
     let mut service = "".into();
@@ -106,7 +108,7 @@ fn read_process<'a, P: Protocol<'a>>(mut from: P, rows: &mut SpanRows) -> Result
     Ok(())
 }
 
-/// Reads a span; false if its start time is out of range for a row.
+/// Reads a span. Returns false if the span's start time is out of range for a row.
 fn read_span<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result<bool> {
     let mut low = 0;
     let mut high = 0;
@@ -115,7 +117,7 @@ fn read_span<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result
     let mut duration = 0;
     let mut flags = 0;
     let mut references = None;
-    let mut learned = Learned::default();
+    let mut derived = DerivedColumns::default();
     let mut last = 0;
     while let Some((id, kind)) = from.field(&mut last)? {
         match (id, kind) {
@@ -137,7 +139,7 @@ fn read_span<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result
             (9, FieldType::I64) => duration = from.i64()?,
             (10, FieldType::List) => each_tag(from, |key, value| {
                 row.attribute(key, value);
-                learned.look(key, value);
+                derived.observe(key, value);
             })?,
             (11, FieldType::List) => read_logs(from, row)?,
             _ => from.skip(kind)?,
@@ -150,13 +152,13 @@ fn read_span<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result
     }
     row.parent_span_id(parent.to_be_bytes());
     write_flags(flags, row);
-    learned.write(row);
+    derived.write(row);
     let Some(start) = nanos(start) else { return Ok(false) };
     row.start(start).duration(duration.cast_unsigned().wrapping_mul(NANOS_PER_MICRO));
     Ok(true)
 }
 
-/// Writes the W3C flags, plus the full set if there are others, such as debug.
+/// Writes the W3C `sampled` flag. If other Jaeger flags such as debug are set, also stores all flags in `extras`.
 pub(super) fn write_flags(flags: i32, row: &mut SpanRow<'_>) {
     row.flags((flags & FLAG_SAMPLED).cast_unsigned());
     if flags & !FLAG_SAMPLED != 0 {
@@ -173,8 +175,8 @@ fn nanos(micros: i64) -> Option<u64> {
     u64::try_from(micros).ok()?.checked_mul(NANOS_PER_MICRO)
 }
 
-/// Reads references. If the span names no parent, the first `CHILD_OF` in the same trace is used, or else the first
-/// `FOLLOWS_FROM`. All except a `CHILD_OF` to the parent become links that record their kind.
+/// Reads a span's references. If the span names no parent, the parent is the first `CHILD_OF` reference in the same
+/// trace, or else the first `FOLLOWS_FROM`. Every reference except a `CHILD_OF` to the parent becomes a link.
 fn read_references<'a, P: Protocol<'a>>(
     from: &mut P,
     trace: [u8; 16],
@@ -184,10 +186,10 @@ fn read_references<'a, P: Protocol<'a>>(
     if *parent == 0 {
         *parent = parent_of(&mut from.clone(), trace)?;
     }
-    each_reference(from, |kind, of_trace, span| {
-        let is_parent = kind == Reference::ChildOf && of_trace == trace && span == *parent;
+    each_reference(from, |kind, other_trace, span| {
+        let is_parent = kind == Reference::ChildOf && other_trace == trace && span == *parent;
         if !is_parent {
-            write_link(kind, &of_trace, &span.to_be_bytes(), row);
+            write_link(kind, &other_trace, &span.to_be_bytes(), row);
         }
     })
 }
@@ -208,8 +210,8 @@ pub(super) enum Reference {
 fn parent_of<'a, P: Protocol<'a>>(from: &mut P, trace: [u8; 16]) -> Result<i64> {
     let mut child_of = None;
     let mut follows_from = None;
-    each_reference(from, |kind, of_trace, span| {
-        if of_trace == trace {
+    each_reference(from, |kind, other_trace, span| {
+        if other_trace == trace {
             let found = if kind == Reference::ChildOf { &mut child_of } else { &mut follows_from };
             found.get_or_insert(span);
         }
@@ -217,7 +219,8 @@ fn parent_of<'a, P: Protocol<'a>>(from: &mut P, trace: [u8; 16]) -> Result<i64> 
     Ok(child_of.or(follows_from).unwrap_or(0))
 }
 
-fn each_reference<'a, P: Protocol<'a>>(from: &mut P, mut then: impl FnMut(Reference, [u8; 16], i64)) -> Result<()> {
+/// Visits each reference in a list, with its kind, trace id and span id.
+fn each_reference<'a, P: Protocol<'a>>(from: &mut P, mut visit: impl FnMut(Reference, [u8; 16], i64)) -> Result<()> {
     let (kind, len) = from.list()?;
     for _ in 0..len {
         if kind != FieldType::Struct {
@@ -239,11 +242,12 @@ fn each_reference<'a, P: Protocol<'a>>(from: &mut P, mut then: impl FnMut(Refere
                 _ => from.skip(kind)?,
             }
         }
-        then(reference, trace_id(high, low), span);
+        visit(reference, trace_id(high, low), span);
     }
     Ok(())
 }
 
+/// Reads a span's logs as events.
 fn read_logs<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result<()> {
     let (kind, len) = from.list()?;
     for _ in 0..len {
@@ -264,7 +268,7 @@ fn read_logs<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result
                 _ => from.skip(kind)?,
             }
         }
-        // The event name must be written before the attributes, but is one of them.
+        // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
         let mut name = Cow::Borrowed("");
         if let Some(fields) = &fields {
             each_tag(&mut fields.clone(), |key, value| {
@@ -283,8 +287,8 @@ fn read_logs<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result
     Ok(())
 }
 
-/// Visits each tag in a list with its value as sent; an unknown type yields its type number as text.
-pub(super) fn each_tag<'a, P: Protocol<'a>>(from: &mut P, mut then: impl FnMut(&str, Value<'a>)) -> Result<()> {
+/// Visits each tag in a list, with its value as sent. A tag of an unknown type gets a placeholder text as its value.
+pub(super) fn each_tag<'a, P: Protocol<'a>>(from: &mut P, mut visit: impl FnMut(&str, Value<'a>)) -> Result<()> {
     let (kind, len) = from.list()?;
     for _ in 0..len {
         if kind != FieldType::Struct {
@@ -316,8 +320,8 @@ pub(super) fn each_tag<'a, P: Protocol<'a>>(from: &mut P, mut then: impl FnMut(&
             None => Value::Str("<unknown tag type>"),
         };
         match metlog_wire::short::utf8(key) {
-            Ok(key) => then(key, value),
-            Err(_) => then(&String::from_utf8_lossy(key), value),
+            Ok(key) => visit(key, value),
+            Err(_) => visit(&String::from_utf8_lossy(key), value),
         }
     }
     Ok(())

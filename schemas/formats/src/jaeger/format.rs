@@ -1,22 +1,22 @@
-//! Jaeger intake.
+//! The [`Format`] implementation for Jaeger, which dispatches on a datagram's first byte.
 use super::{batch, proto, sender};
 use crate::thrift::{Binary, Call, Compact, Error, FieldType, Protocol};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, zipkin};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// See the parent module.
+/// The format of Jaeger's spans, in Thrift or protobuf.
 #[derive(Debug)]
 pub struct Jaeger;
 
-/// Its journal record code.
+/// The format's journal record code.
 pub const CODE: u8 = 40;
 
 /// The first byte of Thrift's compact protocol.
 const COMPACT: u8 = 0x82;
 /// The first byte of Thrift's binary protocol, in strict form and in the old form that starts with a length.
 const BINARY: [u8; 2] = [0x80, 0x00];
-/// The first byte of a `PostSpansRequest`: its only field.
+/// The first byte of a protobuf `PostSpansRequest`, which is the tag of the request's only field.
 const PROTO: u8 = 0x0a;
 
 const fn socket(key: &'static str, port: u16) -> Socket {
@@ -53,7 +53,7 @@ impl Format for Jaeger {
             Some(&PROTO) => None,
             _ => sender::stub::<Binary<'_>>(datagram),
         };
-        // Its sequence number counts even if nothing else is left.
+        // The stub keeps the batch's sequence number in the journal, so that the batch does not count as lost.
         Redacted { datagram: stub, ..crate::spans::redact::<Jaeger>(datagram, rules) }
     }
 
@@ -84,10 +84,10 @@ enum Method {
     Zipkin,
 }
 
-/// Reads a call header, up to its only argument.
-fn method<'a, P: Protocol<'a>>(from: &mut P, of: FieldType) -> Result<(), Error> {
+/// Reads the field header of a call's only argument, which must have the `expected` type.
+fn argument<'a, P: Protocol<'a>>(from: &mut P, expected: FieldType) -> Result<(), Error> {
     match from.field(&mut 0)? {
-        Some((1, kind)) if kind == of => Ok(()),
+        Some((1, kind)) if kind == expected => Ok(()),
         _ => Err(Error::Malformed),
     }
 }
@@ -96,8 +96,8 @@ fn method<'a, P: Protocol<'a>>(from: &mut P, of: FieldType) -> Result<(), Error>
 fn call<'a, P: Protocol<'a>>(from: &mut P) -> Result<Method, Option<Error>> {
     let Call { name, .. } = from.call().map_err(Some)?;
     match name {
-        b"emitBatch" => method(from, FieldType::Struct).map(|()| Method::Batch).map_err(Some),
-        b"emitZipkinBatch" => method(from, FieldType::List).map(|()| Method::Zipkin).map_err(Some),
+        b"emitBatch" => argument(from, FieldType::Struct).map(|()| Method::Batch).map_err(Some),
+        b"emitZipkinBatch" => argument(from, FieldType::List).map(|()| Method::Zipkin).map_err(Some),
         _ => Err(None),
     }
 }

@@ -16,7 +16,7 @@ pub use format::{CODE, Jaeger};
 #[cfg(test)]
 pub(super) use tests::{COMPACT, noted, numbered as numbered_batch};
 
-/// Keeps no state from one datagram to the next.
+/// Jaeger needs no state from one datagram to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 

@@ -1,6 +1,6 @@
 //! The Jaeger collector's protobuf `PostSpansRequest`. Source: jaeger-idl, proto/api_v2/{collector,model}.proto.
 use super::batch::{Reference, rows, write_flags, write_link};
-use super::tags::{self, Learned};
+use super::tags::{self, DerivedColumns};
 use crate::otlp::proto::{Cursor, Malformed, Value as Field};
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
@@ -43,7 +43,7 @@ pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
 fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
     let process = each(batch, 2).last().unwrap_or_default();
     let mut cursor = Cursor::new(batch);
-    let mut is_set = false;
+    let mut uses_batch_process = false;
     loop {
         let span = match cursor.next() {
             Ok(Some((1, Field::Bytes(span)))) => span,
@@ -55,10 +55,10 @@ fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
         let own = each(span, 10).last();
         let is_readable = match own {
             Some(own) => read_process(own, rows(out)),
-            None if !is_set => read_process(process, rows(out)),
+            None if !uses_batch_process => read_process(process, rows(out)),
             None => Ok(()),
         };
-        is_set = own.is_none();
+        uses_batch_process = own.is_none();
         let mut row = rows(out).begin();
         match is_readable.and_then(|()| read_span(span, &mut row)) {
             Ok(true) => match row.commit(at.received_at) {
@@ -75,6 +75,7 @@ fn text(value: Field<'_>) -> Result<Cow<'_, str>, Malformed> {
     value.bytes().map(String::from_utf8_lossy)
 }
 
+/// Reads a `Process` as the resource of the following spans.
 fn read_process(process: &[u8], rows: &mut SpanRows) -> Result<(), Malformed> {
     let service = each(process, 1).last().unwrap_or_default();
     let mut resource = rows.resource("jaeger");
@@ -86,13 +87,13 @@ fn read_process(process: &[u8], rows: &mut SpanRows) -> Result<(), Malformed> {
     Ok(())
 }
 
-/// Reads a span; false if its start time is out of range for a row.
+/// Reads a span. Returns false if the span's start time is out of range for a row.
 fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
     let mut trace = [0; 16];
     let mut flags = 0;
     let mut start = 0;
     let mut duration = 0;
-    let mut learned = Learned::default();
+    let mut derived = DerivedColumns::default();
     let mut cursor = Cursor::new(span);
     while let Some((field, value)) = cursor.next()? {
         match field {
@@ -109,7 +110,7 @@ fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
             8 => {
                 let (key, value) = read_tag(value.bytes()?)?;
                 row.attribute(&key, value);
-                learned.look(&key, value);
+                derived.observe(&key, value);
             }
             9 => read_log(value.bytes()?, row)?,
             12 => {
@@ -121,13 +122,13 @@ fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
     row.trace_id(trace);
     read_references(span, trace, row)?;
     write_flags(flags.cast_signed(), row);
-    learned.write(row);
+    derived.write(row);
     let Ok(start) = u64::try_from(start) else { return Ok(false) };
     row.start(start).duration(duration.cast_unsigned());
     Ok(true)
 }
 
-/// An id of up to `N` bytes; longer ones are invalid.
+/// Reads an id of up to `N` bytes, and pads it with leading zeros. A longer id is malformed.
 fn id<const N: usize>(value: Field<'_>) -> Result<[u8; N], Malformed> {
     let bytes = value.bytes()?;
     let mut id = [0; N];
@@ -136,7 +137,7 @@ fn id<const N: usize>(value: Field<'_>) -> Result<[u8; N], Malformed> {
     Ok(id)
 }
 
-/// A `Timestamp` or `Duration` in ns; out-of-range values become the minimum value.
+/// Reads a `Timestamp` or `Duration` as ns. A value that is out of range becomes `i64::MIN`.
 fn nanos(message: &[u8]) -> Result<i64, Malformed> {
     let mut seconds = 0;
     let mut nanos = 0;
@@ -151,14 +152,14 @@ fn nanos(message: &[u8]) -> Result<i64, Malformed> {
     Ok(i64::checked_mul(seconds, NANOS_PER_SECOND).and_then(|all| all.checked_add(nanos)).unwrap_or(i64::MIN))
 }
 
-/// The parent is the first `CHILD_OF` reference in the same trace, or else the first `FOLLOWS_FROM`. All except a
-/// `CHILD_OF` to the parent become links.
+/// Reads a span's references. The parent is the first `CHILD_OF` reference in the same trace, or else the first
+/// `FOLLOWS_FROM`. Every reference except a `CHILD_OF` to the parent becomes a link.
 fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut child_of = None;
     let mut follows_from = None;
     for reference in each(span, 4) {
-        let (kind, of_trace, span) = read_reference(reference)?;
-        if of_trace == trace {
+        let (kind, other_trace, span) = read_reference(reference)?;
+        if other_trace == trace {
             let found = if kind == Reference::ChildOf { &mut child_of } else { &mut follows_from };
             found.get_or_insert(span);
         }
@@ -166,9 +167,9 @@ fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Resul
     let parent = child_of.or(follows_from);
     row.parent_span_id(parent.unwrap_or_default());
     for reference in each(span, 4) {
-        let (kind, of_trace, span) = read_reference(reference)?;
-        if !(kind == Reference::ChildOf && of_trace == trace && Some(span) == parent) {
-            write_link(kind, &of_trace, &span, row);
+        let (kind, other_trace, span) = read_reference(reference)?;
+        if !(kind == Reference::ChildOf && other_trace == trace && Some(span) == parent) {
+            write_link(kind, &other_trace, &span, row);
         }
     }
     Ok(())
@@ -190,7 +191,7 @@ fn read_reference(message: &[u8]) -> Result<(Reference, [u8; 16], [u8; 8]), Malf
 
 fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let at = each(log, 1).last().map_or(Ok(0), nanos)?;
-    // The event name must be written before the attributes, but is one of them.
+    // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
     let mut name = "";
     for field in each(log, 2) {
         if let (key, Value::Str(event)) = read_tag(field)?

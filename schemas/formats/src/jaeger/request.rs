@@ -7,7 +7,7 @@ use crate::thrift::{Binary, Error, FieldType, Protocol, Result};
 /// Wraps a binary Thrift `Batch`, as collectors accept over HTTP, in a datagram envelope.
 ///
 /// # Errors
-/// If it is not a complete struct.
+/// If the bytes are not exactly one complete struct.
 pub fn batch(bytes: &[u8]) -> Result<Vec<u8>> {
     let mut whole = Binary::new(bytes);
     whole.skip(FieldType::Struct)?;
@@ -21,10 +21,17 @@ pub fn batch(bytes: &[u8]) -> Result<Vec<u8>> {
 
 /// True for a `PostSpansRequest` whose outer structure is intact.
 pub fn is_post_spans(bytes: &[u8]) -> bool {
-    let is_whole = |message| {
-        let mut cursor = Cursor::new(message);
-        while cursor.next().ok()?.is_some() {}
-        Some(())
-    };
-    is_whole(bytes).is_some() && each(bytes, 1).all(|batch| is_whole(batch).is_some())
+    is_protobuf(bytes) && each(bytes, 1).all(is_protobuf)
+}
+
+/// True if all top-level fields of a protobuf message are complete.
+fn is_protobuf(message: &[u8]) -> bool {
+    let mut cursor = Cursor::new(message);
+    loop {
+        match cursor.next() {
+            Ok(Some(_)) => (),
+            Ok(None) => return true,
+            Err(_) => return false,
+        }
+    }
 }

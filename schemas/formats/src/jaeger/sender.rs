@@ -1,7 +1,7 @@
-//! A client's own loss reports, for the ledger: batch sequence numbers and dropped counts.
+//! Reads a Jaeger client's own loss reports for the ledger: batch sequence numbers, and counts of dropped spans.
 //!
-//! Clients that number their batches have a `client-uuid` process tag. A repeated number affects only the counts:
-//! forked processes share the tag, and the data from both must be stored.
+//! Clients that number their batches have a `client-uuid` process tag. A batch with a repeated number affects the
+//! counts but is not refused, because forked processes share the tag and the spans of all of them must be stored.
 use super::batch::each_tag;
 use crate::thrift::write::{Writer, call, code};
 use crate::thrift::{FieldType, Protocol, Result};
@@ -9,7 +9,7 @@ use crate::{Entry, InOrder};
 use metlog_model::span::Value;
 use metlog_wire::v1::Header;
 
-/// The fields read from a batch.
+/// The fields of a batch that describe its sender.
 #[derive(Default)]
 struct BatchFields<'a> {
     service: &'a str,
@@ -19,7 +19,7 @@ struct BatchFields<'a> {
     dropped: u64,
 }
 
-/// Records a datagram's batch.
+/// Reports a batch's sender and sequence number to `state`, if the batch has a number.
 pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], at: Entry, state: &mut impl InOrder) {
     let Ok(Some(found)) = find(P::new(datagram)) else { return };
     // Batches are numbered from 1, datagrams from 0.
@@ -37,7 +37,7 @@ pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], at: Entry, state: &m
     state.sender(&header, at.received_at);
 }
 
-/// A batch with the same sender information but no spans; `None` if there is no such information.
+/// Writes a batch with the datagram's sender and sequence number, but no spans; `None` if the datagram has no number.
 pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
     let found = find(P::new(datagram)).ok()??;
     let number = found.number?;
@@ -54,6 +54,7 @@ pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
     Some(writer.bytes)
 }
 
+/// Reads the sender's fields from an `emitBatch` call; `None` for another call, or a process without `client-uuid`.
 fn find<'a, P: Protocol<'a>>(mut from: P) -> Result<Option<BatchFields<'a>>> {
     let mut found = BatchFields::default();
     if from.call()?.name != b"emitBatch" || !matches!(from.field(&mut 0)?, Some((1, FieldType::Struct))) {
@@ -64,7 +65,7 @@ fn find<'a, P: Protocol<'a>>(mut from: P) -> Result<Option<BatchFields<'a>>> {
         match (id, kind) {
             (1, FieldType::Struct) => {
                 find_in_process(&mut from, &mut found)?;
-                // Skipping the spans takes time, so avoid it for clients that send nothing after them.
+                // Skipping over the spans takes time, and a client without a UUID sends no sequence number after them.
                 if found.uuid.is_empty() {
                     return Ok(None);
                 }

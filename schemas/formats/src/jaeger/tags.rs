@@ -1,9 +1,9 @@
 //! Converts tags to attributes and derives span columns from them.
 use metlog_model::span::{SpanKind, SpanRow, Status, Value};
 
-/// Values derived from a span's tags.
+/// The values of a span's columns that are derived from its tags, such as the kind and the status.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Learned<'a> {
+pub(super) struct DerivedColumns<'a> {
     kind: SpanKind,
     /// The `error` tag.
     error: Option<bool>,
@@ -16,16 +16,16 @@ pub(super) struct Learned<'a> {
     sampler_param: Option<f64>,
 }
 
-impl<'a> Learned<'a> {
-    /// Inspects a tag. Most keys are ruled out by their first letter.
+impl<'a> DerivedColumns<'a> {
+    /// Records a tag, if any column depends on that tag. Most keys are ruled out by their first letter.
     #[inline]
-    pub(super) fn look(&mut self, key: &str, value: Value<'a>) {
+    pub(super) fn observe(&mut self, key: &str, value: Value<'a>) {
         if matches!(key.as_bytes().first(), Some(b's' | b'e' | b'o' | b'h' | b'w')) {
-            self.learn(key, value);
+            self.record(key, value);
         }
     }
 
-    fn learn(&mut self, key: &str, value: Value<'a>) {
+    fn record(&mut self, key: &str, value: Value<'a>) {
         match (key, value) {
             ("span.kind", Value::Str(word)) => self.kind = SpanKind::of_word(word).unwrap_or_default(),
             ("error", Value::Bool(is)) => self.error = Some(is),
@@ -70,7 +70,7 @@ impl<'a> Learned<'a> {
     }
 }
 
-/// A string tag; kept as bytes if it is not UTF-8.
+/// The value of a string tag, which is kept as bytes if it is not UTF-8.
 #[inline(always)]
 pub(super) fn text(bytes: &[u8]) -> Value<'_> {
     metlog_wire::short::utf8(bytes).map_or(Value::Bytes(bytes), Value::Str)

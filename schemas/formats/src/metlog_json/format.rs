@@ -1,11 +1,11 @@
-//! Metlog JSON intake: one or more objects per datagram.
+//! The [`Format`] implementation for Metlog JSON, which has one or more objects per datagram.
 use super::{Decoder, is_json, objects, redact, statistic};
 use crate::{Decoded, Entry, Format, InOrder, Options, OwnedSample, Redacted, Redactor, Socket, describe};
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// See the parent module.
+/// The format of Metlog JSON messages.
 #[derive(Debug)]
 pub struct MetlogJson;
 
@@ -19,7 +19,7 @@ impl Scratch {
     pub(crate) fn begin(&mut self) {}
 }
 
-/// It shares the wire format's sockets.
+/// The journal record code. It equals the wire format's, because the two formats share their sockets.
 pub(crate) const CODE: u8 = 2;
 
 impl Format for MetlogJson {

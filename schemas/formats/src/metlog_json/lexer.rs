@@ -1,7 +1,7 @@
 //! The tokens of Metlog JSON, with the interface and the grammar of `jiter`.
 //!
-//! A message is mostly short strings without escapes, and for those a call into the library costs more than the scan. They,
-//! punctuation and plain integers are read here; everything else is handed to `jiter`.
+//! A message is mostly short strings without escapes, for which a call into `jiter` costs more than the scan itself. So
+//! this lexer reads such strings, punctuation and plain integers, and delegates everything else to `jiter`.
 use jiter::{Jiter, JiterError, Peek};
 use metlog_wire::short::{find, is_below, is_byte};
 
@@ -15,10 +15,12 @@ impl From<JiterError> for Invalid {
     }
 }
 
-/// A position in a text. Methods named `known_…` must follow a [`Lexer::peek`] that announced their value.
+/// A position in JSON text. A method named `known_…` may only be called after [`Lexer::peek`] has returned that kind of
+/// value.
 pub struct Lexer<'t> {
     text: &'t str,
     at: usize,
+    /// The contents of the last string that had escapes.
     unescaped: String,
 }
 
@@ -43,7 +45,7 @@ impl<'t> Lexer<'t> {
         }
     }
 
-    /// Consumes the next byte if it is this one.
+    /// Consumes the next byte if it equals `byte`. Returns true if the byte was consumed.
     #[inline(always)]
     fn eat(&mut self, byte: u8) -> Result<bool, Invalid> {
         let is_next = self.byte()? == byte;
@@ -108,7 +110,8 @@ impl<'t> Lexer<'t> {
         Ok(self.string()?.unwrap_or(&self.unescaped))
     }
 
-    /// Consumes a string. `None` if it has escapes, and so is in `unescaped`.
+    /// Consumes a string and returns its contents. Returns `None` if the string has escapes; the contents are then in
+    /// `self.unescaped`.
     #[inline(always)]
     fn string(&mut self) -> Result<Option<&'t str>, Invalid> {
         let start = self.at + 1;
@@ -151,6 +154,7 @@ impl<'t> Lexer<'t> {
         self.delegate(|jiter| jiter.known_bool(peek))
     }
 
+    /// Reads the next value with `jiter`, and advances past the value.
     #[inline(never)]
     fn delegate<T>(&mut self, read: impl FnOnce(&mut Jiter<'t>) -> Result<T, JiterError>) -> Result<T, Invalid> {
         let mut jiter = Jiter::new(&self.text.as_bytes()[self.at..]).with_allow_inf_nan();

@@ -2,7 +2,8 @@
 use super::lexer::Lexer;
 use jiter::{Jiter, Peek};
 
-/// Defines a function that lists the tokens of a value with their ends; `None` if it is invalid or very deep.
+/// Defines a function that lists a JSON value's tokens and their end offsets. The function returns `None` if the value
+/// is invalid or very deep.
 macro_rules! tokens {
     ($name:ident, $lexer:ident) => {
         fn $name(lexer: &mut $lexer<'_>, depth: usize, tokens: &mut Vec<String>) -> Option<()> {
@@ -33,13 +34,13 @@ macro_rules! tokens {
     };
 }
 
-tokens!(of_lexer, Lexer);
-tokens!(of_jiter, Jiter);
+tokens!(lexer_tokens, Lexer);
+tokens!(jiter_tokens, Jiter);
 
-/// Panics unless both read the same tokens, and both accept or both refuse the text.
+/// Panics unless the lexer and `jiter` read the same tokens, and both accept or both refuse the text.
 pub fn compare(text: &str) {
     let mut ours = Vec::new();
     let mut theirs = Vec::new();
-    let expected = of_jiter(&mut Jiter::new(text.as_bytes()).with_allow_inf_nan(), 0, &mut theirs);
-    assert_eq!((of_lexer(&mut Lexer::new(text), 0, &mut ours), ours), (expected, theirs), "{text:?}");
+    let expected = jiter_tokens(&mut Jiter::new(text.as_bytes()).with_allow_inf_nan(), 0, &mut theirs);
+    assert_eq!((lexer_tokens(&mut Lexer::new(text), 0, &mut ours), ours), (expected, theirs), "{text:?}");
 }

@@ -1,6 +1,6 @@
 //! Metlog JSON, `env_version` 0.8: one object per message, as sent by every Metlog client since 2011.
 //!
-//! | key | taken | otherwise |
+//! | key | accepted values | any other value |
 //! |---|---|---|
 //! | `type` | string, required | refused |
 //! | `timestamp` | RFC 3339, with or without `Z` or an offset; missing or null: the time of receipt | refused |
@@ -18,8 +18,8 @@
 //! If `fields` is not an object, it yields `fields` (a scalar) or `fields[0]`… (an array); null, `{}` and `[]` yield no
 //! field. Within `fields` a duplicate key gets `#2` (see [`Row::field`]); for other keys the last one wins.
 //!
-//! Short messages cannot expand into long rows, yet nothing is lost. The following are kept as JSON text under their
-//! own key:
+//! Flattening is limited, so that a short message cannot expand into a long row. To lose nothing, these values are kept
+//! as JSON text under their own key:
 //! * anything more than [`DEPTH_MAX`] levels deep, or inside a value whose key exceeds [`PATH_BYTES_MAX`] bytes;
 //! * a whole member of `fields` (or another message key), if the flattened keys and values would exceed
 //!   [`EXPANSION_FACTOR`] times the message size plus [`EXPANSION_BYTES`], or there would be more than [`FIELDS_MAX`]
@@ -53,7 +53,7 @@ use memchr::memchr;
 use metlog_model::rows::{MessageRows, Row};
 use reading::Reading;
 
-/// Its journal record code; see [`super::Format::CODE`].
+/// The format's journal record code; see [`super::Format::CODE`].
 pub const RECORD_CODE: u8 = format::CODE;
 
 /// How many levels of `fields` are flattened.
@@ -62,9 +62,10 @@ pub const DEPTH_MAX: usize = 64;
 pub const PATH_BYTES_MAX: usize = 128;
 /// Maximum number of fields per message, excluding [`REST`].
 pub const FIELDS_MAX: usize = 10_000;
-/// Keys and values flattened from nested members may total this many times the message size …
+/// The keys and values flattened from nested members may total this many times the message size, plus
+/// [`EXPANSION_BYTES`].
 pub const EXPANSION_FACTOR: usize = 2;
-/// … plus this many bytes.
+/// The bytes allowed for flattened keys and values, in addition to [`EXPANSION_FACTOR`] times the message size.
 pub const EXPANSION_BYTES: usize = 16 << 10;
 /// The key of the members beyond [`FIELDS_MAX`].
 pub const REST: &str = "fields";
@@ -86,7 +87,7 @@ pub enum Refusal {
     BadType,
     /// `timestamp` is not RFC 3339.
     BadTimestamp,
-    /// Before 1970 or after 9999.
+    /// `timestamp` is before 1970 or after 9999.
     TimestampOutOfRange,
     /// `severity` is not 0 to 7.
     BadSeverity,
@@ -107,7 +108,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The reason under which it is counted.
+    /// The reason under which the ledger counts the refusal.
     pub const fn reason(self) -> &'static str {
         match self {
             Refusal::Empty => "empty",
@@ -152,9 +153,9 @@ pub fn objects(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
         while let Some(at) = memchr(b'\n', &rest[from..]).map(|at| from + at) {
             let before = rest[..at].trim_ascii_end();
             let after = rest[at..].trim_ascii_start();
-            let goes_on = matches!(before.last(), Some(b'{' | b'[' | b',' | b':'))
+            let continues = matches!(before.last(), Some(b'{' | b'[' | b',' | b':'))
                 || matches!(after.first(), Some(b'}' | b']' | b',' | b':'));
-            if !goes_on {
+            if !continues {
                 rest = after;
                 return Some(before);
             }
@@ -169,7 +170,7 @@ pub fn objects(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// The raw items of a JSON array of messages.
 ///
 /// # Errors
-/// A description, if it is not an array.
+/// A description of the error, if the input is not a JSON array.
 pub fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
     first_array_items(array, usize::MAX)
 }
@@ -177,10 +178,10 @@ pub fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
 /// Like [`array_items`], but stops reading after `count` items.
 ///
 /// # Errors
-/// A description, if it is not an array up to there.
+/// A description of the error, if the part that was read is not the start of a JSON array.
 pub fn first_array_items(array: &[u8], count: usize) -> Result<Vec<&[u8]>, String> {
-    let whole = replace_surrogates(array);
-    let mut jiter = Jiter::new(whole.as_deref().unwrap_or(array)).with_allow_inf_nan();
+    let repaired = replace_surrogates(array);
+    let mut jiter = Jiter::new(repaired.as_deref().unwrap_or(array)).with_allow_inf_nan();
     let mut items = Vec::new();
     let mut next = jiter.next_array().map_err(|error| error.description(&jiter))?;
     while let Some(peek) = next {
@@ -205,15 +206,15 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Decodes one object into a row that the caller commits or drops. Once warmed up, it allocates only for the rows
-    /// and for strings with escapes.
+    /// Decodes one object into a row that the caller commits or drops. Once its buffers have grown, the decoder
+    /// allocates only for the rows and for strings with escapes.
     ///
     /// # Errors
     /// [`Refusal`], in which case no row is started.
     pub fn decode<'r>(&mut self, text: &[u8], rows: &'r mut MessageRows) -> Result<Row<'r>, Refusal> {
         let text = metlog_wire::short::utf8(text).map_err(|_| Refusal::NotUtf8)?;
-        let whole = surrogates::replaced(text);
-        let text = whole.as_deref().unwrap_or(text);
+        let repaired = surrogates::replaced(text);
+        let text = repaired.as_deref().unwrap_or(text);
         let mut row = rows.begin();
         self.path.clear();
         self.rest.clear();

@@ -1,4 +1,5 @@
-//! Rewrites JSON that a message holds as text, removing what the privacy rules redact.
+//! Applies privacy rules to JSON that a message holds as text. With `email` masked, `{"user": {"email": "a@b.org"}}`
+//! becomes `{"user":{"email":"***"}}`.
 //!
 //! This covers values too deep or too long to become fields (see the parent module), payloads and tokens that are
 //! objects or arrays, and any string from a sender that is itself JSON. The output is compact, with no unnecessary
@@ -11,7 +12,7 @@ pub const NESTED_DEPTH_MAX: usize = 128;
 /// Maximum length in bytes of a value's path, which is scanned once per nested value.
 pub const NESTED_PATH_BYTES_MAX: usize = 4_096;
 
-/// JSON text that cannot be inspected: deeper than [`NESTED_DEPTH_MAX`], or with paths longer than
+/// An error for JSON text that cannot be inspected: deeper than [`NESTED_DEPTH_MAX`], or with paths longer than
 /// [`NESTED_PATH_BYTES_MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unreadable;
@@ -22,10 +23,11 @@ pub trait Taken {
     /// the text, and `name` is the value's key in its object (empty for an array item).
     fn covers(&self, path: &str, within: &str, name: &str) -> bool;
 
-    /// The replacement for a value, given as a string's contents or otherwise as raw JSON; `None` removes it.
+    /// The replacement for a covered value, or `None` to remove the value. `value` is a string's contents, or the raw
+    /// JSON of any other value.
     fn put(&self, value: &str) -> Option<String>;
 
-    /// Is shown each key, each string's contents, and every other scalar as written.
+    /// Called with each key, each string's contents, and the raw text of every other scalar.
     fn inspect(&self, _text: &str) {}
 }
 
@@ -43,25 +45,26 @@ pub fn may_nest(text: &str) -> bool {
     text.trim_ascii_start().starts_with(['{', '['])
 }
 
-/// Rewrites a field's text; `None` if it is not a JSON object or array.
+/// Redacts the text of the field `key`; `None` if the text is not a JSON object or array.
 ///
 /// # Errors
-/// [`Unreadable`]
+/// [`Unreadable`], if the JSON is too deep or its paths are too long.
 pub fn rewritten(key: &str, text: &str, taken: &dyn Taken) -> Result<Option<Rewritten>, Unreadable> {
     if !may_nest(text) {
         return Ok(None);
     }
-    let whole = super::surrogates::replaced(text);
-    let text = whole.as_deref().unwrap_or(text);
+    let repaired = super::surrogates::replaced(text);
+    let text = repaired.as_deref().unwrap_or(text);
     let jiter = Jiter::new(text.as_bytes()).with_allow_inf_nan();
-    let mut writing = Writing { text, jiter, taken, out: String::new(), path: key.to_owned(), is_changed: false };
-    match writing.all(key.len()) {
-        Ok(()) => Ok(Some(Rewritten { text: writing.out, is_changed: writing.is_changed })),
+    let mut rewriter = Rewriter { text, jiter, taken, out: String::new(), path: key.to_owned(), is_changed: false };
+    match rewriter.document(key.len()) {
+        Ok(()) => Ok(Some(Rewritten { text: rewriter.out, is_changed: rewriter.is_changed })),
         Err(Stop::NotJson) => Ok(None),
         Err(Stop::Unreadable) => Err(Unreadable),
     }
 }
 
+/// Why rewriting stopped early.
 enum Stop {
     NotJson,
     Unreadable,
@@ -73,7 +76,8 @@ impl From<JiterError> for Stop {
     }
 }
 
-struct Writing<'t> {
+/// Copies JSON from `jiter` to `out`, replacing or removing covered values.
+struct Rewriter<'t> {
     text: &'t str,
     jiter: Jiter<'t>,
     taken: &'t dyn Taken,
@@ -90,13 +94,14 @@ struct At {
     /// The length in bytes of the root key within the path.
     root: usize,
     /// True inside a redacted value, where no further matching is needed.
-    is_taken: bool,
+    is_redacted: bool,
 }
 
-impl Writing<'_> {
-    fn all(&mut self, root: usize) -> Result<(), Stop> {
+impl Rewriter<'_> {
+    /// Rewrites the whole text. `root` is the length of the field's key at the start of the path.
+    fn document(&mut self, root: usize) -> Result<(), Stop> {
         let peek = self.jiter.peek()?;
-        self.value(peek, At { depth: 1, root, is_taken: false })?;
+        self.value(peek, At { depth: 1, root, is_redacted: false })?;
         Ok(self.jiter.finish()?)
     }
 
@@ -137,7 +142,7 @@ impl Writing<'_> {
             let name_at = self.path.len();
             self.path.push_str(&name);
             let before = format!("{}:", Value::from(name));
-            self.inner(&before, name_at, at)?;
+            self.child(&before, name_at, at)?;
             self.path.truncate(length);
             key = self.jiter.next_key()?.map(str::to_owned);
         }
@@ -152,7 +157,7 @@ impl Writing<'_> {
         let mut index = 0usize;
         while next.is_some() {
             self.path.push_str(&format!("[{index}]"));
-            self.inner("", self.path.len(), at)?;
+            self.child("", self.path.len(), at)?;
             self.path.truncate(length);
             next = self.jiter.array_step()?;
             index += 1;
@@ -161,8 +166,9 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// A member or item, with the text that precedes its value.
-    fn inner(&mut self, before: &str, name_at: usize, at: At) -> Result<(), Stop> {
+    /// Rewrites an object's member or an array's item. `before` is the text that precedes the value, such as `"key":`,
+    /// and `name_at` is the offset of the member's name in the path.
+    fn child(&mut self, before: &str, name_at: usize, at: At) -> Result<(), Stop> {
         let peek = self.jiter.peek()?;
         let start = self.jiter.current_index();
         let written = self.out.len();
@@ -172,10 +178,10 @@ impl Writing<'_> {
         self.out.push_str(before);
         let path = self.path.as_str();
         let within = self.path[at.root..].trim_start_matches('.');
-        let is_found = !at.is_taken && self.taken.covers(path, within, &path[name_at..]);
+        let is_covered = !at.is_redacted && self.taken.covers(path, within, &path[name_at..]);
         let value_at = self.out.len();
-        self.value(peek, At { depth: at.depth + 1, is_taken: at.is_taken || is_found, ..at })?;
-        if is_found {
+        self.value(peek, At { depth: at.depth + 1, is_redacted: at.is_redacted || is_covered, ..at })?;
+        if is_covered {
             self.is_changed = true;
             let raw = self.text.get(start..self.jiter.current_index()).ok_or(Stop::NotJson)?;
             let string = serde_json::from_str::<String>(raw).ok().filter(|_| peek == Peek::String);

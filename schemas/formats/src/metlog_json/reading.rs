@@ -21,11 +21,11 @@ pub(super) struct Reading<'t, 'b, 'r> {
     pub budget: usize,
     /// The limit on [`Row::field_bytes`] for the current member.
     pub bytes_max: usize,
-    /// The current member is too large: it is read to the end and then kept as text.
+    /// True if the current member is too large to flatten. The member is then read to its end and kept as text.
     pub is_over: bool,
 }
 
-/// The keys that are columns.
+/// The top-level keys of a message that map to columns. `Other` is any other key.
 #[derive(Clone, Copy)]
 enum Key {
     Type,
@@ -67,7 +67,7 @@ impl Reading<'_, '_, '_> {
             Some(_) => return Err(Refusal::NotJson),
         }
         self.lexer.peek()?;
-        let mut typed = false;
+        let mut has_type = false;
         let mut key = self.lexer.known_object()?;
         while let Some(name) = key {
             let known = key_of(name);
@@ -77,7 +77,7 @@ impl Reading<'_, '_, '_> {
             }
             let peek = self.lexer.peek()?;
             if let Key::Type = known {
-                typed = peek != Peek::Null;
+                has_type = peek != Peek::Null;
             }
             self.column(known, peek)?;
             key = self.lexer.next_key()?;
@@ -89,20 +89,21 @@ impl Reading<'_, '_, '_> {
             self.rest.push('}');
             self.row.field(REST, self.rest);
         }
-        if typed { Ok(()) } else { Err(Refusal::NoType) }
+        if has_type { Ok(()) } else { Err(Refusal::NoType) }
     }
 
+    /// Reads the value of a top-level key.
     fn column(&mut self, key: Key, peek: Peek) -> Result<(), Refusal> {
         match key {
             Key::Type => self.string(Text::Type, peek, Refusal::BadType),
             Key::Logger => self.string(Text::Logger, peek, Refusal::BadLogger),
             Key::Hostname => self.string(Text::Hostname, peek, Refusal::BadHostname),
-            Key::EnvVersion if peek.is_num() => self.written(Text::EnvVersion, peek),
+            Key::EnvVersion if peek.is_num() => self.verbatim(Text::EnvVersion, peek),
             Key::EnvVersion => self.string(Text::EnvVersion, peek, Refusal::BadEnvVersion),
             Key::Payload if peek == Peek::Null || peek == Peek::String => {
                 self.string(Text::Payload, peek, Refusal::NotJson)
             }
-            Key::Payload => self.written(Text::Payload, peek),
+            Key::Payload => self.verbatim(Text::Payload, peek),
             Key::Timestamp => self.timestamp(peek),
             Key::Severity => self.severity(peek),
             Key::Pid => self.pid(peek),
@@ -112,6 +113,7 @@ impl Reading<'_, '_, '_> {
         }
     }
 
+    /// Reads a string or null into a column. Any other value is refused with `otherwise`.
     fn string(&mut self, column: Text, peek: Peek, otherwise: Refusal) -> Result<(), Refusal> {
         match peek {
             Peek::String => self.row.text(column, self.lexer.known_str()?),
@@ -124,8 +126,8 @@ impl Reading<'_, '_, '_> {
         Ok(())
     }
 
-    /// Takes any value verbatim.
-    fn written(&mut self, column: Text, peek: Peek) -> Result<(), Refusal> {
+    /// Copies the JSON text of any value into a column.
+    fn verbatim(&mut self, column: Text, peek: Peek) -> Result<(), Refusal> {
         let start = self.lexer.current_index();
         self.skip(peek)?;
         self.row.text(column, self.text.get(start..self.lexer.current_index()).ok_or(Refusal::NotJson)?);
@@ -199,6 +201,7 @@ impl Reading<'_, '_, '_> {
         Ok(())
     }
 
+    /// Reads the value of `fields`, and records which of the row's fields came from there.
     fn fields(&mut self, peek: Peek) -> Result<(), Refusal> {
         self.path.clear();
         let from = self.row.field_count();
@@ -227,9 +230,9 @@ impl Reading<'_, '_, '_> {
         }
     }
 
-    /// Adds a top-level member, keyed by the path, within the expansion limits. `is_all` means that it is `fields`
-    /// itself, so its elements are the members.
-    fn member(&mut self, peek: Peek, is_all: bool) -> Result<(), Refusal> {
+    /// Adds a top-level member under the key in `path`, within the expansion limits. `is_fields_itself` is true if the
+    /// value is a `fields` that is not an object; the elements of such an array are the members.
+    fn member(&mut self, peek: Peek, is_fields_itself: bool) -> Result<(), Refusal> {
         let fields = self.row.field_count();
         let start = self.lexer.current_index();
         if fields >= FIELDS_MAX {
@@ -245,7 +248,7 @@ impl Reading<'_, '_, '_> {
         let bytes = self.row.field_bytes();
         self.bytes_max = bytes + self.budget;
         self.is_over = false;
-        if is_all && peek == Peek::Array {
+        if is_fields_itself && peek == Peek::Array {
             let first = self.lexer.known_array()?;
             self.elements(first, 1)?;
         } else {
@@ -268,12 +271,12 @@ impl Reading<'_, '_, '_> {
         self.is_over
     }
 
-    /// [`Reading::flatten`] within a member; only skips input once the member is too large.
+    /// Like [`Reading::flatten`], for a value inside a member. Once the member is too large, the value is only skipped.
     fn inner(&mut self, peek: Peek, depth: usize) -> Result<(), Refusal> {
         if self.is_over() { self.skip(peek) } else { self.flatten(peek, depth) }
     }
 
-    /// Adds the current value and its contents under the path. It is nested `depth` levels deep.
+    /// Adds the current value, flattened, under the key in `path`. `depth` is the value's nesting depth.
     fn flatten(&mut self, peek: Peek, depth: usize) -> Result<(), Refusal> {
         let is_short = depth < DEPTH_MAX && self.path.len() <= PATH_BYTES_MAX;
         match peek {
@@ -307,7 +310,7 @@ impl Reading<'_, '_, '_> {
         Ok(())
     }
 
-    /// The members of an object whose first key, if any, starts at `key_at` in the path.
+    /// Flattens the members of an object. The first member's key must already be in `path`, starting at `key_at`.
     fn members(&mut self, mut more: bool, key_at: usize, depth: usize) -> Result<(), Refusal> {
         while more {
             let peek = self.lexer.peek()?;
@@ -318,6 +321,7 @@ impl Reading<'_, '_, '_> {
         Ok(())
     }
 
+    /// Flattens the elements of an array, under the keys `path[0]`, `path[1]` and so on.
     fn elements(&mut self, first: Option<Peek>, depth: usize) -> Result<(), Refusal> {
         let length = self.path.len();
         let mut next = first;
@@ -337,7 +341,8 @@ impl Reading<'_, '_, '_> {
     /// Skips a value of any depth, without recursion.
     fn skip(&mut self, peek: Peek) -> Result<(), Refusal> {
         self.open.clear();
-        let mut value = Some(peek); // `None`: the one before has ended
+        // `None` means that a value has just ended, and the enclosing container continues.
+        let mut value = Some(peek);
         loop {
             value = match value {
                 Some(Peek::Object) => match self.lexer.known_object()?.is_some() {
@@ -374,6 +379,7 @@ impl Reading<'_, '_, '_> {
         }
     }
 
+    /// Skips a string, number, boolean or null.
     fn scalar(&mut self, peek: Peek) -> Result<(), Refusal> {
         match peek {
             Peek::String => self.lexer.known_str().map(|_| ())?,

@@ -4,7 +4,7 @@ use metlog_model::privacy::{Redacted, Redactor};
 use metlog_model::rows::{MessageRows, Row};
 use metlog_wire::Message;
 
-/// Writes one line per remaining message.
+/// Applies the rules to each message of a datagram, and writes the remaining messages one per line.
 pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut redacted = Redacted::default();
     let mut lines = Vec::new();
@@ -31,8 +31,11 @@ pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     redacted
 }
 
-/// A statistic is read from the message's own `fields`. If another message key took one of those names, making the real
-/// field the duplicate, swap them: after rewriting, all of them are in `fields`.
+/// Makes a counter or timer read the same values after rewriting as before.
+///
+/// A statistic's `name` and `rate` come from the message's `fields` object. If a top-level key had the same name, the
+/// real field was stored as a duplicate, such as `name#2`. Rewriting puts both into `fields`, so the two values are
+/// swapped to give the real one the plain name.
 fn own_fields_first(row: &Row<'_>, message: &mut Message) {
     if kind_of(row).is_none() {
         return;
@@ -51,11 +54,12 @@ fn own_fields_first(row: &Row<'_>, message: &mut Message) {
     }
 }
 
-/// Serialises a message as Metlog JSON. `timestamp` is `None` if it has none.
+/// Serialises a message as Metlog JSON. `timestamp` is `None` if the message has no time of its own.
 pub fn as_json(message: &Message, timestamp: Option<i64>) -> Vec<u8> {
     let mut fields = serde_json::Map::new();
     for (at, (key, value)) in message.fields.iter().enumerate() {
-        // A repeated key is numbered. The jump keeps the search short when one key is repeated many times.
+        // A repeated key gets a suffix. After `#9`, the search jumps ahead by the field's position, which keeps the
+        // search short when one key is repeated many times.
         let numbered = (2..10).chain(at + 10..).map(|number| format!("{key}#{number}"));
         let free = std::iter::once(key.clone()).chain(numbered).find(|key| !fields.contains_key(key));
         fields.insert(free.unwrap_or_default(), value.as_str().into());

@@ -8,11 +8,11 @@ use metlog_model::window::MetricKind;
 pub struct Statistic {
     /// [`MetricKind::Counter`] or [`MetricKind::Timer`].
     pub kind: MetricKind,
-    /// Not sanitised yet: [`crate::statsd::canonical`] does that.
+    /// The metric's name, not sanitised yet: [`crate::statsd::canonical`] does that.
     pub name: String,
-    /// Finite.
+    /// The value, which is finite.
     pub value: f64,
-    /// Finite and above 0.
+    /// The sample rate, which is finite and above 0.
     pub rate: f64,
 }
 

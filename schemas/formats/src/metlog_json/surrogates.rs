@@ -1,5 +1,6 @@
-//! Lone surrogates in JSON escapes (`\ud83d` without its `\ude00`). No string can hold them, but clients send them when
-//! they truncate a string mid-pair, and a message is not worth losing over one character.
+//! Repairs lone surrogates in JSON escapes (`\ud83d` without its `\ude00`). A Rust string cannot hold a lone surrogate,
+//! but clients send one when they truncate a string in the middle of a pair. A message is not worth losing over one
+//! character.
 use memchr::{memchr, memmem};
 
 /// Replaces each lone surrogate with `\ufffd`; `None` if there are none, which is nearly always the case.
@@ -12,13 +13,13 @@ pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
     // Every surrogate is written \uD… or \ud….
     let first = memchr(b'\\', text)?;
     memmem::find(&text[first..], b"\\u")?;
-    let mut whole: Option<Vec<u8>> = None;
+    let mut repaired: Option<Vec<u8>> = None;
     let mut at = first;
     while let Some(escape) = memchr(b'\\', &text[at..]).map(|found| at + found) {
         at = match (unit(text, escape), unit(text, escape + 6)) {
             (Some(0xD800..=0xDBFF), Some(0xDC00..=0xDFFF)) => escape + 12,
             (Some(0xD800..=0xDFFF), _) => {
-                whole.get_or_insert_with(|| text.to_vec())[escape..escape + 6].copy_from_slice(b"\\ufffd");
+                repaired.get_or_insert_with(|| text.to_vec())[escape..escape + 6].copy_from_slice(b"\\ufffd");
                 escape + 6
             }
             (Some(_), _) => escape + 6,
@@ -26,7 +27,7 @@ pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
             (None, _) => (escape + 2).min(text.len()),
         };
     }
-    whole
+    repaired
 }
 
 /// The code unit of the `\uXXXX` escape at `at`.

@@ -6,14 +6,15 @@ use metlog_model::time::{HOUR, MINUTE, SECOND, TIMESTAMP_END, TIMESTAMP_MIN, day
 /// `+hh:mm`. Also accepts a space for `T`, lower-case `t` and `z`, and `+hhmm` for `+hh:mm`. No offset means UTC.
 /// Second 60 is the first second of the next minute.
 pub(crate) fn parse(text: &[u8]) -> Result<i64, Refusal> {
-    let timestamp = moment(text).ok_or(Refusal::BadTimestamp)?;
+    let timestamp = parse_unchecked(text).ok_or(Refusal::BadTimestamp)?;
     match timestamp {
         TIMESTAMP_MIN..TIMESTAMP_END => Ok(timestamp),
         _ => Err(Refusal::TimestampOutOfRange),
     }
 }
 
-fn moment(text: &[u8]) -> Option<i64> {
+/// Parses a timestamp without checking its range.
+fn parse_unchecked(text: &[u8]) -> Option<i64> {
     let (fixed, rest) = text.split_first_chunk::<19>()?;
     let marks = [fixed[4], fixed[7], fixed[13], fixed[16]];
     if marks != [b'-', b'-', b':', b':'] || !matches!(fixed[10], b'T' | b't' | b' ') {
@@ -52,7 +53,7 @@ fn days_in(year: i64, month: i64) -> i64 {
     }
 }
 
-/// The fraction in µs, and the remaining input.
+/// Parses an optional fraction of a second, such as `.25`. Returns the fraction in µs, and the remaining input.
 pub(crate) fn fraction(text: &[u8]) -> Option<(i64, &[u8])> {
     let [b'.', digits @ ..] = text else {
         return Some((0, text));
@@ -68,7 +69,7 @@ pub(crate) fn fraction(text: &[u8]) -> Option<(i64, &[u8])> {
     Some((micros, &digits[length..]))
 }
 
-/// µs east of UTC.
+/// Parses a zone, such as `Z` or `+02:00`, into µs east of UTC.
 fn offset(text: &[u8]) -> Option<i64> {
     let (sign, digits) = match text {
         [] | [b'Z' | b'z'] => return Some(0),

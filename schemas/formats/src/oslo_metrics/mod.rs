@@ -6,12 +6,12 @@
 //!  "action": {"value": 0.12, "action": "observe"}, "labels": {"topic": "compute", "fanout": null}}
 //! ```
 //!
-//! | of the datagram | of the value |
+//! | in the datagram | in the metric |
 //! |---|---|
-//! | `module` and `name` | name, with a point between them |
+//! | `module` and `name` | name, with a dot between the two |
 //! | action `inc` | counter: `value`, or 1 where it is null |
 //! | action `observe` | timer: `value` as sent, which is in seconds |
-//! | `labels` | tags; numbers and truth values as written, null and empty ones are left out |
+//! | `labels` | tags; numbers and booleans as written; null and empty labels are left out |
 //!
 //! As with statsd, values belong to the window in which they were received. Other keys are ignored.
 mod reading;
@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 #[derive(Debug)]
 pub struct OsloMetrics;
 
-/// Nothing is kept from one datagram to the next.
+/// This format needs no state from one datagram to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 
@@ -34,7 +34,7 @@ impl Scratch {
     pub(super) fn begin(&mut self) {}
 }
 
-/// Its journal record code; see [`Format::CODE`].
+/// The format's journal record code; see [`Format::CODE`].
 pub const CODE: u8 = 44;
 
 impl Format for OsloMetrics {
@@ -64,7 +64,7 @@ impl Format for OsloMetrics {
     }
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
-        match Reading::of(datagram) {
+        match Reading::parse(datagram) {
             Err(reason) => Redacted::refused(reason),
             Ok(mut reading) => {
                 rules.tags(&mut reading.tags);
@@ -76,7 +76,7 @@ impl Format for OsloMetrics {
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], at: Entry, _: &mut super::Scratch, out: &mut Decoded) {
-        match Reading::of(datagram) {
+        match Reading::parse(datagram) {
             Err(reason) => out.reject(at, reason, 1, datagram),
             Ok(reading) => out.samples.push(OwnedSample {
                 kind: reading.kind,
@@ -89,7 +89,7 @@ impl Format for OsloMetrics {
     }
 
     fn describe(datagram: &[u8]) -> Result<Vec<Value>, String> {
-        let reading = Reading::of(datagram)?;
+        let reading = Reading::parse(datagram)?;
         let tags: serde_json::Map<_, _> =
             reading.tags.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect();
         let name = reading.name();

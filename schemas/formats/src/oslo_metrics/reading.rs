@@ -1,4 +1,4 @@
-//! Parses one datagram.
+//! Parses one oslo.metrics datagram.
 use super::MetricKind;
 use crate::statsd::{canonical, sanitise};
 use serde::Deserialize;
@@ -30,9 +30,9 @@ pub(super) struct Reading {
     metric: String,
     /// [`MetricKind::Counter`] or [`MetricKind::Timer`].
     pub kind: MetricKind,
-    /// Finite.
+    /// The increment or the observed value, which is finite.
     pub value: f64,
-    /// Sorted, and valid for carbon.
+    /// The tags, sorted and valid for carbon.
     pub tags: Vec<(String, String)>,
 }
 
@@ -41,12 +41,12 @@ impl Reading {
     ///
     /// # Errors
     /// The refusal reason.
-    pub fn of(datagram: &[u8]) -> Result<Reading, &'static str> {
+    pub fn parse(datagram: &[u8]) -> Result<Reading, &'static str> {
         let metric: Metric<'_> = serde_json::from_slice(datagram).map_err(|error| match error.classify() {
             serde_json::error::Category::Data => "oslo_bad_metric",
             _ => "not_json",
         })?;
-        // These are parts of a Prometheus name, which is ASCII.
+        // The module and the name become parts of a Prometheus name, which must be ASCII.
         let part = |text: &str| sanitise(text).replace(|c: char| !c.is_ascii(), "").replace([';', '='], "_");
         let module = part(&metric.module);
         let name = part(&metric.name);
@@ -72,12 +72,12 @@ impl Reading {
         Ok(reading)
     }
 
-    /// The name of its series.
+    /// The metric's full name: `module.name`.
     pub fn name(&self) -> String {
         format!("{}.{}", self.module, self.metric)
     }
 
-    /// Name and tags in the only syntax that allows any value.
+    /// The name and tags in Graphite's syntax, `name;key=value`, which is the only syntax that allows any tag value.
     fn series(&self) -> String {
         self.tags.iter().fold(self.name(), |series, (key, value)| format!("{series};{key}={value}"))
     }
@@ -87,7 +87,7 @@ impl Reading {
         self.series()
     }
 
-    /// Serialises it back to JSON.
+    /// Serialises the reading as an oslo.metrics datagram.
     pub fn to_json(&self) -> Value {
         let action = if self.kind == MetricKind::Counter { "inc" } else { "observe" };
         let labels: serde_json::Map<_, _> =

@@ -4,9 +4,12 @@
 //! integers as strings or numbers, enums as numbers or names, ids in hexadecimal, other bytes in base64, `null` as
 //! absent, unknown names skipped.
 //!
-//! One odd value does not lose a request. Half a surrogate pair becomes U+FFFD, and an `intValue` or `asInt` that is no
-//! 64-bit integer is kept as a string or a double. Any other invalid value spoils only the span, log record, data point,
-//! metric, scope or resource around it: that is written as invalid protobuf, so the decoder rejects and counts its items.
+//! One odd value does not lose a request. Half a surrogate pair becomes U+FFFD, and an `intValue` or `asInt` that does
+//! not fit a 64-bit integer is kept as a string or a double.
+//!
+//! Any other invalid value *spoils* only the span, log record, data point, metric, scope or resource around it. A
+//! spoilt part is deliberately written as invalid protobuf, so that the decoder rejects and counts the part's items.
+//! For example, a span with `"traceId": "xyz"` is rejected, and the other spans of the request are stored.
 use super::DEPTH_MAX;
 use super::messages::{Field, METRIC, Message, ProtoType, RESOURCE, SCOPE};
 use super::proto::{put_bytes, put_fixed32, put_fixed64, put_message, put_number};
@@ -15,14 +18,16 @@ use jiter::{Jiter, JiterError, JiterErrorType, JsonErrorType, LinePosition, Peek
 use metlog_model::span::{unbase64, unhex};
 use std::ops::RangeInclusive;
 
-/// Neither a protobuf message nor UTF-8.
+/// Bytes that are neither a protobuf message nor UTF-8, written to make the decoder reject a spoilt part.
 const SPOILT: &[u8] = b"\xff";
-/// The field numbers of `stringValue`, of `doubleValue` and `asDouble`, and of a metric's `name`.
+/// The field number of `stringValue`.
 const STRING_FIELD: u32 = 1;
+/// The field number of `doubleValue` and of `asDouble`.
 const DOUBLE_FIELD: u32 = 4;
+/// The field number of a metric's `name`.
 const NAME_FIELD: u32 = 1;
 
-/// What is wrong with a request, for its sender.
+/// An error message for the sender of an invalid request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invalid(pub String);
 
@@ -35,10 +40,10 @@ impl std::fmt::Display for Invalid {
 /// Rewrites a request as protobuf.
 ///
 /// # Errors
-/// If it is not JSON, its outer structure is wrong, or it has an invalid value and no valid item.
+/// If the request is not JSON, has the wrong outer structure, or has an invalid value and no valid item.
 pub fn to_protobuf(message: &'static Message, json: &[u8]) -> Result<Vec<u8>, Invalid> {
-    let whole = replace_surrogates(json);
-    let text = whole.as_deref().unwrap_or(json);
+    let repaired = replace_surrogates(json);
+    let text = repaired.as_deref().unwrap_or(json);
     let mut reader = Reader { text, offset: 0, json: parser(text), first_error: None, spoilt: 0, valid_items: 0 };
     let mut bytes = Vec::with_capacity(json.len() / 2);
     let read = reader.message(message, 0, &mut bytes);
@@ -53,21 +58,21 @@ fn parser(text: &[u8]) -> Jiter<'_> {
     Jiter::new(text).with_allow_inf_nan()
 }
 
-/// What is wrong, and at which byte. Lines are counted only for the one error that is reported.
+/// An error and its byte offset. The offset is converted to a line only for the one error that is reported.
 struct Error {
     message: String,
     index: usize,
-    /// The text is not JSON, so nothing after it can be read.
+    /// True if the text is not JSON, so that nothing after the error can be read.
     is_fatal: bool,
 }
 
 struct Reader<'j> {
     text: &'j [u8],
-    /// Where in the text the parser started; it starts again after each skipped value.
+    /// The offset in `text` at which the parser started. The parser is restarted after each skipped value.
     offset: usize,
     json: Jiter<'j>,
     first_error: Option<Error>,
-    /// Invalid values that no enclosing item, metric, scope or resource has accounted for yet.
+    /// The number of invalid values that have not yet spoilt an enclosing item, metric, scope or resource.
     spoilt: usize,
     valid_items: usize,
 }
@@ -92,7 +97,9 @@ impl Reader<'_> {
         self.json = parser(rest);
         let Err(error) = self.json.next_skip() else { return Ok(()) };
         let is_deep = error.error_type == JiterErrorType::JsonError(JsonErrorType::RecursionLimitExceeded);
-        let Some(length) = is_deep.then(|| nested_length(rest)).flatten() else {
+        // The parser has a recursion limit, so a very deep value is measured by its brackets.
+        let length = if is_deep { nested_length(rest) } else { None };
+        let Some(length) = length else {
             return Err(Error { is_fatal: true, ..self.error(&error) });
         };
         self.offset = start + length;
@@ -114,7 +121,8 @@ impl Reader<'_> {
         while let Some(field) = next.map_err(|error| self.error(&error))? {
             match field {
                 None => self.json.next_skip().map_err(|error| self.error(&error))?,
-                // The metric's other fields are still read, so that its points are counted.
+                // After an invalid field, a metric's other fields are still read, so that the metric's points are
+                // counted.
                 Some(field) if has_points(message) => {
                     self.recovering(to, |reader, to| reader.field(field, depth, to))?;
                 }
@@ -125,7 +133,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads a value; if it is invalid, skips it, writes nothing and counts it in `spoilt`.
+    /// Reads a value with `read`. An invalid value is skipped and counted in `spoilt`, and nothing is written.
     fn recovering(
         &mut self,
         to: &mut Vec<u8>,
@@ -145,15 +153,21 @@ impl Reader<'_> {
         }
     }
 
-    /// Transcodes the content of a field that is a message.
-    fn nested(&mut self, field: &Field, of: &'static Message, depth: usize, to: &mut Vec<u8>) -> Result<(), Error> {
-        let is = |other: &Message| std::ptr::eq(of, other);
+    /// Transcodes a nested message. An item, metric, scope or resource with an invalid value is written as spoilt.
+    fn nested(
+        &mut self,
+        field: &Field,
+        message: &'static Message,
+        depth: usize,
+        to: &mut Vec<u8>,
+    ) -> Result<(), Error> {
+        let is = |other: &Message| std::ptr::eq(message, other);
         if !(field.is_item() || is(&METRIC) || is(&SCOPE) || is(&RESOURCE)) {
-            return self.message(of, depth, to);
+            return self.message(message, depth, to);
         }
         let start = to.len();
         let outside = std::mem::take(&mut self.spoilt);
-        self.recovering(to, |reader, to| reader.message(of, depth, to))?;
+        self.recovering(to, |reader, to| reader.message(message, depth, to))?;
         match std::mem::replace(&mut self.spoilt, outside) {
             0 => self.valid_items += usize::from(field.is_item()),
             _ if is(&METRIC) => spoil_metric(start, to),
@@ -211,7 +225,7 @@ impl Reader<'_> {
                 let value = self.json.next_bool();
                 put_number(number, u64::from(value.map_err(|error| self.error(&error))?), to);
             }
-            ProtoType::Int64 | ProtoType::SignedFixed64 => self.measured_integer(field, peek, to)?,
+            ProtoType::Int64 | ProtoType::SignedFixed64 => self.int_value(field, peek, to)?,
             ProtoType::Unsigned => put_number(number, self.integer(field, peek, 0..=u64::MAX.into())? as u64, to),
             ProtoType::Signed => {
                 let value = self.integer(field, peek, i32::MIN.into()..=i32::MAX.into())? as i32;
@@ -224,7 +238,7 @@ impl Reader<'_> {
                 put_fixed64(number, value.ok_or_else(|| self.wrong(field, "a number"))?.to_bits(), to);
             }
             ProtoType::Enum(prefix, names) => {
-                let value = self.choice(field, peek, prefix, names)?;
+                let value = self.enum_value(field, peek, prefix, names)?;
                 put_number(number, i64::from(value).cast_unsigned(), to);
             }
             ProtoType::Message(message) => put_message(number, to, |to| self.nested(field, message, depth + 1, to))?,
@@ -232,7 +246,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// A raw number literal, or a string.
+    /// Reads a number's text, which may be quoted or not.
     fn literal(&mut self, field: &Field, peek: Peek) -> Result<String, Error> {
         if peek == Peek::String {
             return self.text(field, peek).map(str::to_owned);
@@ -245,17 +259,18 @@ impl Reader<'_> {
     }
 
     fn integer(&mut self, field: &Field, peek: Peek, range: RangeInclusive<i128>) -> Result<i128, Error> {
-        whole(&self.literal(field, peek)?).filter(|value| range.contains(value)).ok_or_else(|| {
+        parse_integer(&self.literal(field, peek)?).filter(|value| range.contains(value)).ok_or_else(|| {
             self.wrong(field, &format!("an integer from {} to {}, optionally quoted,", range.start(), range.end()))
         })
     }
 
-    /// An `intValue` or `asInt`. JavaScript writes every whole number there, however large; an attribute keeps all its
-    /// digits, since it may be an id.
-    fn measured_integer(&mut self, field: &Field, peek: Peek, to: &mut Vec<u8>) -> Result<(), Error> {
+    /// Transcodes an `intValue` or `asInt`. JavaScript writes every whole number there, however large. A number that
+    /// does not fit 64 bits becomes a double, except in an attribute: an attribute may be an id, so it keeps all its
+    /// digits as a string.
+    fn int_value(&mut self, field: &Field, peek: Peek, to: &mut Vec<u8>) -> Result<(), Error> {
         let literal = self.literal(field, peek)?;
         let is_attribute = matches!(field.kind, ProtoType::Int64);
-        match whole(&literal).and_then(|value| i64::try_from(value).ok()) {
+        match parse_integer(&literal).and_then(|value| i64::try_from(value).ok()) {
             Some(value) if is_attribute => put_number(field.number, value.cast_unsigned(), to),
             Some(value) => put_fixed64(field.number, value.cast_unsigned(), to),
             None => match double(&literal).ok_or_else(|| self.wrong(field, "a number"))? {
@@ -268,7 +283,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn choice(&mut self, field: &Field, peek: Peek, prefix: &str, names: &[&str]) -> Result<i32, Error> {
+    /// Reads an enum value, given as a name or as a number.
+    fn enum_value(&mut self, field: &Field, peek: Peek, prefix: &str, names: &[&str]) -> Result<i32, Error> {
         if peek == Peek::String {
             let name = self.text(field, peek)?;
             let named = name.strip_prefix(prefix).and_then(|name| names.iter().position(|known| *known == name));
@@ -284,7 +300,8 @@ fn has_points(message: &Message) -> bool {
     std::ptr::eq(message, &METRIC) || message.fields.first().is_some_and(|field| field.name == "dataPoints")
 }
 
-/// Ends a metric so that the decoder rejects its points. If none could be read, an empty one makes the loss count.
+/// Marks the metric at `to[start..]` as invalid, so that the decoder rejects its points. If no point could be read, an
+/// empty point is added, so that the loss is counted.
 fn spoil_metric(start: usize, to: &mut Vec<u8>) {
     const GAUGE_WITH_EMPTY_POINT: &[u8] = b"\x2a\x02\x0a\x00";
     if super::points(&to[start..]) == Ok(0) {
@@ -293,7 +310,7 @@ fn spoil_metric(start: usize, to: &mut Vec<u8>) {
     put_bytes(NAME_FIELD, SPOILT, to);
 }
 
-/// The length of the array or object at the start of `json`, by its brackets alone, at any depth.
+/// The length of the array or object at the start of `json`, found by matching brackets, with no limit on depth.
 fn nested_length(json: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
     let mut in_string = false;
@@ -312,14 +329,14 @@ fn nested_length(json: &[u8]) -> Option<usize> {
 }
 
 fn double(literal: &str) -> Option<f64> {
-    // Rust would accept other words too.
+    // Rust's parser would also accept words such as `nan` and `inf`.
     let is_word = matches!(literal, "NaN" | "Infinity" | "-Infinity");
     let is_number = literal.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
     literal.parse().ok().filter(|_| is_word || is_number)
 }
 
 /// Parses an integer, even if it is written with a fraction or exponent, which JSON allows.
-fn whole(literal: &str) -> Option<i128> {
+fn parse_integer(literal: &str) -> Option<i128> {
     const EXACT: f64 = 9_007_199_254_740_992.0;
     literal.parse().ok().or_else(|| {
         let value: f64 = literal.parse().ok()?;

@@ -1,29 +1,29 @@
 //! The OTLP 1.x messages used in requests: the JSON names, numbers and types of their fields.
 
-/// A message.
+/// The schema of a protobuf message.
 #[derive(Debug)]
 pub struct Message {
-    /// Its fields.
+    /// The message's fields.
     pub fields: &'static [Field],
 }
 
 /// A field of a message.
 #[derive(Debug)]
 pub struct Field {
-    /// Its name in JSON: lowerCamelCase.
+    /// The field's name in JSON, in lowerCamelCase.
     pub name: &'static str,
-    /// Its name in the `.proto` file, also accepted in JSON.
+    /// The field's name in the `.proto` file, which is also accepted in JSON.
     pub original: &'static str,
-    /// Its number.
+    /// The field number.
     pub number: u32,
-    /// Its type.
+    /// The field's type.
     pub kind: ProtoType,
     /// True for a repeated field.
     pub repeated: bool,
 }
 
 impl Field {
-    /// True if each of its values is a span, a log record or a data point: what the ledger counts.
+    /// True if each value of the field is an *item*: a span, a log record or a data point. The ledger counts items.
     pub(super) fn is_item(&self) -> bool {
         matches!(self.name, "spans" | "logRecords" | "dataPoints")
     }

@@ -27,7 +27,7 @@ pub enum Signal {
 }
 
 impl Signal {
-    /// Its journal record code.
+    /// The journal record code of the signal's requests.
     pub const fn code(self) -> u8 {
         match self {
             Signal::Traces => 20,
@@ -36,7 +36,7 @@ impl Signal {
         }
     }
 
-    /// Its request message.
+    /// The schema of the signal's request message.
     pub fn request(self) -> &'static messages::Message {
         match self {
             Signal::Traces => &messages::TRACES_REQUEST,
@@ -50,7 +50,7 @@ impl Signal {
 /// found during decoding, and only that item is refused.
 ///
 /// # Errors
-/// If it is not a valid request for this signal.
+/// If the bytes are not a valid request for this signal.
 pub fn count(signal: Signal, request: &[u8]) -> Result<u64, Malformed> {
     let mut items = 0;
     each(request, 1, |resource| {
@@ -63,7 +63,7 @@ pub fn count(signal: Signal, request: &[u8]) -> Result<u64, Malformed> {
 /// Validates and counts a single resource of a request, with its items.
 ///
 /// # Errors
-/// If it is not a valid resource.
+/// If the bytes are not a valid resource.
 pub fn count_in(signal: Signal, resource: &[u8]) -> Result<u64, Malformed> {
     let mut items = 0;
     each(resource, 2, |scope| {
@@ -105,11 +105,12 @@ pub fn each<'a>(
 /// Counts the data points in a metric of any kind.
 ///
 /// # Errors
-/// If it is not a metric.
+/// If the bytes are not a metric.
 pub fn points(metric: &[u8]) -> Result<u64, Malformed> {
     let mut points = 0;
     let mut cursor = Cursor::new(metric);
     while let Some((number, value)) = cursor.next()? {
+        // These fields are the gauge, sum, histogram, exponential histogram and summary.
         if let (5 | 7 | 9 | 10 | 11, Value::Bytes(data)) = (number, value) {
             each(data, 1, |_| {
                 points += 1;

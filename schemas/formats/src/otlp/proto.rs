@@ -27,59 +27,59 @@ pub enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// A string.
+    /// The value as a string.
     ///
     /// # Errors
-    /// If it is not a string, or not UTF-8.
+    /// If the value is a number, or is not UTF-8.
     #[inline(always)]
     pub fn text(self) -> Result<&'a str, Malformed> {
         metlog_wire::short::utf8(self.bytes()?).map_err(|_| Malformed)
     }
 
-    /// Bytes, or a message.
+    /// The value as bytes, or as an encoded message.
     ///
     /// # Errors
-    /// If it is a number.
+    /// If the value is a number.
     pub fn bytes(self) -> Result<&'a [u8], Malformed> {
         if let Value::Bytes(bytes) = self { Ok(bytes) } else { Err(Malformed) }
     }
 
-    /// A varint.
+    /// The value as a varint.
     ///
     /// # Errors
-    /// If it has another wire type.
+    /// If the value has another wire type.
     pub fn varint(self) -> Result<u64, Malformed> {
         if let Value::Varint(value) = self { Ok(value) } else { Err(Malformed) }
     }
 
-    /// A `fixed64`.
+    /// The value as a `fixed64`.
     ///
     /// # Errors
-    /// If it has another wire type.
+    /// If the value has another wire type.
     pub fn fixed64(self) -> Result<u64, Malformed> {
         if let Value::Fixed64(value) = self { Ok(value) } else { Err(Malformed) }
     }
 
-    /// A `fixed32`.
+    /// The value as a `fixed32`.
     ///
     /// # Errors
-    /// If it has another wire type.
+    /// If the value has another wire type.
     pub fn fixed32(self) -> Result<u32, Malformed> {
         if let Value::Fixed32(value) = self { Ok(value) } else { Err(Malformed) }
     }
 
-    /// A `double`.
+    /// The value as a `double`.
     ///
     /// # Errors
-    /// If it has another wire type.
+    /// If the value has another wire type.
     pub fn double(self) -> Result<f64, Malformed> {
         self.fixed64().map(f64::from_bits)
     }
 
-    /// Eight-byte numbers, single or packed.
+    /// Appends the eight-byte numbers of a repeated field, packed or not, to `to`.
     ///
     /// # Errors
-    /// If it is neither.
+    /// If the value is neither an eight-byte number nor a packed list of such numbers.
     pub fn fixed64s(self, to: &mut Vec<u64>) -> Result<(), Malformed> {
         match self {
             Value::Fixed64(value) => to.push(value),
@@ -95,10 +95,10 @@ impl<'a> Value<'a> {
         Ok(())
     }
 
-    /// Varints, single or packed.
+    /// Appends the varints of a repeated field, packed or not, to `to`.
     ///
     /// # Errors
-    /// If it is neither.
+    /// If the value is neither a varint nor a packed list of varints.
     pub fn varints(self, to: &mut Vec<u64>) -> Result<(), Malformed> {
         match self {
             Value::Varint(value) => to.push(value),
@@ -133,7 +133,7 @@ impl<'a> Cursor<'a> {
         Cursor { rest: message }
     }
 
-    /// True at the end.
+    /// True if no bytes are left.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
@@ -179,10 +179,10 @@ impl<'a> Cursor<'a> {
         Ok(*bytes)
     }
 
-    /// A bare varint.
+    /// Reads a varint that has no field tag.
     ///
     /// # Errors
-    /// If it does not end within ten bytes.
+    /// If the varint does not end within ten bytes.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
         varint::take(&mut self.rest).ok_or(Malformed)

@@ -1,12 +1,13 @@
-//! Privacy rules for requests, which are rewritten using the message table.
+//! Applies privacy rules to OTLP requests. A request is copied field by field, guided by the schemas in `messages`.
 //!
-//! Field rules apply to all attributes of spans, events, links, log records, scopes and resources, and to data point
-//! tags. Payload rules apply to span and event names, status messages, bodies, and the text of every attribute. A rule
-//! that names a type (a span name or a record's event name) applies only to the item's own data, since resources and
-//! scopes are shared. `service.name` and `host.name` do not count as fields. Anything not in the table is omitted,
-//! since no rule could inspect it.
+//! - Field rules apply to all attributes of spans, events, links, log records, scopes and resources, and to data point
+//!   tags. A resource's `service.name` and `host.name` do not count as fields.
+//! - Payload rules apply to span and event names, status messages, bodies, and the text of every attribute.
+//! - A rule that names a type (a span name or a record's event name) applies only to the item's own data, because
+//!   resources and scopes are shared.
+//! - A protobuf field that is not in the schemas is omitted, because no rule could inspect it.
 use super::messages::{
-    ANY_VALUE, EVENT, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Kinds, ProtoType, RESOURCE, RESOURCE_LOGS,
+    ANY_VALUE, EVENT, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Schema, ProtoType, RESOURCE, RESOURCE_LOGS,
     RESOURCE_METRICS, RESOURCE_SPANS, SCOPE_LOGS, SCOPE_METRICS, SCOPE_SPANS, SPAN, STATUS,
 };
 use super::proto::{
@@ -27,16 +28,17 @@ const LOG: &str = "log";
 /// The name under which field rules see a log record's body.
 const BODY: &str = "body";
 
-/// Why something is refused as a whole.
+/// The reason why an item, scope, resource or request is refused.
 type Reason = &'static str;
 
 /// A key and its value.
 type Attribute<'a> = (&'a str, metlog_model::span::Value<'a>);
 
-/// By the address of an attribute or a body in the request, its text and what the rules for fields have left of that.
-type Left = HashMap<*const u8, (String, Option<String>)>;
+/// The original and the redacted text of each attribute or body, keyed by the address of its bytes in the request. The
+/// redacted text is `None` if the field rules remove the attribute.
+type RedactedTexts = HashMap<*const u8, (String, Option<String>)>;
 
-/// Applies the rules; items that they drop or cannot inspect are refused individually.
+/// Applies the rules to a request. Each item that the rules drop or cannot inspect is refused individually.
 pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut writer = Writer { signal, rules, rejected: Vec::new() };
     let mut bytes = Vec::with_capacity(request.len());
@@ -44,41 +46,51 @@ pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted 
     if let Err(reason) = written {
         return Redacted { rejected: vec![(reason, count(signal, request).unwrap_or(1))], ..Redacted::default() };
     }
-    let is_left = count(signal, &bytes).is_ok_and(|left| left > 0);
-    Redacted { datagram: is_left.then_some(bytes), moved: Vec::new(), rejected: writer.rejected }
+    let has_items = count(signal, &bytes).is_ok_and(|items| items > 0);
+    Redacted { datagram: has_items.then_some(bytes), moved: Vec::new(), rejected: writer.rejected }
 }
 
-/// The owner of the fields being written.
+/// What the rules need to know about the messages that enclose the current field.
 #[derive(Debug, Clone, Default)]
 struct Context {
     r#type: String,
     logger: String,
     is_resource: bool,
-    /// In a log record or a span, what the rules have left of each field.
-    left: Option<Rc<Left>>,
-    /// In a span, what its free-form text must lose for that.
+    /// Within a log record or a span, the results of the field rules for all its attributes.
+    redacted: Option<Rc<RedactedTexts>>,
+    /// Within a span, the redacted attribute values that must also be replaced in free-form text.
     copies: Rc<Copies>,
 }
 
+/// Writes a redacted copy of a request.
 struct Writer<'r> {
     signal: Signal,
     rules: &'r dyn Redactor,
     rejected: Vec<(Reason, u64)>,
 }
 
-fn is(message: &'static Kinds, other: &'static Kinds) -> bool {
+/// True if both references are to the same schema.
+fn is(message: &'static Schema, other: &'static Schema) -> bool {
     std::ptr::eq(message, other)
 }
 
 impl Writer<'_> {
     /// Writes a redacted message.
-    fn message(&mut self, of: &'static Kinds, bytes: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
+    fn message(
+        &mut self,
+        schema: &'static Schema,
+        bytes: &[u8],
+        context: &Context,
+        to: &mut Vec<u8>,
+    ) -> Result<(), Reason> {
         let mut cursor = Cursor::new(bytes);
         while let Some((number, field)) = cursor.next()? {
-            let Some(known) = of.fields.iter().find(|field| field.number == number) else { continue };
+            let Some(known) = schema.fields.iter().find(|field| field.number == number) else { continue };
             match (known.kind, field) {
-                (ProtoType::Message(kind), Value::Bytes(inner)) => self.inner(of, known, kind, inner, context, to)?,
-                (ProtoType::Text, Value::Bytes(text)) if is_told(of, known) => {
+                (ProtoType::Message(kind), Value::Bytes(inner)) => {
+                    self.nested(schema, known, kind, inner, context, to)?
+                }
+                (ProtoType::Text, Value::Bytes(text)) if is_free_text(schema, known) => {
                     let text = std::str::from_utf8(text).map_err(|_| UNREADABLE)?;
                     put_bytes(number, self.payload(&context.copies.replace(text), context)?.as_bytes(), to);
                 }
@@ -88,45 +100,48 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes a redacted nested message.
-    fn inner(
+    /// Writes a redacted nested message. If the message is an item or a container of items and cannot be redacted, the
+    /// message is left out and its items are counted as rejected.
+    fn nested(
         &mut self,
-        outer: &'static Kinds,
+        outer: &'static Schema,
         field: &Field,
-        of: &'static Kinds,
+        schema: &'static Schema,
         bytes: &[u8],
         context: &Context,
         to: &mut Vec<u8>,
     ) -> Result<(), Reason> {
         let number = field.number;
-        if is(of, &KEY_VALUE) {
+        if is(schema, &KEY_VALUE) {
             return self.attribute(number, bytes, context, to);
         }
-        if is(of, &ANY_VALUE) && is(outer, &LOG_RECORD) {
+        if is(schema, &ANY_VALUE) && is(outer, &LOG_RECORD) {
             return self.body(number, bytes, context, to);
         }
         let start = to.len();
         let refused = self.rejected.len();
         let written = put_message(number, to, |to| {
-            let mut own = own_context(of, bytes, context)?;
-            if is(of, &LOG_RECORD) {
-                own.left = Some(Rc::new(self.record(bytes, &own)?));
-            } else if is(of, &SPAN) {
-                let left = self.span(bytes, &own)?;
-                own.copies = Rc::new(Copies::of(left.values().map(|(text, left)| (text.as_str(), left.as_deref())))?);
-                own.left = Some(Rc::new(left));
+            let mut own = own_context(schema, bytes, context)?;
+            if is(schema, &LOG_RECORD) {
+                own.redacted = Some(Rc::new(self.record(bytes, &own)?));
+            } else if is(schema, &SPAN) {
+                let redacted = self.span(bytes, &own)?;
+                own.copies = Rc::new(Copies::of(
+                    redacted.values().map(|(text, redacted)| (text.as_str(), redacted.as_deref())),
+                )?);
+                own.redacted = Some(Rc::new(redacted));
             }
-            self.message(of, bytes, &own, to)
+            self.message(schema, bytes, &own, to)
         });
         let Err(reason) = written else { return Ok(()) };
         // A container of items is refused as a whole; a failure inside an item refuses that item.
         let items = if field.is_item() {
             1
-        } else if is(of, &METRIC) {
+        } else if is(schema, &METRIC) {
             points(bytes)?
-        } else if [&SCOPE_SPANS, &SCOPE_LOGS, &SCOPE_METRICS].into_iter().any(|one| is(of, one)) {
+        } else if [&SCOPE_SPANS, &SCOPE_LOGS, &SCOPE_METRICS].into_iter().any(|one| is(schema, one)) {
             count_in_scope(self.signal, bytes)?
-        } else if [&RESOURCE_SPANS, &RESOURCE_LOGS, &RESOURCE_METRICS].into_iter().any(|one| is(of, one)) {
+        } else if [&RESOURCE_SPANS, &RESOURCE_LOGS, &RESOURCE_METRICS].into_iter().any(|one| is(schema, one)) {
             count_in(self.signal, bytes)?
         } else {
             return Err(reason);
@@ -134,18 +149,21 @@ impl Writer<'_> {
         to.truncate(start);
         // This refusal subsumes any nested ones.
         self.rejected.truncate(refused);
-        self.rejected.extend((items > 0).then_some((reason, items)));
+        if items > 0 {
+            self.rejected.push((reason, items));
+        }
         Ok(())
     }
 
+    /// Writes a redacted attribute, or nothing if the rules remove the attribute.
     fn attribute(&self, number: u32, pair: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
         let (key, value) = value::attribute(pair)?;
         if context.is_resource && (key == "service.name" || key == "host.name") {
             put_bytes(number, pair, to);
             return Ok(());
         }
-        let (text, Some(left)) = self.texts(pair, (key, value), context)? else { return Ok(()) };
-        if left == text {
+        let (text, Some(redacted)) = self.texts(pair, (key, value), context)? else { return Ok(()) };
+        if redacted == text {
             put_bytes(number, pair, to);
             return Ok(());
         }
@@ -156,29 +174,30 @@ impl Writer<'_> {
         put_message(number, to, |to| {
             put_bytes(1, key.as_bytes(), to);
             put_message(2, to, |any| {
-                put_bytes(1, left.as_bytes(), any);
+                put_bytes(1, redacted.as_bytes(), any);
                 Ok(())
             })
         })
     }
 
-    /// The text of the attribute or body in these bytes, and that text redacted; `None` if it is removed.
+    /// The original and the redacted text of the attribute or body in `bytes`. The redacted text is `None` if the rules
+    /// remove the value.
     fn texts<'c>(
         &self,
         bytes: &[u8],
         (key, value): Attribute<'_>,
         context: &'c Context,
     ) -> Result<(Cow<'c, str>, Option<String>), Reason> {
-        if let Some(left) = &context.left {
-            let (text, left) = left.get(&bytes.as_ptr()).ok_or(UNREADABLE)?;
-            return Ok((text.into(), left.as_ref().map(|left| self.payload(left, context)).transpose()?));
+        if let Some(redacted) = &context.redacted {
+            let (text, redacted) = redacted.get(&bytes.as_ptr()).ok_or(UNREADABLE)?;
+            return Ok((text.into(), redacted.as_ref().map(|redacted| self.payload(redacted, context)).transpose()?));
         }
         let text = text_of(value)?;
-        let left = self.field(key, &text, context)?;
-        Ok((text.into(), left))
+        let redacted = self.field(key, &text, context)?;
+        Ok((text.into(), redacted))
     }
 
-    /// The redacted text of a field that the rules see on its own; `None` if it is removed.
+    /// Redacts a field independently of any other field; `None` if the rules remove the field.
     fn field(&self, key: &str, text: &str, context: &Context) -> Result<Option<String>, Reason> {
         if self.signal == Signal::Metrics {
             let mut tags = vec![(key.to_owned(), text.to_owned())];
@@ -191,13 +210,13 @@ impl Writer<'_> {
         let mut message = context.message();
         message.fields.push((key.to_owned(), text.to_owned()));
         self.rules.message(&mut message)?;
-        let Some((_, left)) = message.fields.pop() else { return Ok(None) };
-        self.payload(&left, context).map(Some)
+        let Some((_, redacted)) = message.fields.pop() else { return Ok(None) };
+        self.payload(&redacted, context).map(Some)
     }
 
-    /// Applies the rules to a log record's body and attributes together, because one of them may be a copy of the line
-    /// that the others were parsed from.
-    fn record(&self, bytes: &[u8], context: &Context) -> Result<Left, Reason> {
+    /// Applies the rules to a log record's body and attributes together, because one value may be a copy of the log
+    /// line that the others were parsed from.
+    fn record(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
         let mut fields = Vec::new();
         let mut cursor = Cursor::new(bytes);
         while let Some((number, field)) = cursor.next()? {
@@ -210,9 +229,9 @@ impl Writer<'_> {
         self.together(&fields, context)
     }
 
-    /// Applies the rules to the attributes of a span, its events and its links together, because one of them may be a
+    /// Applies the rules to the attributes of a span, its events and its links together, because one attribute may be a
     /// copy of the text that the others were parsed from.
-    fn span(&self, bytes: &[u8], context: &Context) -> Result<Left, Reason> {
+    fn span(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
         let mut fields = Vec::new();
         let mut add = |pair| value::attribute(pair).map(|field| fields.push((pair, field)));
         each(bytes, 9, &mut add)?;
@@ -221,12 +240,13 @@ impl Writer<'_> {
         self.together(&fields, context)
     }
 
-    /// Applies the rules to fields, each of which comes with its bytes in the request.
-    fn together(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<Left, Reason> {
+    /// Applies the rules to several fields as one message. Each field comes with its bytes in the request, whose
+    /// address becomes the key in the result.
+    fn together(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<RedactedTexts, Reason> {
         let texts = fields.iter().map(|(_, (key, value))| Ok(((*key).to_owned(), text_of(*value)?)));
         let message = Message { fields: texts.collect::<Result<_, Reason>>()?, ..context.message() };
-        let left = together(self.rules, message)?.map(|((_, text), left)| (text, left));
-        Ok(fields.iter().map(|(bytes, _)| bytes.as_ptr()).zip(left).collect())
+        let redacted = together(self.rules, message)?.map(|((_, text), redacted)| (text, redacted));
+        Ok(fields.iter().map(|(bytes, _)| bytes.as_ptr()).zip(redacted).collect())
     }
 
     /// Redacts free-form text.
@@ -236,12 +256,13 @@ impl Writer<'_> {
         Ok(message.payload)
     }
 
+    /// Writes a log record's redacted body. A body that the rules remove becomes an empty string.
     fn body(&self, number: u32, any: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
-        let (text, left) = self.texts(any, (BODY, value::value(any)?), context)?;
-        match left {
-            Some(left) if left == text => put_bytes(number, any, to),
-            left => put_message(number, to, |to| {
-                put_bytes(1, left.unwrap_or_default().as_bytes(), to);
+        let (text, redacted) = self.texts(any, (BODY, value::value(any)?), context)?;
+        match redacted {
+            Some(redacted) if redacted == text => put_bytes(number, any, to),
+            redacted => put_message(number, to, |to| {
+                put_bytes(1, redacted.unwrap_or_default().as_bytes(), to);
                 Ok::<(), Reason>(())
             })?,
         }
@@ -262,30 +283,20 @@ fn text_of(value: metlog_model::span::Value<'_>) -> Result<String, Reason> {
 }
 
 /// True for free-form text, as opposed to identifiers.
-fn is_told(of: &'static Kinds, field: &Field) -> bool {
-    let named = (is(of, &SPAN) || is(of, &EVENT)) && field.name == "name";
-    named || (is(of, &STATUS) && field.name == "message")
+fn is_free_text(schema: &'static Schema, field: &Field) -> bool {
+    let named = (is(schema, &SPAN) || is(schema, &EVENT)) && field.name == "name";
+    named || (is(schema, &STATUS) && field.name == "message")
 }
 
-/// The context for a message's contents.
-fn own_context(of: &'static Kinds, bytes: &[u8], outer: &Context) -> Result<Context, Malformed> {
+/// The context for the fields inside a message. A span or log record sets the type, and a resource sets the logger.
+fn own_context(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Malformed> {
     let mut own = outer.clone();
-    own.is_resource = is(of, &RESOURCE);
-    let text = |number: u32| {
-        let mut text = "";
-        let mut cursor = Cursor::new(bytes);
-        while let Some((found, field)) = cursor.next()? {
-            if found == number {
-                text = field.text()?;
-            }
-        }
-        Ok(text.to_owned())
-    };
-    if is(of, &SPAN) {
-        own.r#type = text(5)?;
-    } else if is(of, &LOG_RECORD) {
-        own.r#type = Some(text(12)?).filter(|name| !name.is_empty()).unwrap_or_else(|| LOG.to_owned());
-    } else if is(of, &RESOURCE_SPANS) || is(of, &RESOURCE_LOGS) || is(of, &RESOURCE_METRICS) {
+    own.is_resource = is(schema, &RESOURCE);
+    if is(schema, &SPAN) {
+        own.r#type = string_field(bytes, 5)?;
+    } else if is(schema, &LOG_RECORD) {
+        own.r#type = Some(string_field(bytes, 12)?).filter(|name| !name.is_empty()).unwrap_or_else(|| LOG.to_owned());
+    } else if is(schema, &RESOURCE_SPANS) || is(schema, &RESOURCE_LOGS) || is(schema, &RESOURCE_METRICS) {
         each(bytes, 1, |resource| {
             each(resource, 1, |pair| {
                 if let ("service.name", metlog_model::span::Value::Str(name)) = value::attribute(pair)? {
@@ -296,6 +307,18 @@ fn own_context(of: &'static Kinds, bytes: &[u8], outer: &Context) -> Result<Cont
         })?;
     }
     Ok(own)
+}
+
+/// The last value of a string field in a message; empty if the field is missing.
+fn string_field(message: &[u8], number: u32) -> Result<String, Malformed> {
+    let mut text = "";
+    let mut cursor = Cursor::new(message);
+    while let Some((found, field)) = cursor.next()? {
+        if found == number {
+            text = field.text()?;
+        }
+    }
+    Ok(text.to_owned())
 }
 
 /// Copies a field unchanged.

@@ -8,13 +8,13 @@ const VALUE_TAG: u8 = 2 << 3 | 2;
 /// The tag of a string in an `AnyValue`.
 const STRING_TAG: u8 = 1 << 3 | 2;
 
-/// A `KeyValue`: its key and its value.
+/// Parses a `KeyValue` into its key and value.
 ///
 /// # Errors
-/// If it is malformed.
+/// If the bytes are not a valid `KeyValue`.
 #[inline(always)]
 pub fn attribute(pair: &[u8]) -> Result<(&str, Value<'_>), Malformed> {
-    // Nearly every attribute is a short key and then a short value, each with a one-byte length.
+    // Fast path: nearly every attribute is a short key and then a short value, each with a one-byte length.
     if let [KEY_TAG, length @ ..0x80, rest @ ..] = pair
         && let Some((key, [VALUE_TAG, length @ ..0x80, any @ ..])) = rest.split_at_checked(usize::from(*length))
         && any.len() == usize::from(*length)
@@ -30,6 +30,7 @@ pub fn attribute(pair: &[u8]) -> Result<(&str, Value<'_>), Malformed> {
     any_attribute(pair)
 }
 
+/// The slow path of [`attribute`], for a `KeyValue` with any layout.
 fn any_attribute(pair: &[u8]) -> Result<(&str, Value<'_>), Malformed> {
     let mut key = "";
     let mut value = Value::Missing;
@@ -44,10 +45,10 @@ fn any_attribute(pair: &[u8]) -> Result<(&str, Value<'_>), Malformed> {
     Ok((key, value))
 }
 
-/// An `AnyValue`; if it has several values, the last wins. Nested contents are not inspected.
+/// Parses an `AnyValue`. If several values are set, the last one wins. Nested contents are not inspected.
 ///
 /// # Errors
-/// If it is malformed.
+/// If the bytes are not a valid `AnyValue`.
 #[inline(always)]
 pub fn value(any: &[u8]) -> Result<Value<'_>, Malformed> {
     let mut value = Value::Empty;

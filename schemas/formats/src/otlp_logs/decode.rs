@@ -1,4 +1,4 @@
-//! Decodes request fields into columns.
+//! Decodes the log records of an OTLP request into rows of `messages`.
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each, value};
 use super::super::{Decoded, Entry, decoded, describe as described};
@@ -13,7 +13,8 @@ use serde_json::Value as Json;
 const MALFORMED: &str = "otlp_malformed";
 /// The type of a record without an event name.
 const TYPE: &str = "log";
-/// Per-request limit on the bytes of resources and scopes, counted for each record: a reader gets a copy for each.
+/// The limit on the bytes of resources and scopes in one request. These bytes are counted once per log record, because
+/// a reader gets a copy with each record.
 const SHARED_BYTES_MAX: usize = 64 << 20;
 const NANOS_PER_MICRO: u64 = 1_000;
 
@@ -38,7 +39,7 @@ struct Shared {
     logger: String,
     hostname: String,
     pid: i64,
-    /// Keys and values of fields.
+    /// The other attributes of the resource and scope, as message fields.
     fields: Vec<(String, String)>,
 }
 
@@ -48,6 +49,7 @@ impl Shared {
         self.logger.len() + self.hostname.len() + fields
     }
 
+    /// Adds the attributes in a field of a resource or scope, with `prefix` before their keys.
     fn add(&mut self, prefix: &str, message: &[u8], field: u32) -> Result<(), Malformed> {
         each(message, field, |pair| {
             let (key, value) = value::attribute(pair)?;
@@ -64,7 +66,8 @@ impl Shared {
                     let text = text(value)?;
                     let is_map = text.starts_with('{');
                     self.fields.push((key.clone(), text));
-                    // Every record would repeat each item of a list such as a process's arguments.
+                    // Only maps are flattened. A list, such as a process's arguments, would add a field per item to
+                    // every record.
                     if let (Value::Nested(any), true) = (value, is_map) {
                         flatten(&key, any, &mut |key, text| self.fields.push((key.to_owned(), text.to_owned())))?;
                     }
@@ -75,12 +78,13 @@ impl Shared {
     }
 }
 
+/// Adds the records of a `ResourceLogs`. `shared_bytes` is the request's running total for [`SHARED_BYTES_MAX`].
 fn resource(resource_logs: &[u8], at: Entry, out: &mut Decoded, shared_bytes: &mut usize) -> Result<(), Malformed> {
     let mut shared = Shared::default();
     each(resource_logs, 1, |resource| shared.add("resource.", resource, 1))?;
     each(resource_logs, 2, |scope_logs| {
-        let mut of_scope = shared.clone();
-        if scope(scope_logs, &mut of_scope).is_err() {
+        let mut scoped = shared.clone();
+        if scope(scope_logs, &mut scoped).is_err() {
             let mut records = 0;
             let _ = each(scope_logs, 2, |_| {
                 records += 1;
@@ -89,20 +93,19 @@ fn resource(resource_logs: &[u8], at: Entry, out: &mut Decoded, shared_bytes: &m
             out.reject(at, MALFORMED, records, scope_logs);
             return Ok(());
         }
-        let bytes_of_scope = of_scope.bytes();
+        let scope_bytes = scoped.bytes();
         let mut stream = None;
         each(scope_logs, 2, |bytes| {
-            *shared_bytes += bytes_of_scope;
-            let reason = match *shared_bytes <= SHARED_BYTES_MAX {
-                true => {
-                    let rows = out.rows.of::<MessageRows>();
-                    let fields = of_scope.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-                    let stream = *stream.get_or_insert_with(|| rows.stream(fields));
-                    record(bytes, &of_scope, stream, at.received_at, rows)
-                }
-                false => Err("resource_too_large"),
+            *shared_bytes += scope_bytes;
+            let result = if *shared_bytes <= SHARED_BYTES_MAX {
+                let rows = out.rows.of::<MessageRows>();
+                let fields = scoped.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+                let stream = *stream.get_or_insert_with(|| rows.stream(fields));
+                record(bytes, &scoped, stream, at.received_at, rows)
+            } else {
+                Err("resource_too_large")
             };
-            match reason {
+            match result {
                 Ok(()) => out.counts.fact(),
                 Err(reason) => out.reject(at, reason, 1, bytes),
             }
@@ -111,7 +114,7 @@ fn resource(resource_logs: &[u8], at: Entry, out: &mut Decoded, shared_bytes: &m
     })
 }
 
-/// Adds a scope's data.
+/// Adds a scope's name, version and attributes to `shared`.
 fn scope(scope_logs: &[u8], shared: &mut Shared) -> Result<(), Malformed> {
     each(scope_logs, 1, |scope| {
         let mut cursor = Cursor::new(scope);
@@ -130,7 +133,7 @@ fn scope(scope_logs: &[u8], shared: &mut Shared) -> Result<(), Malformed> {
     })
 }
 
-/// Adds a record.
+/// Adds a log record as a row.
 fn record(
     bytes: &[u8],
     shared: &Shared,
@@ -151,25 +154,26 @@ fn record(
     Ok(())
 }
 
+/// Fills a row from the fields of a `LogRecord`.
 fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
     let mut time = 0;
     let mut observed = 0;
     let mut number = 0;
-    let mut word = "";
+    let mut severity_text = "";
     let mut event = "";
-    let mut named = None;
+    let mut name_attribute = None;
     let mut nested = Vec::new();
     let mut cursor = Cursor::new(bytes);
     while let Some((at, field)) = cursor.next()? {
         match at {
             1 => time = field.fixed64()?,
             2 => number = field.varint()? as i32,
-            3 => word = field.text()?,
+            3 => severity_text = field.text()?,
             5 => row.text(Text::Payload, &text(value::value(field.bytes()?)?)?),
             6 => {
                 let (key, value) = value::attribute(field.bytes()?)?;
                 match value {
-                    Value::Str(text) if key == "event.name" && named.is_none() => named = Some(text),
+                    Value::Str(text) if key == "event.name" && name_attribute.is_none() => name_attribute = Some(text),
                     Value::Str(text) => row.field(key, text),
                     Value::Nested(any) => {
                         row.field(key, &text(value)?);
@@ -189,20 +193,21 @@ fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
     }
     let nanos = if time == 0 { observed } else { time };
     row.timestamp = (nanos != 0).then_some((nanos / NANOS_PER_MICRO).cast_signed());
-    let of_word = || Severity::find(word).filter(|_| !word.is_empty());
-    row.severity = severity(number).or_else(of_word).unwrap_or_default();
-    if !word.is_empty() {
-        row.field("severity_text", word);
+    let from_text = || Severity::find(severity_text).filter(|_| !severity_text.is_empty());
+    row.severity = severity(number).or_else(from_text).unwrap_or_default();
+    if !severity_text.is_empty() {
+        row.field("severity_text", severity_text);
     }
-    // If the name is given in both forms, keep both.
-    match (event, named) {
-        ("", named) => row.text(Text::Type, named.filter(|name| !name.is_empty()).unwrap_or(TYPE)),
-        (event, named) => {
-            row.text(Text::Type, event);
-            named.iter().for_each(|name| row.field("event.name", name));
+    if event.is_empty() {
+        row.text(Text::Type, name_attribute.filter(|name| !name.is_empty()).unwrap_or(TYPE));
+    } else {
+        row.text(Text::Type, event);
+        // If both `event_name` and the attribute `event.name` are given, both are kept.
+        if let Some(name) = name_attribute {
+            row.field("event.name", name);
         }
     }
-    // These come last, so that an attribute with the same key keeps that.
+    // Flattened values come last, so that a plain attribute with the same key keeps its name.
     for (key, any) in nested {
         flatten(key, any, &mut |key, text| row.field(key, text))?;
     }
@@ -238,7 +243,7 @@ fn severity(number: i32) -> Option<Severity> {
     })
 }
 
-/// Each record as a message.
+/// Describes each log record as a message, for an operator.
 pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
     let mut values = Vec::new();
     let read = for_each_message(request, |message| {
@@ -251,8 +256,8 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
     read.map(|()| values).ok_or_else(|| MALFORMED.to_owned())
 }
 
-/// Passes on each record as a message with its own time, or as its bytes if it is malformed. `None` if the request is
-/// malformed, or as soon as `with` returns that.
+/// Calls `with` for each log record: with the message and its own time, or with the record's bytes if they are
+/// malformed. Returns `None` if the request is malformed, or as soon as `with` returns `None`.
 pub fn for_each_message(
     request: &[u8],
     mut with: impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
@@ -262,16 +267,18 @@ pub fn for_each_message(
         let mut shared = Shared::default();
         each(resource_logs, 1, |resource| shared.add("resource.", resource, 1))?;
         each(resource_logs, 2, |scope_logs| {
-            let mut of_scope = shared.clone();
-            scope(scope_logs, &mut of_scope)?;
+            let mut scoped = shared.clone();
+            scope(scope_logs, &mut scoped)?;
             each(scope_logs, 2, |bytes| {
                 let mut row = rows.begin();
-                row.text(Text::Logger, &of_scope.logger);
-                row.text(Text::Hostname, &of_scope.hostname);
-                row.pid = of_scope.pid;
+                row.text(Text::Logger, &scoped.logger);
+                row.text(Text::Hostname, &scoped.hostname);
+                row.pid = scoped.pid;
                 let message = match fill(bytes, &mut row) {
                     Ok(()) => {
-                        of_scope.fields.iter().for_each(|(key, value)| row.field(key, value));
+                        for (key, value) in &scoped.fields {
+                            row.field(key, value);
+                        }
                         Ok((row.to_message(0), row.timestamp))
                     }
                     Err(Malformed) => Err(bytes),

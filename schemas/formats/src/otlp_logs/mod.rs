@@ -1,13 +1,16 @@
 //! OTLP log requests: each record becomes a row in `messages`.
 //!
-//! | column | of a record |
+//! | column | source in the log record |
 //! |---|---|
 //! | `timestamp` | `time_unix_nano`, or else `observed_time_unix_nano`, or else when it was received |
 //! | `type` | `event_name`, or else the attribute `event.name`, or else `log` |
 //! | `logger`, `hostname`, `pid` | the resource's `service.name`, `host.name`, `process.pid` |
-//! | `severity` | by `severity_number` as OpenTelemetry's data model relates it to syslog's, or else by `severity_text` |
+//! | `severity` | `severity_number`, mapped to syslog as in OpenTelemetry's data model, or else `severity_text` |
 //! | `payload` | the body: text as it is, anything else as JSON |
-//! | `fields` | attributes, and the values nested in them; `trace_id`, `span_id`, `trace_flags`, `severity_text`; `scope.name`; `resource.` and `scope.` before other keys |
+//! | `fields` | the attributes and their nested values; `trace_id`, `span_id`, `trace_flags`, `severity_text` |
+//!
+//! `fields` also has `scope.name`, and the other attributes of the resource and scope, with the prefix `resource.` or
+//! `scope.`.
 mod decode;
 mod nested;
 
@@ -22,7 +25,7 @@ use serde_json::Value;
 #[derive(Debug)]
 pub struct OtlpLogs;
 
-/// Nothing is kept from one request to the next.
+/// This format needs no state from one request to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 

@@ -1,18 +1,18 @@
-//! The values inside an attribute's maps and lists, under the keys that a JSON log line gives them: `a.b`, `list[0]`.
+//! Flattens an attribute's maps and lists into fields, with the same keys as for a JSON log line: `a.b`, `list[0]`.
 use super::super::metlog_json::PATH_BYTES_MAX;
 use super::super::otlp::proto::Malformed;
 use super::super::otlp::{each, value};
 use metlog_model::span::Value;
 
-/// The keys and values from one attribute may total this many times its size, and [`EXPANSION_BYTES`] more. The rest is
-/// only in its JSON text.
+/// The flattened keys and values of one attribute may total this many times the attribute's size, plus
+/// [`EXPANSION_BYTES`]. Values beyond the limit are only in the attribute's JSON text.
 const EXPANSION_FACTOR: usize = 4;
 const EXPANSION_BYTES: usize = 256;
-/// The fields of an `AnyValue` that hold a list and a map.
+/// The field numbers of a list and of a map in an `AnyValue`.
 const LIST: u32 = 5;
 const MAP: u32 = 6;
 
-/// Passes on each value in `any`, an `AnyValue` that is nested in the attribute `key`.
+/// Calls `add` with the key and text of each scalar nested in `any`, which is the `AnyValue` of the attribute `key`.
 pub(super) fn flatten(key: &str, any: &[u8], add: &mut dyn FnMut(&str, &str)) -> Result<(), Malformed> {
     let bytes_left = EXPANSION_FACTOR * (key.len() + any.len()) + EXPANSION_BYTES;
     Flattener { path: key.to_owned(), bytes_left, add }.open(any)
@@ -25,7 +25,7 @@ struct Flattener<'a> {
 }
 
 impl Flattener<'_> {
-    /// The limit on the path's length also bounds the recursion.
+    /// Flattens the members of a map or list. The limit on the path's length also bounds the recursion.
     fn open(&mut self, any: &[u8]) -> Result<(), Malformed> {
         if self.path.len() > PATH_BYTES_MAX {
             return Ok(());
@@ -45,6 +45,7 @@ impl Flattener<'_> {
         })
     }
 
+    /// Flattens one member, whose key is the current path followed by `suffix`.
     fn member(&mut self, suffix: [&str; 3], value: Value<'_>) -> Result<(), Malformed> {
         let length = self.path.len();
         self.path.extend(suffix);

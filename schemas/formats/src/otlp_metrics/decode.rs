@@ -1,4 +1,4 @@
-//! Decodes request fields into rows.
+//! Decodes the data points of an OTLP request into rows of `metrics`.
 use super::super::decoded::in_range;
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each};
@@ -35,7 +35,7 @@ struct Metric<'a> {
 }
 
 impl Metric<'_> {
-    /// Parses one of its points.
+    /// Parses one of the metric's points, and identifies the point's series.
     fn point<'p>(&self, shared: &Shared, bytes: &'p [u8]) -> Result<(Point<'p>, Series), Malformed> {
         let point = Point::read(self.kind, bytes)?;
         let series = Series::new(self.name, self.unit, self.kind, shared, &point)?;
@@ -53,7 +53,7 @@ impl Metric<'_> {
         }
     }
 
-    /// True if its points are current values, and not amounts over an interval.
+    /// True if the metric's points are current values, like a gauge's, and not amounts over an interval.
     fn is_level(&self) -> bool {
         self.kind == PointKind::Gauge
             || (self.kind == PointKind::Sum && self.temporality == Temporality::Cumulative && !self.is_monotonic)
@@ -63,7 +63,8 @@ impl Metric<'_> {
 /// A callback for each point.
 type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared, &[u8]) -> Result<(), &'static str> + 't;
 
-/// Visits each point with its context; unreadable input is refused.
+/// Calls `point` for each data point, with the point's metric, resource and scope. Calls `refuse` for unreadable input,
+/// and for each point that `point` rejects.
 fn walk(
     request: &[u8],
     revision: Revision,
@@ -76,19 +77,19 @@ fn walk(
             return Ok(());
         };
         each(resource_metrics, 2, |scope_metrics| {
-            let mut of_scope = shared.clone();
-            let mut named = of_scope.add_scope_name(scope_metrics);
+            let mut scoped = shared.clone();
+            let mut scope_result = scoped.add_scope_name(scope_metrics);
             if revision != Revision::First {
-                named = named.and_then(|()| of_scope.add_scope_details(scope_metrics));
+                scope_result = scope_result.and_then(|()| scoped.add_scope_details(scope_metrics));
             }
-            each(scope_metrics, 2, |bytes| match named.and_then(|()| metric(bytes)) {
+            each(scope_metrics, 2, |bytes| match scope_result.and_then(|()| metric(bytes)) {
                 Err(Malformed) => {
                     refuse(MALFORMED, otlp::points(bytes)?, bytes);
                     Ok(())
                 }
                 Ok(None) => Ok(()),
                 Ok(Some((metric, data))) => each(data, 1, |bytes| {
-                    if let Err(reason) = point(&metric, &of_scope, bytes) {
+                    if let Err(reason) = point(&metric, &scoped, bytes) {
                         refuse(reason, 1, bytes);
                     }
                     Ok(())
@@ -98,7 +99,7 @@ fn walk(
     })
 }
 
-/// A metric and its data; `None` if it has none.
+/// Parses a metric, and returns it with the message that holds its points; `None` if there is no such message.
 fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
     let mut name = "";
     let mut unit = "";
@@ -143,7 +144,7 @@ fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
 pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut impl InOrder, out: &mut Decoded) {
     let mut shared_bytes = 0;
     let mut refused: Vec<(&'static str, u64, Vec<u8>)> = Vec::new();
-    let mut taken = 0;
+    let mut accepted = 0;
     let mut keeper = Keeper::default();
     let rows = out.rows.of::<MetricRows>();
     let walked = walk(
@@ -172,12 +173,12 @@ pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut i
                 }
             });
             rows.push_point(&row, if point.has_value { &point.quantiles } else { &[] }, sent);
-            taken += 1;
+            accepted += 1;
             Ok(())
         },
     );
-    out.counts.received += taken;
-    out.counts.facts += taken;
+    out.counts.received += accepted;
+    out.counts.facts += accepted;
     for (reason, count, bytes) in refused {
         out.reject(at, reason, count, &bytes);
     }
@@ -186,16 +187,17 @@ pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut i
     }
 }
 
-/// A point's time in ns; its time of receipt if it has none.
+/// A point's time in ns, or the time of receipt if the point has no time.
 fn time_of(point: &Point<'_>, at: Entry) -> u64 {
     if point.time == 0 { at.received_at.cast_unsigned() * NANOS_PER_MICRO } else { point.time }
 }
 
-/// What [`convert_total`] has made of a point.
+/// The result of [`convert_total`].
 struct Converted {
     is_cumulative: bool,
-    /// False if the point covers only the end of the time that its `min` and `max` are for.
+    /// False if the point's increase covers only the last part of the period that its `min` and `max` describe.
     is_whole: bool,
+    /// The sender's own numbers that the row must keep for PromQL.
     sent: Sent,
 }
 
@@ -217,7 +219,7 @@ fn convert_total(
     let start = if is_cumulative { keep::start_of(point) } else { 0.0 };
     // A point without a number says nothing about the total.
     if !is_cumulative || !point.has_value || (revision != Revision::First && point.lacks_total(metric.kind)) {
-        let sent = Sent { start, ..keep::as_it_is(point, metric.is_level(), is_cumulative) };
+        let sent = Sent { start, ..keep::unconverted(point, metric.is_level(), is_cumulative) };
         return Ok(Converted { is_cumulative, is_whole: true, sent });
     }
     let total = point.total(metric.kind);
@@ -239,7 +241,7 @@ fn convert_total(
     Ok(Converted { is_cumulative, is_whole: increase.is_whole, sent: Sent { start, ..sent } })
 }
 
-/// A point's row.
+/// Builds a point's row. `min` and `max` are left out unless `is_whole`; see [`Converted::is_whole`].
 fn row<'a>(
     metric: &Metric<'a>,
     shared: &'a Shared,
@@ -279,7 +281,7 @@ fn row<'a>(
     Ok(row)
 }
 
-/// Each point as JSON, as it was sent.
+/// Describes each point as JSON, as it was sent, for an operator.
 pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
     let mut values = Vec::new();
     let mut unread = Vec::new();
@@ -291,10 +293,12 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
             let (point, series) = metric.point(shared, bytes)?;
             let tags: serde_json::Map<_, _> = series.tags.into_iter().map(|(key, value)| (key, value.into())).collect();
             values.push(json!({
-            "name": metric.name, "kind": format!("{:?}", metric.kind).to_lowercase(), "temporality": format!("{:?}", metric.temporality).to_lowercase(),
-            "is_monotonic": metric.is_monotonic, "start_unix_nanos": point.start, "time_unix_nanos": point.time, "value": point.value,
-            "count": point.count, "sum": point.sum, "min": point.min, "max": point.max, "tags": tags, "hostname": shared.hostname,
-        }));
+                "name": metric.name, "kind": format!("{:?}", metric.kind).to_lowercase(),
+                "temporality": format!("{:?}", metric.temporality).to_lowercase(),
+                "is_monotonic": metric.is_monotonic, "start_unix_nanos": point.start, "time_unix_nanos": point.time,
+                "value": point.value, "count": point.count, "sum": point.sum, "min": point.min, "max": point.max,
+                "tags": tags, "hostname": shared.hostname,
+            }));
             Ok(())
         },
     );

@@ -1,21 +1,33 @@
-//! What a point's row keeps of what was sent, so that PromQL can give the sender's own numbers.
+//! Chooses the extra data that a point's row keeps, so that PromQL can return the sender's own numbers.
+//!
+//! The row of a cumulative point stores the increase. A reader gets the total by adding increases to an earlier row's
+//! total, so only some rows need to store one:
+//!
+//! ```text
+//! sent total   increase   also stored
+//! 10           10         restart: the increase is the total
+//! 14           4          nothing: the total is 10 + 4
+//! 15           1          total 15, if this is the first row of a new `TOTALS_PERIOD`
+//! ```
+//!
+//! [`metlog_model::sent`] describes how the data is encoded.
 use super::point::{Point, PointKind};
 use metlog_model::sent::sketch::Bins;
 use metlog_model::sent::{Buckets, Layout, Link, SCALE_MAX, Sent, TOTALS_PERIOD, numbers_text, rescaled};
 
 const NANOS_PER_SECOND: f64 = 1e9;
 
-/// What the points of a request reuse.
+/// Buffers that are reused for all points of a request.
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
     bins: Bins,
-    /// The last numbers of a description, and their text: a metric's points have the same bounds.
+    /// The last result of [`Keeper::numbers`] and its text, cached because a metric's points have the same bounds.
     numbers: Vec<f64>,
     text: String,
 }
 
-/// A point whose numbers go into its row as they are.
-pub(super) fn as_it_is(point: &Point<'_>, is_level: bool, is_cumulative: bool) -> Sent {
+/// The extra data for a point whose numbers go into its row without conversion to an increase.
+pub(super) fn unconverted(point: &Point<'_>, is_level: bool, is_cumulative: bool) -> Sent {
     match point.not_finite.filter(|_| is_level) {
         _ if !point.has_value => Sent { link: Link::End, ..Sent::default() },
         _ if is_cumulative => Sent { link: Link::Missing, ..Sent::default() },
@@ -24,42 +36,46 @@ pub(super) fn as_it_is(point: &Point<'_>, is_level: bool, is_cumulative: bool) -
     }
 }
 
-/// The start of a cumulative point.
+/// The start time of a cumulative point, in seconds since 1970 UTC.
 pub(super) fn start_of(point: &Point<'_>) -> f64 {
     point.start as f64 / NANOS_PER_SECOND
 }
 
-/// True if a row from and to these times, in ns, may leave its totals to the rows before it.
+/// True if a row that covers `since` to `time`, in ns, may omit its totals, because both times are in the same
+/// [`TOTALS_PERIOD`] and a reader can compute the totals from earlier rows.
 pub(super) fn may_follow(since: u64, time: u64) -> bool {
     let [since, time] = [since, time].map(|nanos| (nanos / 1_000).cast_signed());
     since < time && since / TOTALS_PERIOD == time / TOTALS_PERIOD
 }
 
-/// The totals of a cumulative point, for a row whose increase has this scale.
+/// The extra data for a row that stores the totals of its cumulative point. `scale` is the scale of the row's increase.
 pub(super) fn totals(point: &Point<'_>, kind: PointKind, scale: i32) -> Sent {
     let total = if kind == PointKind::Sum { point.value.unwrap_or_default() } else { point.count as f64 };
-    let total_buckets = coarse(&point.buckets, point.scale, scale);
+    let total_buckets = downscaled(&point.buckets, point.scale, scale);
     Sent { link: Link::Total, total, total_sum: point.sum, total_buckets, ..Sent::default() }
 }
 
-fn coarse(buckets: &Buckets, from: i32, to: i32) -> Buckets {
+/// Converts exponential buckets from the scale `from` to `to`, or to [`SCALE_MAX`] if that is lower. Buckets that are
+/// already as coarse are unchanged.
+fn downscaled(buckets: &Buckets, from: i32, to: i32) -> Buckets {
     let to = to.min(SCALE_MAX);
     if from <= to { buckets.clone() } else { rescaled(buckets, from, to).into_iter().collect() }
 }
 
 impl Keeper {
-    /// The buckets of a row's increase, unless a reader finds the same in its sketch.
+    /// The buckets of a row's increase; empty if a reader can recover the same buckets from the row's sketch.
     pub(super) fn buckets(&mut self, point: &Point<'_>, kind: PointKind, sketch: Option<&[u8]>) -> Buckets {
         let layout = match kind {
             PointKind::Histogram => Layout::Bounds(&point.bounds),
             _ => Layout::Scale(point.scale.min(SCALE_MAX)),
         };
-        let buckets = coarse(&point.buckets, point.scale, point.scale);
+        let buckets = downscaled(&point.buckets, point.scale, point.scale);
         let found = sketch.and_then(|sketch| self.bins.read(sketch)).map(|()| layout.buckets_of(&self.bins));
         if found.as_ref() == Some(&buckets) { Buckets::new() } else { buckets }
     }
 
-    /// The numbers of a point's description.
+    /// The numbers in a point's description, as text: a histogram's bounds, an exponential histogram's scale, or a
+    /// summary's ranks.
     pub(super) fn numbers(&mut self, point: &Point<'_>, kind: PointKind) -> &str {
         let scale = [f64::from(point.scale.min(SCALE_MAX))];
         let numbers: &[f64] = match kind {

@@ -1,9 +1,9 @@
 //! OTLP metric requests: each data point becomes its own row in `metrics`, with its own timestamp.
 //!
-//! | data point | `kind` | of the row |
+//! | data point | `kind` | columns |
 //! |---|---|---|
-//! | gauge; cumulative sum that may fall | `gauge` | `value` |
-//! | delta sum; cumulative sum that only grows, as what it grew by | `counter` | `count` and `sum` |
+//! | gauge; non-monotonic cumulative sum | `gauge` | `value` |
+//! | delta sum; monotonic cumulative sum, converted to its increase | `counter` | `count` and `sum` |
 //! | histogram, exponential histogram | `timer` | `count`, `sum`, `min`, `max`, `samples`, and a sketch of the buckets |
 //! | summary | `timer` | `count`, `sum`, `samples`, and its quantiles as `median` and `percentiles` |
 //!
@@ -25,7 +25,7 @@ use serde_json::Value;
 #[derive(Debug)]
 pub struct OtlpMetrics;
 
-/// Nothing is kept from one request to the next.
+/// This format needs no state from one request to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 

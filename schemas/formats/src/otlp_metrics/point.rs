@@ -1,4 +1,4 @@
-//! Data points: their fields, and histogram conversion.
+//! Parses and validates OTLP data points, and converts histograms to sketches.
 use super::super::decoded::{Buckets, Total};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field, zigzag};
 use sketches_ddsketch::{Config, DDSketch};
@@ -7,7 +7,7 @@ use sketches_ddsketch::{Config, DDSketch};
 const COUNT_MAX: u64 = 1 << 53;
 /// Maximum buckets per histogram.
 const BUCKETS_MAX: usize = 16_384;
-/// `flags`: the series has no value at this time.
+/// The bit in a point's `flags` which says that the series has no value at this time.
 const NO_VALUE: u64 = 1;
 
 /// The kind of metric that a point belongs to.
@@ -27,7 +27,7 @@ pub(super) struct Point<'a> {
     pub time: u64,
     /// The value of a number point.
     pub value: Option<f64>,
-    /// That value, if [`Point::check`] has removed it.
+    /// The number point's value, if [`Point::check`] removed it from `value` for being NaN or infinite.
     pub not_finite: Option<f64>,
     pub count: u64,
     pub sum: Option<f64>,
@@ -37,16 +37,16 @@ pub(super) struct Point<'a> {
     pub zeros: u64,
     /// Bucket counts, keyed by sign and index.
     pub buckets: Buckets,
-    /// True if it has counts for its buckets, even if all are 0.
+    /// True if the sender gave bucket counts, even if all are 0.
     pub has_buckets: bool,
     pub bounds: Vec<f64>,
-    /// Its attributes, each a `KeyValue`.
+    /// The point's attributes, each an encoded `KeyValue`.
     pub attributes: Vec<&'a [u8]>,
     /// A summary's quantiles, from 0 to 1, with their values.
     pub quantiles: Vec<(f64, f64)>,
-    /// Its ranks, including those without a value.
+    /// The ranks of a summary's quantiles, including quantiles without a finite value.
     pub ranks: Vec<f64>,
-    /// False if its flags say that it has no value.
+    /// False if the point's flags say that the point has no value.
     pub has_value: bool,
 }
 
@@ -54,7 +54,7 @@ impl<'a> Point<'a> {
     /// Parses a data point.
     ///
     /// # Errors
-    /// If it is not a valid point of this kind.
+    /// If the bytes are not a valid point of this kind.
     pub fn read(kind: PointKind, bytes: &'a [u8]) -> Result<Point<'a>, Malformed> {
         let mut point = Point { has_value: true, ..Point::default() };
         let mut cursor = Cursor::new(bytes);
@@ -157,7 +157,9 @@ impl<'a> Point<'a> {
                 if (0.0..=1.0).contains(&quantile) {
                     self.ranks.push(quantile);
                     // Prometheus' clients report NaN while they have no recent sample.
-                    self.quantiles.extend(value.is_finite().then_some((quantile, value)));
+                    if value.is_finite() {
+                        self.quantiles.push((quantile, value));
+                    }
                 }
             }
             7 => self.attributes.push(field.bytes()?),
@@ -179,10 +181,10 @@ impl<'a> Point<'a> {
         Ok(())
     }
 
-    /// Makes the parsed fields consistent; a number that is not finite counts as missing.
+    /// Validates and normalises the parsed fields. A number that is not finite counts as missing.
     ///
     /// # Errors
-    /// If they are inconsistent.
+    /// If the bounds are not sorted, the buckets do not match the bounds or the count, or the count is too large.
     pub fn check(&mut self, kind: PointKind) -> Result<(), Malformed> {
         let total = self.buckets.iter().try_fold(self.zeros, |sum, (_, count)| sum.checked_add(*count));
         let is_sorted = self.bounds.is_sorted_by(|a, b| a < b) && self.bounds.iter().all(|bound| !bound.is_nan());
@@ -208,8 +210,11 @@ impl<'a> Point<'a> {
         Ok(())
     }
 
-    /// True if a cumulative point has no number. A missing count reads as 0, which is a total only for a baseline or
-    /// without a start time: any other reset has a new start, and so a total of its own.
+    /// True if a cumulative point carries no total.
+    ///
+    /// In protobuf, a missing count reads as 0. A count of 0 without a sum is taken as a real total only in a baseline
+    /// (a point whose start is not before its time), or if the point has no start time. Any other reset would have a
+    /// new start time, and so a total of its own.
     pub fn lacks_total(&self, kind: PointKind) -> bool {
         match kind {
             PointKind::Gauge | PointKind::Sum => self.value.is_none(),
@@ -250,7 +255,11 @@ impl<'a> Point<'a> {
             sketch.add_with_count(self.within_range(0.0), self.zeros);
         }
         for ((is_negative, index), count) in &self.buckets {
-            let value = if kind == PointKind::Histogram { self.of_bounds(*index)? } else { self.of_index(*index) };
+            let value = if kind == PointKind::Histogram {
+                self.explicit_bucket_value(*index)?
+            } else {
+                self.exponential_bucket_value(*index)
+            };
             let value = self.within_range(if *is_negative { -value } else { value });
             if !value.is_finite() {
                 return None;
@@ -260,15 +269,17 @@ impl<'a> Point<'a> {
         (self.zeros > 0 || !self.buckets.is_empty()).then(|| sketch.to_java_bytes())
     }
 
+    /// Clamps a value to the point's `min` and `max`.
     fn within_range(&self, value: f64) -> f64 {
         value.max(self.min.unwrap_or(f64::NEG_INFINITY)).min(self.max.unwrap_or(f64::INFINITY))
     }
 
-    /// The midpoint of the part of a bucket that lies within `min` and `max`; for an open-ended part, a value beside
-    /// its only bound, by enough for the sketch to keep it on that side.
-    fn of_bounds(&self, index: i32) -> Option<f64> {
-        // A sketch is accurate to 1 %, and takes values below 1e-9 for 0.
-        const BESIDE: f64 = 0.011;
+    /// The value that represents an explicit bucket in the sketch: the midpoint of the part of the bucket within `min`
+    /// and `max`. For an open-ended bucket, the value is next to the only bound, but far enough away that the sketch
+    /// keeps the value on the correct side.
+    fn explicit_bucket_value(&self, index: i32) -> Option<f64> {
+        // A sketch is accurate to 1 %, and treats values below 1e-9 as 0.
+        const MARGIN: f64 = 0.011;
         const NOT_ZERO: f64 = 2e-9;
         let at = usize::try_from(index).ok()?;
         let bound = |at: Option<usize>, open: f64| {
@@ -277,14 +288,14 @@ impl<'a> Point<'a> {
         };
         match (bound(at.checked_sub(1), f64::NEG_INFINITY), bound(Some(at), f64::INFINITY)) {
             (Some(lower), Some(upper)) => Some(f64::midpoint(lower, upper)),
-            (Some(lower), None) => Some(lower + (lower.abs() * BESIDE).max(NOT_ZERO)),
-            (None, Some(upper)) => Some(upper - upper.abs() * BESIDE),
+            (Some(lower), None) => Some(lower + (lower.abs() * MARGIN).max(NOT_ZERO)),
+            (None, Some(upper)) => Some(upper - upper.abs() * MARGIN),
             (None, None) => self.sum.map(|sum| sum / self.count.max(1) as f64),
         }
     }
 
     /// The geometric midpoint of an exponential bucket.
-    fn of_index(&self, index: i32) -> f64 {
+    fn exponential_bucket_value(&self, index: i32) -> f64 {
         ((f64::from(index) + 0.5) * (-f64::from(self.scale)).exp2()).exp2()
     }
 }

@@ -1,4 +1,8 @@
 //! The series that a data point belongs to: its tags, and its identity by OpenTelemetry's data model.
+//!
+//! The identity is a byte string under which the listener stores a cumulative series' last total. It is finer than the
+//! tags: points with `status=200` and with `status="200"` have the same tags, but belong to different series. Such
+//! differences, which no tag shows, are called *details* here.
 use super::super::SeriesId;
 use super::super::otlp::proto::{Malformed, put_bytes};
 use super::super::otlp::{each, value};
@@ -7,15 +11,16 @@ use metlog_model::sent::{Origin, TagSource};
 use metlog_model::span::Value;
 use std::collections::{HashMap, HashSet};
 
-/// How much of a schema URL counts for an identity, which every point repeats.
+/// The maximum bytes of a schema URL that go into an identity. The limit is needed because every point repeats the URL.
 const SCHEMA_URL_BYTES_MAX: usize = 256;
 
-/// About what an identity takes besides its resource.
+/// The typical size of an identity without its resource, used as the initial capacity.
 const IDENTITY_BYTES_USUAL: usize = 512;
 
 type Tags = Vec<(String, String)>;
 
-/// Where a detail of an identity comes from. State files hold hashes of these numbers.
+/// The part of a request that a detail comes from. Do not reorder the variants: state files hold hashes of their
+/// numbers.
 #[derive(Debug, Clone, Copy)]
 enum Level {
     Resource,
@@ -23,7 +28,7 @@ enum Level {
     Point,
 }
 
-/// A tag, and how it came to be.
+/// A tag's key and value, and where the tag came from.
 type Sourced = ((String, String), TagSource);
 
 fn sourced(tag: (String, String), origin: Origin) -> Sourced {
@@ -38,7 +43,8 @@ pub(super) struct Shared {
     tags: Vec<Sourced>,
     /// The scope's version and attributes, sorted.
     scope_tags: Vec<Sourced>,
-    /// What tells series apart although no tag shows it: schema URLs, and each attribute's origin and type. Sorted.
+    /// The details that distinguish series although no tag shows them: schema URLs, and each attribute's origin and
+    /// type. Sorted.
     details: Vec<Vec<u8>>,
     /// The size of the tags, of which each point gets a copy.
     pub bytes: usize,
@@ -77,7 +83,7 @@ impl Shared {
         })
     }
 
-    /// Adds the rest of the scope.
+    /// Adds the scope's schema URL, version and attributes from a `ScopeMetrics`.
     pub fn add_scope_details(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
         self.add_schema_url(Level::Scope, scope_metrics);
         each(scope_metrics, 1, |scope| {
@@ -99,12 +105,17 @@ impl Shared {
         Ok(())
     }
 
+    /// The tag `otel.scope.<key>`; `None` if the value is empty.
     fn scope_tag(&mut self, key: &str, value: &[u8]) -> Result<Option<Sourced>, Malformed> {
         let value = std::str::from_utf8(value).map_err(|_| Malformed)?;
-        Ok((!value.is_empty())
-            .then(|| sourced(self.counted(format!("otel.scope.{key}"), value.to_owned()), Origin::Scope)))
+        if value.is_empty() {
+            return Ok(None);
+        }
+        let tag = self.counted(format!("otel.scope.{key}"), value.to_owned());
+        Ok(Some(sourced(tag, Origin::Scope)))
     }
 
+    /// Makes a tag, and adds the tag's size to `bytes`.
     fn counted(&mut self, key: String, value: String) -> (String, String) {
         self.bytes += key.len() + value.len();
         (key, value)
@@ -112,7 +123,7 @@ impl Shared {
 
     fn add_schema_url(&mut self, level: Level, message: &[u8]) {
         let mut url: &[u8] = &[];
-        // No row shows it, so an invalid one is no reason to reject a point.
+        // No row shows the URL, so an invalid URL is no reason to reject a point.
         let _ = each(message, 3, |found| {
             url = found;
             Ok(())
@@ -124,16 +135,18 @@ impl Shared {
 /// A point's series.
 #[derive(Debug)]
 pub(super) struct Series {
-    /// Sorted, with unique keys.
+    /// The tags, sorted, with unique keys.
     pub tags: Tags,
-    /// One for each tag.
+    /// The source of each tag, in the same order.
     pub sources: Vec<TagSource>,
     identity: Vec<u8>,
+    /// The length of the prefix of `identity` that `Revision::First` used as the whole identity.
     first_revision_bytes: usize,
 }
 
 impl Series {
-    /// The point's own tags come first, so that they keep their names.
+    /// Builds a point's tags and identity. If keys collide, the point's own tag keeps its name, and the others get a
+    /// suffix.
     pub fn new(
         name: &str,
         unit: &str,
@@ -161,16 +174,21 @@ impl Series {
         put_bytes(2, &[kind as u8], &mut identity);
         put_bytes(3, shared.hostname.as_bytes(), &mut identity);
         put_tags(4, &tags, &mut identity);
-        point.bounds.iter().for_each(|bound| put_bytes(6, &bound.to_le_bytes(), &mut identity));
+        for bound in &point.bounds {
+            put_bytes(6, &bound.to_le_bytes(), &mut identity);
+        }
         let first_revision_bytes = identity.len();
         if !shared.scope_tags.is_empty() {
             put_tags(7, &shared.scope_tags, &mut identity);
             tags.extend_from_slice(&shared.scope_tags);
             number_and_sort(&mut tags);
         }
-        // A detail starts with its level, so the point's own sort last.
+        // A detail starts with its level, so appending the point's details after the shared ones keeps all of them
+        // sorted.
         own_details.sort_unstable();
-        shared.details.iter().chain(&own_details).for_each(|detail| put_bytes(9, detail, &mut identity));
+        for detail in shared.details.iter().chain(&own_details) {
+            put_bytes(9, detail, &mut identity);
+        }
         let (tags, sources) = tags.into_iter().unzip();
         Ok(Series { tags, sources, identity, first_revision_bytes })
     }
@@ -180,7 +198,7 @@ impl Series {
     }
 }
 
-/// Writes keys as this field, and values as the next.
+/// Appends each tag to an identity: the key as the protobuf field `field`, and the value as `field + 1`.
 fn put_tags(field: u32, tags: &[Sourced], to: &mut Vec<u8>) {
     for ((key, value), _) in tags {
         put_bytes(field, key.as_bytes(), to);
@@ -188,7 +206,8 @@ fn put_tags(field: u32, tags: &[Sourced], to: &mut Vec<u8>) {
     }
 }
 
-/// An attribute's origin, type and key: SDKs keep `200` and `"200"` apart, although their text is the same.
+/// Encodes an attribute's level, type and key. SDKs treat `200` and `"200"` as different series, although the text is
+/// the same.
 fn detail(level: Level, key: &str, value: Value<'_>) -> Vec<u8> {
     let letter = match value {
         Value::Str(_) => b's',
@@ -207,12 +226,13 @@ fn number_and_sort(tags: &mut [Sourced]) {
     let mut keys: Vec<&str> = tags.iter().map(|((key, _), _)| key.as_str()).collect();
     keys.sort_unstable();
     if keys.windows(2).any(|pair| pair[0] == pair[1]) {
-        number(tags);
+        number_duplicates(tags);
     }
     tags.sort();
 }
 
-fn number(tags: &mut [Sourced]) {
+/// Gives each repeated key the first unused suffix.
+fn number_duplicates(tags: &mut [Sourced]) {
     let mut seen = HashSet::new();
     let mut numbers = HashMap::new();
     for ((key, _), source) in tags {

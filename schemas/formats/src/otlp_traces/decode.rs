@@ -1,4 +1,4 @@
-//! Decodes request fields into columns.
+//! Decodes the spans of an OTLP request into rows of `spans`.
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each, value};
 use super::super::{Decoded, Entry};
@@ -18,7 +18,7 @@ type Refused = &'static str;
 pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
     let ended = each(request, 1, |resource_spans| {
         if let Err(Malformed) = resource(resource_spans, at, out) {
-            // We cannot tell here which spans were accepted, but it is only reported as malformed if none were.
+            // An error means that none of this resource's spans was accepted, so all of them are rejected.
             let spans = otlp::count_in(otlp::Signal::Traces, resource_spans).unwrap_or(1);
             out.reject(at, MALFORMED, spans, resource_spans);
         }
@@ -29,24 +29,27 @@ pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
     }
 }
 
+/// Adds the spans of a `ResourceSpans`.
 fn resource(resource_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), Malformed> {
-    let mut described = None;
+    let mut encoded = None;
     let mut schema_url = "";
     let mut cursor = Cursor::new(resource_spans);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => described = Some(field.bytes()?),
+            1 => encoded = Some(field.bytes()?),
             3 => schema_url = field.text()?,
             _ => (),
         }
     }
-    // Validated before accepting the first span, so that it is all or nothing.
-    described.map(look_through).transpose()?;
+    // The attributes are validated before the first span is accepted, so that a bad resource rejects all its spans.
+    if let Some(resource) = encoded {
+        validate_attributes(resource)?;
+    }
     let mut set = out.rows.of::<SpanRows>().resource(SOURCE);
     set.schema_url(schema_url);
-    match described {
+    match encoded {
         None => drop(set.absent()),
-        Some(resource) => describe_resource(resource, &mut set)?,
+        Some(resource) => read_resource(resource, &mut set)?,
     }
     let mut scopes = Cursor::new(resource_spans);
     while let Some((number, field)) = scopes.next()? {
@@ -64,11 +67,11 @@ fn resource(resource_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), M
     Ok(())
 }
 
-fn look_through(resource: &[u8]) -> Result<(), Malformed> {
+fn validate_attributes(resource: &[u8]) -> Result<(), Malformed> {
     each(resource, 1, |pair| value::attribute(pair).map(drop))
 }
 
-fn describe_resource(resource: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
+fn read_resource(resource: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(resource);
     while let Some((number, field)) = cursor.next()? {
         match number {
@@ -83,44 +86,45 @@ fn describe_resource(resource: &[u8], set: &mut Set<'_>) -> Result<(), Malformed
     Ok(())
 }
 
+/// Adds the spans of a `ScopeSpans`.
 fn scope(scope_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), Malformed> {
-    let mut described = None;
+    let mut encoded = None;
     let mut schema_url = "";
     let mut cursor = Cursor::new(scope_spans);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => described = Some(field.bytes()?),
+            1 => encoded = Some(field.bytes()?),
             3 => schema_url = field.text()?,
             _ => (),
         }
     }
     let mut set = out.rows.of::<SpanRows>().scope();
     set.schema_url(schema_url);
-    match described {
+    match encoded {
         None => drop(set.absent()),
-        Some(scope) => describe_scope(scope, &mut set)?,
+        Some(scope) => read_scope(scope, &mut set)?,
     }
     let mut spans = Cursor::new(scope_spans);
-    let mut taken = 0;
+    let mut accepted = 0;
     let rows = out.rows.of::<SpanRows>();
     let mut refused = Vec::new();
     while let Some((number, field)) = spans.next()? {
         if let (2, Field::Bytes(bytes)) = (number, field) {
             match span(bytes, at.received_at, rows) {
-                Ok(()) => taken += 1,
+                Ok(()) => accepted += 1,
                 Err(reason) => refused.push((reason, bytes)),
             }
         }
     }
-    out.counts.received += taken;
-    out.counts.facts += taken;
+    out.counts.received += accepted;
+    out.counts.facts += accepted;
     for (reason, bytes) in refused {
         out.reject(at, reason, 1, bytes);
     }
     Ok(())
 }
 
-fn describe_scope(scope: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
+fn read_scope(scope: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(scope);
     while let Some((number, field)) = cursor.next()? {
         match number {
@@ -168,7 +172,7 @@ fn span(bytes: &[u8], received_at: i64, rows: &mut SpanRows) -> Result<(), Refus
     row.commit(received_at).map_err(|refusal| refusal.reason())
 }
 
-/// An id of exactly the required length.
+/// Reads an id of exactly `N` bytes. An empty id is refused as `absent`, and any other length as `wrong`.
 fn id<const N: usize>(field: Field<'_>, absent: Refused, wrong: Refused) -> Result<[u8; N], Refused> {
     let bytes = field.bytes()?;
     bytes.try_into().map_err(|_| if bytes.is_empty() { absent } else { wrong })

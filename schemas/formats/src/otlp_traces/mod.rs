@@ -12,7 +12,7 @@ use serde_json::Value;
 #[derive(Debug)]
 pub struct OtlpTraces;
 
-/// Nothing is kept from one request to the next.
+/// This format needs no state from one request to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 

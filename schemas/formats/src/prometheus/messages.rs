@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 /// The label with the metric's name.
 pub(crate) const NAME: &str = "__name__";
-/// The fields of a `WriteRequest`.
+/// The field numbers of a `WriteRequest`.
 pub(crate) const SERIES: u32 = 1;
 pub(crate) const METADATA: u32 = 3;
 /// The bits of the NaN that marks the end of a series.
@@ -13,12 +13,12 @@ const STALE: u64 = 0x7ff0_0000_0000_0002;
 /// The names of the metric types, by their numbers in both versions.
 pub(crate) const TYPES: [&str; 8] =
     ["unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset"];
-/// What a label takes in JSON besides its name and value.
+/// The bytes that a label takes in JSON besides its name and value: four quotes, a colon and a comma.
 const LABEL_BYTES: usize = 6;
 /// Labels beyond this size are measured but not kept, so that memory stays bounded.
 const KEPT_LABEL_BYTES_MAX: usize = 1 << 20;
 
-/// A `TimeSeries`. One value is reused for all of a request.
+/// A parsed `TimeSeries`. One instance is reused for all series of a request.
 #[derive(Debug, Default)]
 pub(crate) struct Series<'a> {
     pub labels: Vec<(&'a str, &'a str)>,
@@ -26,12 +26,13 @@ pub(crate) struct Series<'a> {
     pub label_bytes: usize,
     /// False if a label is not UTF-8, or refers to no symbol.
     pub is_readable: bool,
-    /// True if the message is of 1.0, and has nothing but `labels`, in that order, and samples.
+    /// True if the message can be journaled verbatim: it is of version 1.0, has exactly the labels in `labels`, in that
+    /// order, and has nothing else but samples.
     pub is_plain: bool,
     pub samples: u64,
     pub histograms: u64,
     pub exemplars: u64,
-    /// Without a name. Only 2.0 has it here.
+    /// The series' metadata, without a name. Only version 2.0 sends metadata within a series.
     pub metadata: Option<Metadata<'a>>,
     message: &'a [u8],
 }
@@ -53,7 +54,7 @@ pub(crate) struct Metadata<'a> {
 }
 
 impl<'a> Series<'a> {
-    /// Reads the message of 1.0, or with `symbols` that of 2.0.
+    /// Parses a `TimeSeries` of version 1.0, or of version 2.0 if the request's `symbols` are given.
     pub fn read(&mut self, message: &'a [u8], symbols: Option<&[Option<&'a str>]>) -> Result<(), Malformed> {
         self.labels.clear();
         *self = Series { labels: std::mem::take(&mut self.labels), is_readable: true, message, ..Series::default() };
@@ -74,7 +75,7 @@ impl<'a> Series<'a> {
                 (2, _) => self.samples += 1,
                 (3, None) | (4, Some(_)) => self.exemplars += 1,
                 (4, None) | (3, Some(_)) => self.histograms += 1,
-                (5, Some(symbols)) => self.metadata = Metadata::read_second(value.bytes()?, symbols)?,
+                (5, Some(symbols)) => self.metadata = Metadata::read_v2(value.bytes()?, symbols)?,
                 _ => (),
             }
         }
@@ -95,7 +96,7 @@ impl<'a> Series<'a> {
         Ok(())
     }
 
-    /// An empty value is the same as no label.
+    /// Adds a label; `None` stands for text that cannot be read. A label with an empty value is the same as no label.
     #[inline]
     fn add_label(&mut self, name: Option<&'a str>, value: Option<&'a str>) {
         match name.zip(value) {
@@ -110,7 +111,7 @@ impl<'a> Series<'a> {
         }
     }
 
-    /// Empty if there is no such label.
+    /// The value of a label; empty if the series has no such label.
     pub fn label(&self, name: &str) -> &'a str {
         self.labels.iter().find(|(other, _)| *other == name).map_or("", |(_, value)| *value)
     }
@@ -131,15 +132,17 @@ impl<'a> Series<'a> {
         })
     }
 
-    /// Appends a plain one to a `WriteRequest` as it is.
+    /// Appends the series' original bytes to a `WriteRequest`. Only valid if `is_plain` is true.
     pub fn copy(&self, to: &mut Vec<u8>) {
         put_bytes(SERIES, self.message, to);
     }
 
-    /// Appends it to a `WriteRequest`, with these labels and the samples that have a valid time.
+    /// Appends the series to a `WriteRequest`, with these labels and the samples that have a valid time.
     pub fn write(&self, labels: &[(&str, &str)], to: &mut Vec<u8>) -> Result<(), Malformed> {
         put_message(SERIES, to, |to| {
-            labels.iter().for_each(|(name, value)| put_label(name, value, to));
+            for (name, value) in labels {
+                put_label(name, value, to);
+            }
             self.each_sample(|sample| {
                 if sample.time().is_some() {
                     sample.write(to);
@@ -150,12 +153,12 @@ impl<'a> Series<'a> {
 }
 
 impl Sample {
-    /// Without a value, it is a staleness marker.
+    /// Creates a sample, or a staleness marker if `value` is `None`.
     pub fn new(milliseconds: i64, value: Option<f64>) -> Sample {
         Sample { milliseconds, bits: value.map_or(STALE, f64::to_bits) }
     }
 
-    /// Appends it to a `TimeSeries`.
+    /// Appends the sample to a `TimeSeries`.
     fn write(self, to: &mut Vec<u8>) {
         put_infallible(2, to, |to| {
             put_fixed64(1, self.bits, to);
@@ -163,25 +166,25 @@ impl Sample {
         });
     }
 
-    /// In µs; `None` if no partition can hold it.
+    /// The sample's time in µs; `None` if the time is outside the range of partitions.
     pub fn time(self) -> Option<i64> {
         self.milliseconds.checked_mul(1_000).filter(|time| (TIMESTAMP_MIN..TIMESTAMP_END).contains(time))
     }
 
-    /// `None` for a staleness marker.
+    /// The sample's value; `None` for a staleness marker.
     pub fn value(self) -> Option<f64> {
         (self.bits != STALE).then_some(f64::from_bits(self.bits))
     }
 }
 
 impl<'a> Metadata<'a> {
-    /// `kind` is one of [`TYPES`].
+    /// Creates metadata. `kind` is one of [`TYPES`]; anything else counts as `unknown`.
     pub fn new(name: &'a str, kind: Option<&str>, help: &'a str, unit: &'a str) -> Metadata<'a> {
-        let kind = TYPES.iter().position(|it| Some(*it) == kind).unwrap_or_default() as u64;
+        let kind = TYPES.iter().position(|known| Some(*known) == kind).unwrap_or_default() as u64;
         Metadata { name, kind, help, unit }
     }
 
-    /// Reads the message of 1.0; `None` if it has no name, or a text is not UTF-8.
+    /// Parses a `MetricMetadata` of version 1.0; `None` if the message has no name, or a text is not UTF-8.
     pub fn read(message: &'a [u8]) -> Result<Option<Metadata<'a>>, Malformed> {
         let mut fields = Cursor::new(message);
         let mut kind = 0;
@@ -199,8 +202,8 @@ impl<'a> Metadata<'a> {
         Ok((!name.is_empty()).then_some(Metadata { name, kind, help, unit }))
     }
 
-    /// Reads that of 2.0; `None` if it says nothing, or refers to no symbol.
-    fn read_second(message: &[u8], symbols: &[Option<&'a str>]) -> Result<Option<Metadata<'a>>, Malformed> {
+    /// Parses a `Metadata` of version 2.0; `None` if the message is empty, or refers to a missing symbol.
+    fn read_v2(message: &[u8], symbols: &[Option<&'a str>]) -> Result<Option<Metadata<'a>>, Malformed> {
         let mut fields = Cursor::new(message);
         let mut kind = 0;
         let mut texts = [Some(""); 2];
@@ -230,7 +233,7 @@ impl<'a> Metadata<'a> {
         usize::try_from(self.kind).ok().and_then(|kind| TYPES.get(kind)).unwrap_or(&TYPES[0])
     }
 
-    /// Appends it to a `WriteRequest`.
+    /// Appends the metadata to a `WriteRequest`.
     pub fn write(&self, to: &mut Vec<u8>) {
         put_infallible(METADATA, to, |to| {
             put_number(1, self.kind, to);
@@ -249,7 +252,7 @@ pub(crate) fn put_label(name: &str, value: &str, to: &mut Vec<u8>) {
     });
 }
 
-/// Appends a series to a `WriteRequest`. [`put_label`] has written its labels.
+/// Appends a series with one sample to a `WriteRequest`. `labels` is the output of [`put_label`].
 pub(crate) fn put_series(labels: &[u8], sample: Sample, to: &mut Vec<u8>) {
     put_infallible(SERIES, to, |to| {
         to.extend_from_slice(labels);

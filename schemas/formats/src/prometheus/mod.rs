@@ -1,8 +1,8 @@
-//! Requests of Prometheus's remote write 1.0 and 2.0: what is kept of one, and why the rest is not.
+//! Validates requests of Prometheus's remote write 1.0 and 2.0, before they are journaled.
 //!
-//! What is kept becomes a request of 1.0 with only valid series, so the journal has one format, and a replay needs to
-//! know nothing of the limits.
-// Without the feature, nothing decodes what this writes.
+//! The valid series of a request are rewritten as a request of version 1.0, and the rest are counted by rejection
+//! reason. So the journal has only one format, and a replay does not need to know the limits.
+// Without the feature `samples`, nothing decodes the requests that this module writes.
 #![cfg_attr(not(feature = "samples"), allow(dead_code))]
 pub(super) mod messages;
 pub mod scrape;
@@ -21,7 +21,7 @@ pub const CODE: u8 = 50;
 pub const LABEL_BYTES_MAX: usize = 16 << 10;
 /// Maximum size of a request's rows, in which each sample has a copy of its labels.
 pub const ROW_BYTES_MAX: usize = 64 << 20;
-/// What a row takes besides its labels.
+/// The bytes that a row takes besides its labels.
 const ROW_BYTES: usize = 32;
 
 /// The rejection reason for samples of series beyond the limit.
@@ -42,13 +42,13 @@ pub enum Version {
     Second,
 }
 
-/// Why nothing of a request can be kept.
+/// Why a request is refused as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Invalid {
-    /// It is not the declared message.
+    /// The request is not the protobuf message that its sender declared.
     Malformed,
-    /// Its rows would exceed [`ROW_BYTES_MAX`].
+    /// The request's rows would exceed [`ROW_BYTES_MAX`].
     TooLarge,
 }
 
@@ -60,14 +60,15 @@ impl From<Malformed> for Invalid {
 
 /// What a receiver remembers from one request to the next.
 pub trait Receiver {
-    /// Decides on the series with these sorted labels. `ends`: its last sample is a staleness marker.
+    /// Decides whether to accept the series with these sorted labels. `ends` is true if the series' last sample is a
+    /// staleness marker.
     ///
     /// # Errors
     /// The rejection reason.
     fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str>;
 
-    /// Like `admit`, for a series that brings its own times, as in remote write. `newest` is the time of its newest
-    /// sample, in µs.
+    /// Like [`Receiver::admit`], for a series whose samples have their own times, as in remote write. `newest` is the
+    /// time of the newest sample, in µs.
     ///
     /// # Errors
     /// The rejection reason.
@@ -80,17 +81,18 @@ pub trait Receiver {
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool;
 }
 
-/// What is kept of a request, and what is not.
+/// The parts of a request to journal, and the counts of the rejected parts.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Prepared {
     /// A request of the format [`CODE`] with the samples; empty if there are none.
     pub samples: Vec<u8>,
-    /// Another with the metadata, which is apart so that a retry's samples equal the first attempt's.
+    /// A second request with the metadata. The metadata is separate so that a retry's `samples` equal the first
+    /// attempt's.
     pub metadata: Vec<u8>,
-    /// About the size of their rows.
+    /// The approximate size of the rows of both requests.
     pub row_bytes: usize,
-    /// Samples, histograms and exemplars that are not kept.
+    /// The rejected samples, histograms and exemplars.
     pub counts: Counts,
     /// For each reason, the name of the first metric that it applies to.
     pub examples: Vec<(&'static str, String)>,
@@ -105,10 +107,10 @@ impl Prepared {
     }
 }
 
-/// Reads an uncompressed request.
+/// Validates an uncompressed request, and rewrites the parts to keep.
 ///
 /// # Errors
-/// [`Invalid`].
+/// [`Invalid`], if the request is malformed or too large.
 pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -> Result<Prepared, Invalid> {
     let samples = Vec::with_capacity(request.len());
     let mut reader = Reader { prepared: Prepared { samples, ..Prepared::default() }, seen: HashSet::new(), receiver };
@@ -125,7 +127,7 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
                 reader.add_series(&mut series)?;
             }
             (METADATA, Version::First) => reader.add_metadata(Metadata::read(value.bytes()?)?)?,
-            // The other version, which would otherwise pass for an empty request.
+            // These fields belong to the other version. Such a request would otherwise be accepted as empty.
             (SERIES, Version::Second) | (4 | 5, Version::First) => return Err(Invalid::Malformed),
             _ => (),
         }
@@ -133,13 +135,15 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
     Ok(reader.prepared)
 }
 
-/// `None` for a symbol that is not UTF-8.
+/// Reads the symbol table of a version 2.0 request. A symbol that is not UTF-8 becomes `None`.
 fn symbols(request: &[u8]) -> Result<Vec<Option<&str>>, Invalid> {
     let mut symbols = Vec::new();
     let mut is_complete = true;
     each(request, 4, |symbol| {
         is_complete = symbols.len() < ROW_BYTES_MAX / ROW_BYTES;
-        symbols.extend(is_complete.then(|| std::str::from_utf8(symbol).ok()));
+        if is_complete {
+            symbols.push(std::str::from_utf8(symbol).ok());
+        }
         Ok(())
     })?;
     if is_complete { Ok(symbols) } else { Err(Invalid::TooLarge) }
@@ -190,23 +194,25 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         Ok(())
     }
 
+    /// Adds to the size of the request's rows, and fails once that exceeds [`ROW_BYTES_MAX`].
     fn spend(&mut self, bytes: usize) -> Result<(), Invalid> {
         self.prepared.row_bytes += bytes;
         if self.prepared.row_bytes > ROW_BYTES_MAX { Err(Invalid::TooLarge) } else { Ok(()) }
     }
 }
 
-/// Sorts the labels, which not every sender does, and returns the rejection reason if they are invalid.
+/// Sorts a series' labels, which not every sender does. Returns the rejection reason if the labels are invalid.
 fn check_labels(series: &mut Series<'_>) -> Result<(), &'static str> {
     if series.label_bytes > LABEL_BYTES_MAX {
         return Err("labels_too_long");
     }
     let is_ordered = |labels: &[(&str, &str)]| labels.is_sorted_by(|a, b| a.0 < b.0);
-    let has_repeats = !is_ordered(&series.labels) && {
+    let mut has_repeats = false;
+    if !is_ordered(&series.labels) {
         series.labels.sort_unstable();
         series.is_plain = false;
-        !is_ordered(&series.labels)
-    };
+        has_repeats = !is_ordered(&series.labels);
+    }
     if !series.is_readable || has_repeats || series.labels.first().is_some_and(|(name, _)| name.is_empty()) {
         return Err("bad_labels");
     }

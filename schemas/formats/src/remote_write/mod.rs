@@ -1,5 +1,5 @@
-//! Remote write as it is journaled: requests of 1.0 that [`super::prometheus::prepare`] has written. Samples become rows of
-//! `samples`, and metadata rows of `sample_metadata`.
+//! Decodes journaled remote write, which is requests of version 1.0 that [`super::prometheus::prepare`] has written.
+//! Samples become rows of `samples`, and metadata becomes rows of `sample_metadata`.
 use super::otlp::each;
 use super::otlp::proto::Malformed;
 use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series};
@@ -18,7 +18,7 @@ const MALFORMED: &str = "remote_write_unreadable";
 #[derive(Debug)]
 pub struct RemoteWrite;
 
-/// The labels of the current series, as JSON.
+/// A reusable buffer for the labels of the current series, as JSON.
 #[derive(Debug, Default)]
 pub struct Scratch(Vec<u8>);
 
@@ -75,8 +75,8 @@ impl Format for RemoteWrite {
                 values.push(json!({"labels": labels, "timestamp": sample.time(), "value": value}));
             })
         });
-        let metadata = each_metadata(request, |it| {
-            values.push(json!({"name": it.name, "type": it.kind(), "help": it.help, "unit": it.unit}));
+        let metadata = each_metadata(request, |entry| {
+            values.push(json!({"name": entry.name, "type": entry.kind(), "help": entry.help, "unit": entry.unit}));
         });
         samples.and(metadata).map_err(|Malformed| MALFORMED)?;
         if values.is_empty() { Err("empty".to_owned()) } else { Ok(values) }
@@ -95,10 +95,16 @@ fn each_series<'a>(
 }
 
 fn each_metadata<'a>(request: &'a [u8], mut visit: impl FnMut(Metadata<'a>)) -> Result<(), Malformed> {
-    each(request, METADATA, |message| Metadata::read(message).map(|read| read.into_iter().for_each(&mut visit)))
+    each(request, METADATA, |message| {
+        if let Some(metadata) = Metadata::read(message)? {
+            visit(metadata);
+        }
+        Ok(())
+    })
 }
 
-/// A series gets the constant fields that it has no label for, named as PromQL names the tags of OTLP and statsd.
+/// Decodes a request into rows. Each constant field becomes a label of every series that lacks such a label. The
+/// label's name is the key with underscores, as PromQL also names the tags of OTLP and statsd.
 fn decode(
     request: &[u8],
     at: Entry,
@@ -132,10 +138,11 @@ fn decode(
         })
     })?;
     let rows = out.rows.of::<sample_metadata::Rows>();
-    each_metadata(request, |it| rows.push(at.received_at, [it.name, it.kind(), it.help, it.unit]))
+    each_metadata(request, |entry| rows.push(at.received_at, [entry.name, entry.kind(), entry.help, entry.unit]))
 }
 
-/// The column `labels`. It identifies a series in stored rows, so equal labels must always give the same text.
+/// Writes the value of the `labels` column. The text identifies a series in stored rows, so equal labels must always
+/// give the same text.
 fn write_labels(labels: &[(&str, &str)], json: &mut Vec<u8>) -> serde_json::Result<()> {
     json.clear();
     json.push(b'{');
@@ -151,7 +158,7 @@ fn write_labels(labels: &[(&str, &str)], json: &mut Vec<u8>) -> serde_json::Resu
     Ok(())
 }
 
-/// The rules for tags apply to labels. Like any metric's name, `__name__` stays as it is.
+/// Applies the privacy rules for tags to each series' labels. `__name__` is never changed, like any metric's name.
 fn redact(request: &[u8], rules: &dyn Redactor) -> Result<Vec<u8>, Malformed> {
     let mut kept = Vec::with_capacity(request.len());
     let mut covered = HashMap::new();

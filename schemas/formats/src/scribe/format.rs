@@ -1,4 +1,4 @@
-//! Scribe intake.
+//! The [`Format`] implementation for Scribe, which dispatches on each entry's category.
 use super::milo;
 use crate::thrift::write::{Writer, code};
 use crate::thrift::{Binary, Error, FieldType, Protocol, Result as ThriftResult};
@@ -8,16 +8,16 @@ use metlog_model::span::unbase64;
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// See the parent module.
+/// The format of Scribe's log entries.
 #[derive(Debug)]
 pub struct Scribe;
 
-/// Its journal record code.
+/// The format's journal record code.
 pub const CODE: u8 = 42;
 
 const CATEGORY_ZIPKIN: &[u8] = b"zipkin";
 
-/// Entries as they are journaled: a list in the binary protocol.
+/// Encodes pairs of a category and a message for the journal, as a list in Thrift's binary protocol.
 pub fn entries<'a>(entries: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])>) -> Vec<u8> {
     let mut writer = Writer::default();
     writer.list(code::STRUCT, entries.len());
@@ -27,7 +27,7 @@ pub fn entries<'a>(entries: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])>)
     writer.bytes
 }
 
-/// Category and message of the next entry.
+/// Reads the category and the message of the next entry.
 fn read<'a>(from: &mut Binary<'a>) -> ThriftResult<(&'a [u8], &'a [u8])> {
     let mut category = &b""[..];
     let mut message = &b""[..];
@@ -78,17 +78,17 @@ impl Format for Scribe {
     const IS_WHOLE: bool = true;
     const SOCKETS: &'static [Socket] = &[];
 
-    /// A list of structs; an empty one may have any kind.
+    /// Recognises a list of structs, or an empty list that names no element type.
     fn recognises(datagram: &[u8]) -> bool {
         matches!(datagram.first(), Some(&(0 | code::STRUCT)))
     }
 
     fn count(datagram: &[u8]) -> u64 {
-        let of = |entry| match entry {
+        let counts = each(datagram).map(|entry| match entry {
             Ok((milo::CATEGORY, message)) => milo::frames(message).count().max(1) as u64,
             _ => 1,
-        };
-        each(datagram).map(of).sum::<u64>().max(1)
+        });
+        counts.sum::<u64>().max(1)
     }
 
     /// The format has no signatures, and none are required.

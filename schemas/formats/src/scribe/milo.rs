@@ -1,16 +1,18 @@
 //! Milo spans, as its tracers send them to Scribe: frames with a magic number, a length and a Thrift span. Source:
 //! lenn0x/Milo-Tracing-Framework, if/milo.thrift.
 //!
-//! Both sides of a call share an id and report separately, producing two rows of kind `client` and `server`. These are
-//! stored as they arrive, at any time and in any order, and joined into one span when the trace is read. Both are
-//! named after the called service. A root has no events, and takes its times from the calls that are logged with it.
+//! The two sides of a call share a span id and report separately, which gives two rows, of the kinds `client` and
+//! `server`. The rows are stored as they arrive, at any time and in any order, and are joined into one span when the
+//! trace is read. Both rows are named after the called service.
+//!
+//! A root span has no events, so its times are taken from the calls that are logged in the same message.
 use crate::thrift::{Binary, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
 use metlog_model::span::{SpanKind, SpanRow, SpanRows, Value};
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// The category of its log entries.
+/// The Scribe category of Milo's log entries.
 pub const CATEGORY: &[u8] = b"Milo-Trace";
 const MAGIC: [u8; 4] = [0x8b, 0xad, 0xf0, 0x0d];
 const HEAD_BYTES: usize = 8;
@@ -30,7 +32,7 @@ pub fn frames(message: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The span of the first frame.
+/// The encoded span in the frame at the start of the bytes; `None` if no complete frame is there.
 fn span_of(frame: &[u8]) -> Option<&[u8]> {
     let rest = frame.strip_prefix(&MAGIC)?;
     let (length, rest) = rest.split_first_chunk::<4>()?;
@@ -63,32 +65,35 @@ struct Bounds {
 }
 
 impl Bounds {
+    /// The smallest bounds that cover both.
     fn with(self, other: Bounds) -> Bounds {
         Bounds { first: self.first.min(other.first), last: self.last.max(other.last) }
     }
 }
 
-/// The children of a span that one side has reported.
+/// Identifies the child spans of one parent that were reported by one side: the client, or the server.
 #[derive(PartialEq, Eq, Hash)]
 struct Children {
     trace_id: i64,
     parent_id: i64,
-    are_of_client: bool,
+    is_client_side: bool,
 }
 
-/// When the children of each span in a message began and ended.
+/// The time bounds of each span's children in a message.
 fn calls_by_parent(message: &[u8]) -> HashMap<Children, Bounds> {
     let mut calls: HashMap<Children, Bounds> = HashMap::new();
     for span in frames(message).filter_map(|frame| read_span(Binary::new(span_of(frame)?)).ok()) {
         let Some(bounds) = span.call_bounds() else { continue };
-        let are_of_client = span.bounds_of(&CLIENT_EVENTS).is_some();
-        let children = Children { trace_id: span.trace_id, parent_id: span.parent_id, are_of_client };
+        let is_client_side = span.bounds_of(&CLIENT_EVENTS).is_some();
+        let children = Children { trace_id: span.trace_id, parent_id: span.parent_id, is_client_side };
         calls.entry(children).and_modify(|known| *known = known.with(bounds)).or_insert(bounds);
     }
     calls
 }
 
+/// The indexes in [`EVENTS`] of the events that a client records.
 const CLIENT_EVENTS: [usize; 2] = [1, 2];
+/// The indexes in [`EVENTS`] of the events that a server records.
 const SERVER_EVENTS: [usize; 2] = [3, 4];
 const OTHER_EVENTS: [usize; 2] = [0, 5];
 
@@ -172,7 +177,7 @@ fn read_events<'a>(from: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
             match (id, kind) {
                 (1, FieldType::I64) => event.timestamp = u64::try_from(from.i64()?).unwrap_or(0),
                 (2, FieldType::I32) => {
-                    event.r#type = usize::try_from(from.i32()?).ok().filter(|of| *of < EVENTS.len()).unwrap_or(0);
+                    event.r#type = usize::try_from(from.i32()?).ok().filter(|index| *index < EVENTS.len()).unwrap_or(0);
                 }
                 (3, FieldType::Bytes) => event.value = text(from)?,
                 _ => from.skip(kind)?,
@@ -184,7 +189,7 @@ fn read_events<'a>(from: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
 }
 
 impl Span<'_> {
-    /// Which side of the call sent it.
+    /// The side of the call that reported the span.
     fn kind(&self) -> SpanKind {
         match (self.bounds_of(&CLIENT_EVENTS), self.bounds_of(&SERVER_EVENTS)) {
             (Some(_), None) => SpanKind::Client,
@@ -193,21 +198,23 @@ impl Span<'_> {
         }
     }
 
-    /// The order within a pair of events is not relied on, since one of Milo's own clients swaps them.
+    /// The times of the earliest and the latest event of these types. The order of a send and a receive is not relied
+    /// on, because one of Milo's own clients swaps the two.
     fn bounds_of(&self, types: &[usize]) -> Option<Bounds> {
         let events = self.events.iter().filter(|event| types.contains(&event.r#type));
         events.map(|event| Bounds { first: event.timestamp, last: event.timestamp }).reduce(Bounds::with)
     }
 
-    /// The times of a call by one clock: the client's, if it has any.
+    /// A call's start and end by a single clock: the client's if the span has client events, or else the server's.
     fn call_bounds(&self) -> Option<Bounds> {
         self.bounds_of(&CLIENT_EVENTS).or_else(|| self.bounds_of(&SERVER_EVENTS))
     }
 
-    /// A span that is no call lasts as long as its own events and its calls, by its own host's clock where possible.
+    /// The span's start and end. A span that is not a call covers its own events and its child calls, measured by its
+    /// own host's clock where possible.
     fn times(&self, calls: &HashMap<Children, Bounds>) -> Option<Bounds> {
-        let children = |are_of_client| {
-            calls.get(&Children { trace_id: self.trace_id, parent_id: self.id, are_of_client }).copied()
+        let children = |is_client_side| {
+            calls.get(&Children { trace_id: self.trace_id, parent_id: self.id, is_client_side }).copied()
         };
         self.call_bounds().or_else(|| {
             let by_own_clock = children(true).into_iter().chain(self.bounds_of(&OTHER_EVENTS));
@@ -215,7 +222,8 @@ impl Span<'_> {
         })
     }
 
-    /// Calls are named `Service.method`, after the called service. A root may have just the name of its program.
+    /// The span's service. A call is named `Service.method`, after the called service. A root's name may be just the
+    /// name of its program.
     fn service(&self) -> &str {
         let is_root = self.parent_id == 0 || self.parent_id == self.id;
         let otherwise = if is_root { &*self.name } else { "" };

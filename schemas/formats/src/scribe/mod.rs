@@ -9,7 +9,7 @@ mod tests;
 
 pub use format::{CODE, Scribe, entries, has_spans, is_list};
 
-/// Keeps no state from one entry to the next.
+/// Scribe needs no state from one entry to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 

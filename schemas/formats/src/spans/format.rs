@@ -1,4 +1,4 @@
-//! Reads redacted spans back.
+//! The [`Format`] implementation that decodes redacted spans from the journal.
 use super::{Item, Span};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_model::span::proto::{self, AnyValue, KeyValue, any_value};
@@ -7,14 +7,14 @@ use metlog_wire::v1::SigningKey;
 use prost::Message as _;
 use serde_json::Value as Json;
 
-/// See the parent module.
+/// The journal format of Jaeger, Zipkin and Milo spans after redaction.
 #[derive(Debug)]
 pub struct Spans;
 
-/// Its journal record code.
+/// The format's journal record code.
 pub(super) const CODE: u8 = 43;
 
-/// The formats whose spans take this path, as named in the `source` column.
+/// The formats whose spans are converted to this one, as named in the `source` column.
 const SOURCES: [&str; 3] = ["jaeger", "zipkin", "milo"];
 
 impl Format for Spans {
@@ -36,7 +36,7 @@ impl Format for Spans {
         Ok(())
     }
 
-    /// Its spans are already redacted.
+    /// Returns the datagram unchanged, because spans in this format are already redacted.
     fn redact(datagram: &[u8], _: &dyn Redactor) -> Redacted {
         Redacted { datagram: Some(datagram.to_vec()), ..Redacted::default() }
     }
@@ -58,11 +58,13 @@ impl Format for Spans {
     }
 }
 
-fn write(of: &Span, at: Entry, rows: &mut SpanRows) -> Result<(), &'static str> {
-    let resource_spans = of.traces.iter().flat_map(|data| &data.resource_spans).next().ok_or("spans_bad_protobuf")?;
+/// Appends a journaled span as a row.
+fn write(journaled: &Span, at: Entry, rows: &mut SpanRows) -> Result<(), &'static str> {
+    let resource_spans =
+        journaled.traces.iter().flat_map(|data| &data.resource_spans).next().ok_or("spans_bad_protobuf")?;
     let scope_spans = resource_spans.scope_spans.first().ok_or("spans_bad_protobuf")?;
     let span = scope_spans.spans.first().ok_or("spans_bad_protobuf")?;
-    let source = SOURCES.into_iter().find(|source| *source == of.source).unwrap_or_default();
+    let source = SOURCES.into_iter().find(|source| *source == journaled.source).unwrap_or_default();
     let mut resource = rows.resource(source);
     for pair in resource_spans.resource.iter().flat_map(|resource| &resource.attributes) {
         with_value(pair, |key, value| {
@@ -72,14 +74,14 @@ fn write(of: &Span, at: Entry, rows: &mut SpanRows) -> Result<(), &'static str> 
     let mut row = rows.begin();
     write_span(span, &mut row);
     let is_absent = |extra: &super::Extra| matches!(extra.key.as_str(), "zipkin.timestamp" | "milo.timestamp");
-    if of.extras.iter().any(is_absent) {
-        // It starts at its arrival time, which was not yet known.
+    if journaled.extras.iter().any(is_absent) {
+        // The sender gave no start time, so the span starts at its arrival time, which was unknown during redaction.
         row.start(at.received_at.cast_unsigned().saturating_mul(1_000));
     }
-    for extra in &of.extras {
+    for extra in &journaled.extras {
         row.extra(&extra.key, &extra.value);
     }
-    if let Some(probability) = of.sampling_probability {
+    if let Some(probability) = journaled.sampling_probability {
         row.sampling_probability(probability);
     }
     row.commit(at.received_at).map_err(|refusal| refusal.reason())
@@ -120,20 +122,20 @@ fn write_span(span: &proto::Span, row: &mut SpanRow<'_>) {
     }
 }
 
-/// Passes on an attribute in the form that the columns expect.
-fn with_value(pair: &KeyValue, then: impl FnOnce(&str, Value<'_>)) {
+/// Calls `visit` with an attribute's key and value, in the form that the row builder takes.
+fn with_value(pair: &KeyValue, visit: impl FnOnce(&str, Value<'_>)) {
     use any_value::Value as Any;
     let nested = |value: &AnyValue| value.encode_to_vec();
     match &pair.value {
-        None => then(&pair.key, Value::Missing),
+        None => visit(&pair.key, Value::Missing),
         Some(value) => match &value.value {
-            None => then(&pair.key, Value::Empty),
-            Some(Any::StringValue(text)) => then(&pair.key, Value::Str(text)),
-            Some(Any::BoolValue(is)) => then(&pair.key, Value::Bool(*is)),
-            Some(Any::IntValue(number)) => then(&pair.key, Value::Int(*number)),
-            Some(Any::DoubleValue(number)) => then(&pair.key, Value::Double(*number)),
-            Some(Any::BytesValue(bytes)) => then(&pair.key, Value::Bytes(bytes)),
-            Some(Any::ArrayValue(_) | Any::KvlistValue(_)) => then(&pair.key, Value::Nested(&nested(value))),
+            None => visit(&pair.key, Value::Empty),
+            Some(Any::StringValue(text)) => visit(&pair.key, Value::Str(text)),
+            Some(Any::BoolValue(is)) => visit(&pair.key, Value::Bool(*is)),
+            Some(Any::IntValue(number)) => visit(&pair.key, Value::Int(*number)),
+            Some(Any::DoubleValue(number)) => visit(&pair.key, Value::Double(*number)),
+            Some(Any::BytesValue(bytes)) => visit(&pair.key, Value::Bytes(bytes)),
+            Some(Any::ArrayValue(_) | Any::KvlistValue(_)) => visit(&pair.key, Value::Nested(&nested(value))),
         },
     }
 }

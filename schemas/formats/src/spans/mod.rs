@@ -1,8 +1,8 @@
-//! Redacted spans from any format. Instead of rewriting the original bytes, the decoded spans are written as OTLP, plus
-//! whatever OTLP has no field for. One implementation thus redacts all formats, and data that no rule covers is
-//! unchanged.
+//! The journal format for redacted Jaeger, Zipkin and Milo spans. Instead of rewriting the original bytes, redaction
+//! decodes the spans and writes them as OTLP, plus the data that OTLP has no field for. So one implementation redacts
+//! all these formats, and data that no rule covers is unchanged.
 //!
-//! Also describes these formats to an operator.
+//! This module also describes datagrams of those formats, for an operator.
 mod format;
 mod redact;
 #[cfg(test)]
@@ -19,7 +19,7 @@ use metlog_model::span::proto::TracesData;
 use prost::Message as _;
 use serde_json::{Value, json};
 
-/// Keeps no state from one datagram to the next.
+/// This format needs no state from one datagram to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 
@@ -27,7 +27,7 @@ impl Scratch {
     pub(super) fn begin(&mut self) {}
 }
 
-/// What is journaled.
+/// A journaled datagram: a list of spans.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Item {
     #[prost(message, repeated, tag = "1")]
@@ -40,7 +40,7 @@ struct Span {
     /// The span alone, with its resource and scope.
     #[prost(message, optional, tag = "1")]
     traces: Option<TracesData>,
-    /// The format that it came in.
+    /// The format that the span arrived in.
     #[prost(string, tag = "2")]
     source: String,
     #[prost(message, repeated, tag = "3")]
@@ -57,7 +57,7 @@ struct Extra {
     value: String,
 }
 
-/// Leaves out or replaces the spans of a datagram of this format.
+/// Removes or replaces the spans of a datagram of this format, as `judge` decides.
 pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
     fn first(data: &TracesData) -> Option<&metlog_model::span::proto::Span> {
         data.resource_spans.first()?.scope_spans.first()?.spans.first()
@@ -70,7 +70,7 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
             Fate::Drop => return false,
             Fate::Replace(data) => data,
         };
-        // It counts the first attributes, which may be others now.
+        // `zipkin.tags` says how many of the leading attributes are tags, which may no longer be true.
         span.extras.retain(|extra| extra.key != "zipkin.tags");
         span.traces = Some(data);
         true
@@ -89,7 +89,7 @@ fn decoded<F: Format>(datagram: &[u8], received_at: i64) -> Decoded {
 /// Describes each row that a datagram yields, and anything refused.
 ///
 /// # Errors
-/// The reason, if none of it is readable.
+/// The reason, if no part of the datagram is readable.
 pub(super) fn describe<F: Format>(datagram: &[u8]) -> Result<Vec<Value>, String> {
     let mut out = decoded::<F>(datagram, 0);
     let batches = [out.rows.of::<SpanRows>().finish(), out.rows.of::<MessageRows>().finish()];

@@ -6,10 +6,11 @@ use metlog_model::rows::MessageRows;
 use metlog_model::span::proto::{KeyValue, TracesData};
 use metlog_model::span::read::{self, Spans};
 use metlog_model::span::redact::{Change, SpanRules};
-use metlog_model::span::{SpanRows, otlp, redact as rules_of_spans};
+use metlog_model::span::{SpanRows, otlp, redact as span_redaction};
 use prost::Message as _;
 
-/// Extras that duplicate other parts of a span: each extra's key, and the attributes it is built from.
+/// The extras that repeat a span's attributes: each extra's key, and the attributes that the extra repeats. If a rule
+/// changes one of those attributes, the extra is removed.
 const REPEATED: [(&str, &[&str]); 4] = [
     ("zipkin.remote", &["peer.service", "net.peer.ip", "net.peer.port"]),
     ("zipkin.local", &["host.ip"]),
@@ -17,7 +18,8 @@ const REPEATED: [(&str, &[&str]); 4] = [
     ("milo.server_host", &["host.name"]),
 ];
 
-/// Applies the rules to a datagram's decoded contents.
+/// Decodes a datagram and applies the rules. The remaining spans move to the `spans` format, and the remaining messages
+/// to Metlog JSON.
 pub(crate) fn redact<F: Format>(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut out = decoded::<F>(datagram, 0);
     let mut redacted = Redacted { rejected: std::mem::take(&mut out.counts.rejected), ..Redacted::default() };
@@ -29,7 +31,7 @@ pub(crate) fn redact<F: Format>(datagram: &[u8], rules: &dyn Redactor) -> Redact
     };
     let mut item = Item::default();
     for span in spans.iter() {
-        match span_of(span, rules) {
+        match redact_span(span, rules) {
             Ok(span) => item.spans.push(span),
             Err(reason) => reject(&mut redacted, reason),
         }
@@ -53,39 +55,40 @@ fn reject(redacted: &mut Redacted, reason: &'static str) {
     }
 }
 
-fn span_of(of: read::Span<'_>, rules: &dyn Redactor) -> Result<Span, &'static str> {
-    let mut traces = otlp::traces(std::iter::once(of));
+/// Redacts a decoded span, and converts it to the journaled form.
+fn redact_span(span: read::Span<'_>, rules: &dyn Redactor) -> Result<Span, &'static str> {
+    let mut traces = otlp::traces(std::iter::once(span));
     let before = traces.clone();
-    if let Some((reason, _)) = rules_of_spans::traces(rules, &mut traces).first() {
+    if let Some((reason, _)) = span_redaction::traces(rules, &mut traces).first() {
         return Err(reason);
     }
-    let mut of_service = SpanRules::new(rules, of.service());
+    let mut span_rules = SpanRules::new(rules, span.service());
     let mut extras = Vec::new();
-    for (key, value) in of.extras() {
+    for (key, value) in span.extras() {
         let repeats = REPEATED.iter().find(|(extra, _)| *extra == key).map_or(&[][..], |(_, repeats)| repeats);
         if repeats.iter().any(|attribute| values(&before, attribute) != values(&traces, attribute)) {
             continue;
         }
-        let value = match of_service.field(key, value)? {
+        let value = match span_rules.field(key, value)? {
             Change::Keep => value.to_owned(),
             Change::Replace(text) => text,
             Change::Drop => continue,
         };
         extras.push(Extra { key: key.to_owned(), value });
     }
-    // The count of attributes that are tags is valid only if none was removed.
+    // `zipkin.tags` says how many of the leading attributes are tags, which is only true if no attribute was removed.
     if attributes(&before).count() != attributes(&traces).count() {
         extras.retain(|extra| extra.key != "zipkin.tags");
     }
-    let source = of.source().to_owned();
-    Ok(Span { traces: Some(traces), source, extras, sampling_probability: of.sampling_probability() })
+    let source = span.source().to_owned();
+    Ok(Span { traces: Some(traces), source, extras, sampling_probability: span.sampling_probability() })
 }
 
 /// Attributes of the span and its resource.
 fn attributes(data: &TracesData) -> impl Iterator<Item = &KeyValue> {
-    data.resource_spans.iter().flat_map(|of| {
-        let spans = of.scope_spans.iter().flat_map(|scope| &scope.spans).flat_map(|span| &span.attributes);
-        of.resource.iter().flat_map(|resource| &resource.attributes).chain(spans)
+    data.resource_spans.iter().flat_map(|group| {
+        let spans = group.scope_spans.iter().flat_map(|scope| &scope.spans).flat_map(|span| &span.attributes);
+        group.resource.iter().flat_map(|resource| &resource.attributes).chain(spans)
     })
 }
 
@@ -93,18 +96,18 @@ fn values<'d>(data: &'d TracesData, key: &str) -> Vec<&'d KeyValue> {
     attributes(data).filter(|pair| pair.key == key).collect()
 }
 
-/// A batch's messages, with the parts that these formats populate.
+/// Converts a batch's rows to messages, with only the columns that these formats fill.
 fn messages_of(batch: &RecordBatch) -> Vec<metlog_wire::Message> {
     let text = |name: &str, row: usize| {
         let column = batch.column_by_name(name).and_then(|column| column.as_string_opt::<i32>());
         column.map(|column| column.value(row).to_owned()).unwrap_or_default()
     };
-    let message = |row| metlog_wire::Message {
+    let messages = (0..batch.num_rows()).map(|row| metlog_wire::Message {
         r#type: text("type", row),
         logger: text("logger", row),
         payload: text("payload", row),
         env_version: text("env_version", row),
         ..metlog_wire::Message::default()
-    };
-    (0..batch.num_rows()).map(message).collect()
+    });
+    messages.collect()
 }

@@ -1,15 +1,20 @@
-//! Reads and writes a datagram with streams.
+//! Reads and writes a datagram with streams. A *stream* is a set of fields that several messages share.
 //!
-//! It is [`MAGIC`] and three parts, each after its length as a varint: the streams, a varint for each message, and a wire
-//! datagram with the messages and their own fields. A stream is its length and its [fields](put_fields). A message's varint
-//! counts the streams from 1, and is 0 if it has none.
+//! The datagram is [`MAGIC`] and three parts, each preceded by its length as a varint:
+//!
+//! ```text
+//! part             example                      encoding
+//! streams          {pod: web-1}, {pod: web-2}   for each stream, its length and its fields (see `put_fields`)
+//! stream indexes   1, 1, 0, 2                   a varint for each message: from 1, or 0 for no stream
+//! messages         four messages                a wire datagram, with only the messages' own fields
+//! ```
 use metlog_wire::v1::{Datagram, DoesNotFit, Draft, Encoder, MessageView, Refusal};
 use prost::encoding::{decode_varint, encode_varint};
 use std::collections::HashMap;
 
-/// With the version.
+/// The first bytes of a datagram with streams. The last byte is the format's version.
 pub(crate) const MAGIC: [u8; 4] = [0xF5, b'M', b'S', 1];
-/// The most that a message grows, apart from its fields, when it is written again with its sender's details.
+/// The most bytes by which a message grows, apart from its fields, when it is encoded again with its sender's details.
 const MESSAGE_GROWTH_MAX: usize = 32;
 
 /// Keys and values.
@@ -17,13 +22,16 @@ pub type Pairs<'a> = Vec<(&'a str, &'a str)>;
 
 /// Appends keys and values, each after its length as a varint.
 pub fn put_fields<'f>(fields: impl Iterator<Item = (&'f str, &'f str)>, to: &mut Vec<u8>) {
-    fields.flat_map(|(key, value)| [key, value]).for_each(|text| put_part(text.as_bytes(), to));
+    for (key, value) in fields {
+        put_part(key.as_bytes(), to);
+        put_part(value.as_bytes(), to);
+    }
 }
 
 /// Reads what [`put_fields`] wrote.
 ///
 /// # Errors
-/// If it is cut off, or not UTF-8.
+/// If the bytes are truncated, or not UTF-8.
 pub fn read_fields(mut bytes: &[u8]) -> Result<Pairs<'_>, Refusal> {
     let mut fields = Vec::new();
     while !bytes.is_empty() {
@@ -38,6 +46,7 @@ fn put_part(part: &[u8], to: &mut Vec<u8>) {
     to.extend_from_slice(part);
 }
 
+/// Takes a length-prefixed part off the front of `rest`.
 fn part<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8], Refusal> {
     let length = decode_varint(rest).ok().and_then(|length| usize::try_from(length).ok());
     length.and_then(|length| rest.split_off(..length)).ok_or(Refusal::Truncated)
@@ -46,56 +55,58 @@ fn part<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8], Refusal> {
 /// A datagram whose streams have been read.
 #[derive(Debug)]
 pub struct Reader<'a> {
-    /// The first has no fields.
+    /// The fields of each stream. Stream 0 is empty, and stands for no stream.
     pub streams: Vec<Pairs<'a>>,
     /// The messages, with their own fields.
     pub wire: Datagram<'a>,
     wire_bytes: usize,
-    of_messages: &'a [u8],
+    stream_indexes: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
+    /// Parses a datagram's streams and the header of its messages.
+    ///
     /// # Errors
-    /// If the bytes are no such datagram.
+    /// If the bytes are not a datagram with streams.
     pub fn new(bytes: &'a [u8]) -> Result<Reader<'a>, Refusal> {
         let mut rest = bytes.strip_prefix(&MAGIC).ok_or(Refusal::NotWire)?;
         let mut table = part(&mut rest)?;
-        let of_messages = part(&mut rest)?;
+        let stream_indexes = part(&mut rest)?;
         let wire = part(&mut rest)?;
         let mut streams = vec![Vec::new()];
         while !table.is_empty() {
             streams.push(read_fields(part(&mut table)?)?);
         }
-        Ok(Reader { streams, wire: Datagram::decode(wire)?, wire_bytes: wire.len(), of_messages })
+        Ok(Reader { streams, wire: Datagram::decode(wire)?, wire_bytes: wire.len(), stream_indexes })
     }
 
     /// Each message, and the index of its stream.
     #[inline]
     pub fn messages(&self) -> impl Iterator<Item = Result<(MessageView<'a>, usize), Refusal>> + use<'a> {
         let count = self.streams.len() as u64;
-        let mut rest = self.of_messages;
+        let mut rest = self.stream_indexes;
         self.wire.messages().map(move |message| {
             let stream = decode_varint(&mut rest).ok().filter(|stream| *stream < count);
             Ok((message?, stream.ok_or(Refusal::Truncated)? as usize))
         })
     }
 
-    /// An upper bound of its size if each message had all its fields.
+    /// An upper bound on the datagram's size if each message had a copy of its stream's fields.
     pub fn flat_bytes(&self) -> usize {
         let size = |fields: &Pairs<'_>| fields.iter().map(|(key, value)| key.len() + value.len() + 8).sum::<usize>();
         let sizes = Vec::from_iter(self.streams.iter().map(size));
-        let mut rest = self.of_messages;
+        let mut rest = self.stream_indexes;
         let streams = std::iter::from_fn(|| sizes.get(decode_varint(&mut rest).ok()? as usize));
         self.wire_bytes + streams.map(|bytes| bytes + MESSAGE_GROWTH_MAX).sum::<usize>()
     }
 
-    /// An encoder with this datagram's header, and room for that and `more` bytes.
+    /// An encoder with this datagram's header, and room for the flattened datagram plus `more` bytes.
     pub(super) fn encoder(&self, more: usize) -> Encoder {
         let header = self.wire.header;
         Encoder::new(self.flat_bytes() + more, header.sender, header.pid, header.hostname, header.logger, None)
     }
 
-    /// A message as it was drafted.
+    /// A draft for encoding a message again. Values that equal the header's or the default are left out.
     pub(super) fn draft(&self, message: &MessageView<'a>) -> Draft<'a> {
         let header = self.wire.header;
         let origin = (message.hostname, message.pid);
@@ -105,12 +116,13 @@ impl<'a> Reader<'a> {
             r#type: message.r#type,
             logger: Some(message.logger).filter(|logger| *logger != header.logger),
             origin: Some(origin).filter(|origin| *origin != (header.hostname, header.pid.into())),
-            env_version: Some(message.env_version).filter(|it| *it != metlog_wire::message::ENV_VERSION_WIRE),
+            env_version: Some(message.env_version).filter(|version| *version != metlog_wire::message::ENV_VERSION_WIRE),
             payload: message.payload,
         }
     }
 
-    /// The wire datagram in which each message has all its fields; `None` if a message cannot be read.
+    /// Converts the datagram to a plain wire datagram, in which each message has a copy of its stream's fields; `None`
+    /// if a message cannot be read.
     pub fn flatten(&self) -> Option<Vec<u8>> {
         let mut encoder = self.encoder(0);
         let mut tokens = Vec::new();
@@ -129,33 +141,44 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// A message's own fields, without its stream's.
 pub(super) fn own_fields<'a>(message: &MessageView<'a>) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let mut texts = message.fields;
     std::iter::from_fn(move || Some((texts.next()?, texts.next()?)))
 }
 
-/// Collects messages in a datagram, which has no sequence number.
+/// Builds a datagram with streams. The datagram has no sequence number.
 #[derive(Debug)]
 pub struct Writer {
     encoder: Encoder,
+    /// The encoded streams.
     table: Vec<u8>,
+    /// Finds a stream's index by the stream's encoded fields.
     by_content: HashMap<Vec<u8>, usize>,
+    /// A reusable buffer for the key of `by_content`.
     content: Vec<u8>,
-    of_messages: Vec<u8>,
+    stream_indexes: Vec<u8>,
 }
 
 impl Writer {
-    /// The encoder limits the messages with their own fields.
+    /// Creates a writer. The encoder's size limit applies to the messages and their own fields, but not to the streams.
     pub fn new(encoder: Encoder) -> Writer {
-        Writer { encoder, table: Vec::new(), by_content: HashMap::new(), content: Vec::new(), of_messages: Vec::new() }
+        Writer {
+            encoder,
+            table: Vec::new(),
+            by_content: HashMap::new(),
+            content: Vec::new(),
+            stream_indexes: Vec::new(),
+        }
     }
 
-    /// The size of its encoder's buffer.
+    /// The size of the encoder's buffer.
     pub fn buffer_bytes(&self) -> usize {
         self.encoder.buffer_bytes()
     }
 
-    /// The index of the stream with these fields, until [`Writer::finish`]; 0 if there are none.
+    /// Finds or adds the stream with these fields, and returns its index, which is valid until [`Writer::finish`].
+    /// Returns 0 if there are no fields.
     pub fn stream<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)>) -> usize {
         self.content.clear();
         put_fields(fields, &mut self.content);
@@ -170,10 +193,10 @@ impl Writer {
         self.by_content.len()
     }
 
-    /// Adds a message with its own fields, and those of a stream.
+    /// Adds a message with its own fields and the index of its stream.
     ///
     /// # Errors
-    /// [`DoesNotFit`]: nothing was added.
+    /// [`DoesNotFit`], in which case nothing was added.
     #[inline]
     pub fn push<'t, 'f>(
         &mut self,
@@ -183,27 +206,32 @@ impl Writer {
         stream: usize,
     ) -> Result<(), DoesNotFit> {
         self.encoder.push(draft.timestamp, draft, tokens, fields)?;
-        encode_varint(stream as u64, &mut self.of_messages);
+        encode_varint(stream as u64, &mut self.stream_indexes);
         Ok(())
     }
 
-    /// Takes the datagram, unless it has no messages. Without streams, it is a wire datagram.
+    /// Returns the datagram and resets the writer; `None` if there are no messages. If no stream was added, the result
+    /// is a plain wire datagram.
     pub fn finish(&mut self) -> Option<Vec<u8>> {
-        let datagram = (!self.encoder.is_empty()).then(|| {
-            let wire = self.encoder.finish(0, 0);
-            if self.table.is_empty() {
-                return wire.to_vec();
-            }
-            let parts = [&self.table[..], &self.of_messages[..], wire];
-            let mut datagram = Vec::with_capacity(parts.iter().map(|part| part.len() + 8).sum());
-            datagram.extend_from_slice(&MAGIC);
-            parts.into_iter().for_each(|part| put_part(part, &mut datagram));
-            datagram
-        });
+        let datagram = if self.encoder.is_empty() { None } else { Some(self.encode()) };
         self.encoder.clear();
         self.table.clear();
         self.by_content.clear();
-        self.of_messages.clear();
+        self.stream_indexes.clear();
+        datagram
+    }
+
+    fn encode(&mut self) -> Vec<u8> {
+        let wire = self.encoder.finish(0, 0);
+        if self.table.is_empty() {
+            return wire.to_vec();
+        }
+        let parts = [&self.table[..], &self.stream_indexes[..], wire];
+        let mut datagram = Vec::with_capacity(parts.iter().map(|part| part.len() + 8).sum());
+        datagram.extend_from_slice(&MAGIC);
+        for part in parts {
+            put_part(part, &mut datagram);
+        }
         datagram
     }
 }

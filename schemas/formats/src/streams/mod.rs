@@ -1,7 +1,8 @@
-//! The messages that a listener makes of logs. Fields that they share, such as the labels of a pod, are in a datagram once.
+//! The journal format for messages that a listener parses from logs. Fields that the messages share, such as the labels
+//! of a pod, are stored once per datagram, as a *stream*.
 //!
-//! Only the listener writes these datagrams. Where no message shares a field, one is a wire datagram, and a counter or timer
-//! stays Metlog JSON.
+//! Only the listener writes these datagrams. Records with this code may also hold plain wire datagrams, when no message
+//! shares a field, and Metlog JSON, for counters and timers.
 mod datagram;
 mod redact;
 #[cfg(test)]
@@ -18,14 +19,14 @@ use metlog_wire::Message;
 use metlog_wire::v1::{MessageView, SigningKey};
 use serde_json::{Value, json};
 
-/// The code under which the registry has it.
+/// The format's journal record code.
 pub const CODE: u8 = 30;
 
-/// The format of the datagrams that a listener makes of logs, which hold the fields that messages share only once.
+/// The format of the messages that a listener parses from logs, with shared fields stored only once.
 #[derive(Debug)]
 pub struct Streams;
 
-/// Nothing is kept from one datagram to the next.
+/// This format needs no state from one datagram to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 
@@ -33,6 +34,7 @@ impl Scratch {
     pub(super) fn begin(&mut self) {}
 }
 
+/// The encodings that a datagram with this format's code may have.
 enum Kind {
     Streams,
     Wire,
@@ -47,8 +49,8 @@ fn kind(datagram: &[u8]) -> Kind {
     }
 }
 
-/// A message with all its fields.
-fn whole(view: &MessageView<'_>, stream: &[(&str, &str)]) -> Message {
+/// An owned message with both its own fields and its stream's.
+fn with_stream(view: &MessageView<'_>, stream: &[(&str, &str)]) -> Message {
     let mut message = view.to_message();
     message.fields.extend(stream.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
     message
@@ -87,7 +89,7 @@ impl Format for Streams {
         }
     }
 
-    /// The messages have no sender.
+    /// Does nothing, because these datagrams have no sender or sequence number.
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], at: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
@@ -122,7 +124,7 @@ impl Format for Streams {
             Kind::Json => return MetlogJson::describe(datagram),
         };
         let described = reader.messages().map(|message| match message {
-            Ok((view, stream)) => describe::message(&whole(&view, &reader.streams[stream]), Some(view.timestamp)),
+            Ok((view, stream)) => describe::message(&with_stream(&view, &reader.streams[stream]), Some(view.timestamp)),
             Err(refusal) => json!({"refused": refusal.reason()}),
         });
         Ok(described.collect())

@@ -1,47 +1,68 @@
-//! Rules for messages with streams. The result is that for messages which each have all their fields.
+//! Applies privacy rules to messages with streams. The result is the same as if each message had a copy of its stream's
+//! fields.
 //!
-//! What a rule finds in a label is also removed from the line, and the other way round. So a stream is judged once only
-//! while neither it nor the message has anything that a rule covers.
+//! A value that a rule finds in a shared label is also removed from the log line, and vice versa. So the fast path,
+//! which checks a stream only once, applies only if the rules change neither the stream nor the message. Any other
+//! message is redacted together with its stream's fields.
 use super::datagram::{Reader, Writer, own_fields};
-use super::whole;
+use super::with_stream;
 use crate::wire::draft_of;
 use metlog_model::privacy::{Redacted, Redactor};
 use metlog_wire::Message;
 use metlog_wire::v1::MessageView;
 use std::collections::HashMap;
 
-/// How much a datagram may grow by being rewritten.
+/// The most bytes by which redaction may enlarge a datagram.
 const GROWTH_BYTES_MAX: usize = 4 << 20;
+
+/// For a stream index, message type and logger: the stream's index in the output, or `None` if the rules may change the
+/// stream.
+type Untouched<'a> = HashMap<(usize, &'a str, &'a str), Option<usize>>;
 
 pub(super) fn redact(reader: &Reader<'_>, rules: &dyn Redactor) -> Redacted {
     let mut redacted = Redacted::default();
     let mut writer = Writer::new(reader.encoder(GROWTH_BYTES_MAX));
-    // By stream, type and logger: the stream's new index, if the rules leave it alone.
-    let mut untouched: HashMap<(usize, &str, &str), Option<usize>> = HashMap::new();
+    let mut untouched = Untouched::new();
     for message in reader.messages() {
-        let written = message.map_err(|refusal| refusal.reason()).and_then(|(view, stream)| {
-            let shared = &reader.streams[stream];
-            let judge = || is_untouched(&view, shared, rules).then(|| writer.stream(shared.iter().copied()));
-            let kept = *untouched.entry((stream, view.r#type, view.logger)).or_insert_with(judge);
-            if let Some(stream) = kept {
-                let mut own = view.to_message();
-                if rules.message(&mut own).is_ok() && is_same(&own, &view) {
-                    return push(&mut writer, &own, own.fields.len(), stream);
-                }
-            }
-            let mut message = whole(&view, shared);
-            rules.message(&mut message)?;
-            let own = message.fields.len() - still_shared(&message, shared);
-            let stream = writer.stream(message.fields[own..].iter().map(|(key, value)| (&**key, &**value)));
-            push(&mut writer, &message, own, stream)
-        });
-        redacted.rejected.extend(written.err().map(|reason| (reason, 1)));
+        let written = match message {
+            Ok((view, stream)) => redact_message(reader, &view, stream, rules, &mut untouched, &mut writer),
+            Err(refusal) => Err(refusal.reason()),
+        };
+        if let Err(reason) = written {
+            redacted.rejected.push((reason, 1));
+        }
     }
     redacted.datagram = writer.finish();
     redacted
 }
 
-/// True if the rules change nothing in the stream of such a message.
+/// Redacts one message and adds it to `writer`, or returns the reason for refusing the message.
+fn redact_message<'a>(
+    reader: &Reader<'_>,
+    view: &MessageView<'a>,
+    stream: usize,
+    rules: &dyn Redactor,
+    untouched: &mut Untouched<'a>,
+    writer: &mut Writer,
+) -> Result<(), &'static str> {
+    let shared = &reader.streams[stream];
+    let kept = *untouched
+        .entry((stream, view.r#type, view.logger))
+        .or_insert_with(|| is_untouched(view, shared, rules).then(|| writer.stream(shared.iter().copied())));
+    if let Some(stream) = kept {
+        let mut own = view.to_message();
+        if rules.message(&mut own).is_ok() && is_same(&own, view) {
+            return push(writer, &own, own.fields.len(), stream);
+        }
+    }
+    let mut message = with_stream(view, shared);
+    rules.message(&mut message)?;
+    let own = message.fields.len() - still_shared(&message, shared);
+    let stream = writer.stream(message.fields[own..].iter().map(|(key, value)| (&**key, &**value)));
+    push(writer, &message, own, stream)
+}
+
+/// True if the rules leave the `shared` fields unchanged in a message with this type and logger.
 fn is_untouched(view: &MessageView<'_>, shared: &[(&str, &str)], rules: &dyn Redactor) -> bool {
     let fields = Vec::from_iter(shared.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
     let alone =
@@ -50,19 +71,21 @@ fn is_untouched(view: &MessageView<'_>, shared: &[(&str, &str)], rules: &dyn Red
     rules.is_by_field() && rules.message(&mut redacted).is_ok() && redacted == alone
 }
 
+/// True if redaction left the payload, tokens and fields of `view` unchanged in `message`.
 fn is_same(message: &Message, view: &MessageView<'_>) -> bool {
     message.payload == view.payload
         && message.tokens.iter().map(String::as_str).eq(view.tokens)
         && message.fields.iter().map(|(key, value)| (&**key, &**value)).eq(own_fields(view))
 }
 
-/// How many of the last fields have the stream's keys, of which some may be gone.
+/// How many of a redacted message's last fields came from the stream. The rules may have removed some of the stream's
+/// keys.
 fn still_shared(message: &Message, shared: &[(&str, &str)]) -> usize {
     let mut keys = shared.iter().rev().map(|(key, _)| *key);
     message.fields.iter().rev().take_while(|(key, _)| keys.any(|shared| shared == key)).count()
 }
 
-/// Adds a message with the first `own` of its fields.
+/// Adds a message to `writer`, with only its first `own` fields. The other fields are in `stream`.
 fn push(writer: &mut Writer, message: &Message, own: usize, stream: usize) -> Result<(), &'static str> {
     let fields = message.fields[..own].iter().map(|(key, value)| (&**key, &**value));
     let tokens = message.tokens.iter().map(String::as_str);

@@ -1,35 +1,43 @@
-//! Splits a stream into syslog messages. RFC 6587 has two framings, which one connection may mix: a length and a space
-//! before the message, or a newline after it. Python ends messages with NUL instead, and they may contain newlines.
+//! Splits a byte stream into syslog messages.
 //!
-//! So a newline alone does not say that a message has ended: the start of the next one does, or a pause. Without a
-//! pause, the messages do not depend on how the stream is split into reads.
+//! RFC 6587 has two framings, which one connection may mix, and Python's handler uses a third:
+//!
+//! ```text
+//! 9 <14>hello        octet counting: a length and a space come first
+//! <14>hello\n        a newline ends the message
+//! <14>two\nlines\0   Python: NUL ends the message, which may contain newlines
+//! ```
+//!
+//! So a newline alone does not show that a message has ended. The framer waits for the start of the next message (a
+//! priority such as `<14>`), or for a pause. Without a pause, the result does not depend on how the stream is split
+//! into reads.
 use memchr::{memchr, memchr2, memchr2_iter, memrchr};
 use std::time::Duration;
 
-/// The longest message: what a datagram can carry.
+/// The maximum size of a message, chosen to match what a datagram can carry.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024;
-/// Digits of the longest length that is read as one.
+/// The maximum number of digits in a length prefix.
 const DIGITS_MAX: usize = 9;
 
-/// What is at the start of a stream.
+/// The next item taken from a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Frame<'a> {
     /// A message.
     Message(&'a [u8]),
-    /// The start of a message of more than [`MESSAGE_BYTES_MAX`]; its rest will be skipped.
+    /// The start of a message of more than [`MESSAGE_BYTES_MAX`]. The rest of that message will be skipped.
     TooLong(&'a [u8]),
     /// A blank line, or more of a message that is too long.
     Skipped,
 }
 
-/// What may follow the bytes that have arrived.
+/// The state of the connection, which says whether more bytes may follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
-    /// Anything.
+    /// More bytes may follow, and may continue the current message.
     Running,
-    /// No more of the lines that are complete: a newline ends a message.
+    /// The sender has paused, so a newline counts as the end of a message.
     Paused,
-    /// Nothing: the sender has closed the connection, which also ends a line.
+    /// The sender has closed the connection, which also ends the last line.
     Closed,
 }
 
@@ -37,9 +45,10 @@ pub enum Flow {
 #[derive(Debug, Default)]
 pub struct Framer {
     skip: Skip,
-    /// The last message had a length, so the next one is taken to have one even without a priority after it.
+    /// True if the last message had a length prefix. A leading number is then read as a length even if no priority
+    /// follows.
     is_counting: bool,
-    /// How the last message with a priority and without a length ended.
+    /// The terminator of the last message that had a priority and no length prefix.
     ending: Option<Ending>,
 }
 
@@ -49,19 +58,22 @@ enum Ending {
     Nul,
 }
 
+/// How much input to discard, after a message that was too long.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Skip {
     #[default]
     Nothing,
+    /// This many more bytes.
     Bytes(usize),
+    /// Up to the next newline or NUL.
     Line,
-    /// To the next [`boundary`].
+    /// Up to the next [`boundary`].
     Lines,
 }
 
 impl Framer {
     /// Like [`Framer::take`], for a caller that does not measure pauses: a newline ends a message at once, unless the
-    /// last one ended with NUL. `is_end`: the sender has closed the connection.
+    /// previous message ended with NUL. `is_end` is true if the sender has closed the connection.
     pub fn next<'a>(&mut self, stream: &mut &'a [u8], is_end: bool) -> Option<Frame<'a>> {
         let open = if self.ending == Some(Ending::Nul) { Flow::Running } else { Flow::Paused };
         self.take(stream, if is_end { Flow::Closed } else { open })
@@ -76,7 +88,7 @@ impl Framer {
         })
     }
 
-    /// Takes the next frame from `stream`; `None` if it needs more bytes.
+    /// Takes the next frame off the front of `stream`; `None` if more bytes are needed.
     pub fn take<'a>(&mut self, stream: &mut &'a [u8], flow: Flow) -> Option<Frame<'a>> {
         let bytes = Some(*stream).filter(|bytes| !bytes.is_empty())?;
         let counted = counted(bytes).filter(|(start, _)| self.is_counting || has_priority(&bytes[*start..]));
@@ -97,7 +109,7 @@ impl Framer {
         Some(frame)
     }
 
-    /// A message without a length.
+    /// Frames a message that has no length prefix. Returns the frame and the number of bytes consumed.
     fn text<'a>(&mut self, bytes: &'a [u8], flow: Flow) -> Option<(Frame<'a>, usize)> {
         let has_priority = has_priority(bytes);
         let end = if has_priority { self.end_of_lines(bytes, flow)? } else { end_of_line(bytes, flow)? };
@@ -114,8 +126,10 @@ impl Framer {
         Some((frame, bytes.len().min(end + 1)))
     }
 
-    /// Where a message with a priority ends: at a NUL that comes before the next such message, or else at its first
-    /// newline. For one that is too long, any place beyond the limit.
+    /// Finds the end of a message that starts with a priority; `None` if more bytes are needed.
+    ///
+    /// The message ends at a NUL, if one comes before the next message with a priority, or else at its first newline.
+    /// For a message that is too long, the result is some offset beyond the limit.
     fn end_of_lines(&self, bytes: &[u8], flow: Flow) -> Option<usize> {
         let found = boundary(bytes);
         let uses_nul = self.ending == Some(Ending::Nul);
@@ -129,12 +143,13 @@ impl Framer {
         }
     }
 
+    /// Skips up to `left` bytes, and returns the number skipped.
     fn skip_bytes(&mut self, left: usize, bytes: &[u8]) -> usize {
         self.skip = if left > bytes.len() { Skip::Bytes(left - bytes.len()) } else { Skip::Nothing };
         left.min(bytes.len())
     }
 
-    /// How many bytes belong to the message that is skipped; `None` if that is not known of any yet.
+    /// How many of the bytes belong to the message that is being skipped; `None` if more bytes are needed to tell.
     fn skip_text(&mut self, bytes: &[u8], flow: Flow) -> Option<usize> {
         match if self.skip == Skip::Lines { boundary(bytes) } else { memchr2(b'\n', 0, bytes).ok_or(bytes.len()) } {
             Ok(end) => {
@@ -147,12 +162,13 @@ impl Framer {
     }
 }
 
-/// Where the first line ends. For one that is too long, any place beyond the limit.
+/// Finds the end of the first line. For a line that is too long, the result is some offset beyond the limit.
 fn end_of_line(bytes: &[u8], flow: Flow) -> Option<usize> {
     memchr2(b'\n', 0, bytes).or((flow == Flow::Closed || bytes.len() > MESSAGE_BYTES_MAX).then_some(bytes.len()))
 }
 
-/// The first NUL, or newline before a message with a priority; or else how many bytes are known to have neither.
+/// Finds the first certain end of a message: a NUL, or a newline that is followed by a message with a priority. If
+/// there is none yet, `Err` has the number of bytes that are known to contain no such end.
 fn boundary(bytes: &[u8]) -> Result<usize, usize> {
     for at in memchr2_iter(b'\n', 0, bytes) {
         let next = &bytes[at + 1..];
@@ -160,7 +176,7 @@ fn boundary(bytes: &[u8]) -> Result<usize, usize> {
         if bytes[at] == 0 || has_priority(start) {
             return Ok(at);
         }
-        // More bytes may make a length or a priority of what is there.
+        // The bytes after the newline may be an incomplete length or priority, so more input is needed.
         let length_max = if start.len() == next.len() { DIGITS_MAX } else { 0 };
         let (digits, digits_max) = start.strip_prefix(b"<").map_or((start, length_max), |digits| (digits, 3));
         if digits.len() <= digits_max && digits.iter().all(u8::is_ascii_digit) {
@@ -170,24 +186,24 @@ fn boundary(bytes: &[u8]) -> Result<usize, usize> {
     Err(bytes.len())
 }
 
+/// True if the bytes start with a priority, such as `<14>`.
 fn has_priority(bytes: &[u8]) -> bool {
     let Some(rest) = bytes.strip_prefix(b"<") else { return false };
     let digits = rest.iter().take(3).take_while(|byte| byte.is_ascii_digit()).count();
     digits > 0 && rest.get(digits) == Some(&b'>')
 }
 
-/// The start and length of a message, if these bytes begin with a number and a space.
+/// Parses a length prefix, which is a number and a space. Returns the offset and the length of the message.
 fn counted(bytes: &[u8]) -> Option<(usize, usize)> {
     let digits = bytes.iter().take(DIGITS_MAX).take_while(|byte| byte.is_ascii_digit()).count();
     let (digits @ [b'1'..=b'9', ..], [b' ', ..]) = bytes.split_at(digits) else { return None };
     Some((digits.len() + 1, digits.iter().fold(0, |length, digit| 10 * length + usize::from(digit - b'0'))))
 }
 
-/// A datagram without the length that some senders put before a message even there.
+/// Strips the length prefix that some senders put before a message even in a datagram.
 pub(super) fn without_length(datagram: &[u8]) -> &[u8] {
-    let is_length = |(start, length): &(usize, usize)| {
-        let after = datagram.get(start + length..);
-        has_priority(&datagram[*start..]) && after.is_some_and(|after| after.iter().all(|it| b"\r\n\0".contains(it)))
-    };
-    counted(datagram).filter(is_length).map_or(datagram, |(start, _)| &datagram[start..])
+    let Some((start, length)) = counted(datagram) else { return datagram };
+    let Some(after) = datagram.get(start + length..) else { return datagram };
+    let is_length = has_priority(&datagram[start..]) && after.iter().all(|byte| b"\r\n\0".contains(byte));
+    if is_length { &datagram[start..] } else { datagram }
 }

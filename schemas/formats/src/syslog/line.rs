@@ -1,4 +1,9 @@
-//! The header of a syslog message. Whatever is not clearly part of a header stays in the text.
+//! Parses the header of a syslog message. Whatever is not clearly part of a header stays in the text.
+//!
+//! ```text
+//! RFC 3164   <30>Mar  4 05:06:07 web-1 sshd[42]: text
+//! RFC 5424   <30>1 2026-03-04T05:06:07Z web-1 sshd 42 login [id name="value"] text
+//! ```
 use super::time::{self, Time};
 use super::{frames, structured};
 use metlog_wire::Severity;
@@ -10,27 +15,27 @@ const FACILITIES: [&str; 24] = [
 ];
 /// The longest host name or tag.
 const WORD_BYTES_MAX: usize = 255;
-/// More than a priority and a time take.
+/// An upper bound on the size of a priority and a timestamp together.
 const TIME_BYTES_MAX: usize = 64;
 
-/// A parsed message. A part that it does not have is empty.
+/// A parsed message. A missing part is empty or `None`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Line<'a> {
     /// The facility times eight, plus the severity.
     pub priority: Option<u8>,
-    /// Its time.
+    /// The message's parsed time.
     pub time: Option<Time>,
-    /// That time as it was written.
+    /// The message's time as it was written.
     pub timestamp: &'a str,
-    /// The host that it comes from.
+    /// The host that the message comes from.
     pub hostname: &'a str,
     /// The application, or the tag of RFC 3164.
     pub application: &'a str,
-    /// The process; usually a number.
+    /// The process ID, which is usually a number.
     pub process_id: &'a str,
     /// The kind of message, in RFC 5424.
     pub message_id: &'a str,
-    /// Valid structured data.
+    /// The structured data of RFC 5424, already validated.
     structured: &'a str,
     /// What follows the header.
     pub text: &'a str,
@@ -43,7 +48,7 @@ pub fn parse(message: &str) -> Line<'_> {
     priority.and_then(|_| rfc5424(line)).unwrap_or_else(|| rfc3164(line))
 }
 
-/// False if the message will get the time of receipt. Much quicker than [`parse`].
+/// True if the message has a time of its own; any other message gets the time of receipt. Much faster than [`parse`].
 pub fn has_time(message: &[u8]) -> bool {
     let message = frames::without_length(message);
     let start = message[..message.len().min(TIME_BYTES_MAX)].utf8_chunks().next().map_or("", |chunk| chunk.valid());
@@ -54,12 +59,12 @@ pub fn has_time(message: &[u8]) -> bool {
 }
 
 impl Line<'_> {
-    /// False if it is not syslog: it has neither a priority nor a time, and `text` is all of it.
+    /// False if the line is not syslog: the line has neither a priority nor a time, and `text` is the whole line.
     pub fn has_header(&self) -> bool {
         self.priority.is_some() || self.time.is_some()
     }
 
-    /// The severity in its priority.
+    /// The severity that the priority encodes.
     pub fn severity(&self) -> Option<Severity> {
         Severity::new(self.priority? % 8)
     }
@@ -69,7 +74,7 @@ impl Line<'_> {
         self.process_id.parse().ok()
     }
 
-    /// Passes on the key and value of each part that has no column.
+    /// Calls `field` with the key and value of each part that has no column.
     pub fn fields(&self, mut field: impl FnMut(&str, &str)) {
         if let Some(facility) = self.priority.and_then(|priority| FACILITIES.get(usize::from(priority / 8))) {
             field("facility", facility);
@@ -84,13 +89,14 @@ impl Line<'_> {
     }
 }
 
+/// Parses a priority such as `<14>`, and returns it with the remaining text.
 fn priority(message: &str) -> Option<(u8, &str)> {
     let (number, rest) = time::number(message.strip_prefix('<')?, 1..=3)?;
     let priority = u8::try_from(number).ok().filter(|priority| usize::from(priority / 8) < FACILITIES.len())?;
     Some((priority, rest.strip_prefix('>')?))
 }
 
-/// The text before the next space, and after it.
+/// Splits text at its first space.
 fn word(text: &str) -> (&str, &str) {
     match text.bytes().position(|byte| byte == b' ') {
         Some(at) => (&text[..at], &text[at + 1..]),
@@ -98,7 +104,7 @@ fn word(text: &str) -> (&str, &str) {
     }
 }
 
-/// `1 TIME HOST APPLICATION PROCESS ID DATA TEXT`, with `-` for a missing part. Some senders omit the data.
+/// Parses `1 TIME HOST APPLICATION PROCESS ID DATA TEXT`, with `-` for a missing part. Some senders omit the data.
 fn rfc5424(mut line: Line<'_>) -> Option<Line<'_>> {
     let mut rest = line.text.strip_prefix("1 ")?;
     let Line { timestamp, hostname, application, process_id, message_id, .. } = &mut line;
@@ -126,16 +132,11 @@ fn rfc5424(mut line: Line<'_>) -> Option<Line<'_>> {
     Some(line)
 }
 
-/// `TIME HOST TAG[PROCESS]: TEXT`. Programs that write to a local socket omit the host, and Python the time too.
+/// Parses `TIME HOST TAG[PROCESS]: TEXT`. Programs that write to a local socket omit the host, and Python also omits
+/// the time.
 fn rfc3164(mut line: Line<'_>) -> Line<'_> {
     let start = if line.priority.is_some() { line.text.trim_start_matches(' ') } else { line.text };
-    let modern = || {
-        let timestamp = word(start).0;
-        let time = time::rfc3339(timestamp);
-        let is_time = time.is_some() || (line.priority.is_some() && time::is_out_of_range(timestamp));
-        is_time.then_some((time, &start[timestamp.len()..]))
-    };
-    if let Some((time, rest)) = time::rfc3164(start).map(|(time, rest)| (Some(time), rest)).or_else(modern) {
+    if let Some((time, rest)) = leading_time(start, line.priority.is_some()) {
         line.time = time;
         line.timestamp = &start[..start.len() - rest.len()];
         line.text = rest.strip_prefix(':').unwrap_or(rest).trim_start_matches(' ');
@@ -154,19 +155,33 @@ fn rfc3164(mut line: Line<'_>) -> Line<'_> {
     line
 }
 
-/// A name or an address. A word that ends with one colon is a tag.
+/// Parses a time of RFC 3164 or RFC 3339 at the start of `text`, and returns it with the remaining text. After a
+/// priority, a time that is out of range is consumed too, and returned as `None`.
+#[inline]
+fn leading_time(text: &str, has_priority: bool) -> Option<(Option<Time>, &str)> {
+    if let Some((time, rest)) = time::rfc3164(text) {
+        return Some((Some(time), rest));
+    }
+    let timestamp = word(text).0;
+    let time = time::rfc3339(timestamp);
+    let is_time = time.is_some() || (has_priority && time::is_out_of_range(timestamp));
+    is_time.then_some((time, &text[timestamp.len()..]))
+}
+
+/// True if a word can be a host's name or address. A word that ends with a single colon is a tag instead.
 fn is_hostname(word: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_' | b':');
     is_name(word) && word.bytes().all(is_allowed) && (!word.ends_with(':') || word.ends_with("::"))
 }
 
-/// False for what a program's own text often begins with: a number or a severity.
+/// True if a word can name a host or an application. A number or a severity cannot, because a program's own text often
+/// begins with one.
 fn is_name(word: &str) -> bool {
     word.len() <= WORD_BYTES_MAX && !word.bytes().all(|byte| byte.is_ascii_digit()) && Severity::find(word).is_none()
 }
 
-/// The application, process and text in `application[process]: text` or `application: text`. After a time, the
-/// first form needs no colon: rsyslog leaves it out when it converts from RFC 5424.
+/// Splits `application[process]: text` or `application: text` into the application, process and text. After a time, the
+/// first form needs no colon, because rsyslog leaves the colon out when it converts from RFC 5424.
 fn tag(text: &str, follows_time: bool) -> Option<(&str, &str, &str)> {
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./()@+%".contains(byte);
     let (application, rest) = text.split_at(text.bytes().take_while(is_allowed).count());

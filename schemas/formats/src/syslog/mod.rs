@@ -1,6 +1,6 @@
 //! Syslog, as in RFC 3164 and RFC 5424. Each message becomes a row of `messages`, of the type `syslog`.
 //!
-//! | of the message | of the row |
+//! | in the message | in the row |
 //! |---|---|
 //! | priority | `severity`, and the field `facility` |
 //! | time | `timestamp`; without one, the time of receipt |
@@ -11,7 +11,7 @@
 //! | structured data | fields named `id.name` |
 //! | the rest, and anything that cannot be parsed | `payload` |
 //!
-//! A journaled message follows its [`Arrival`], so a replay finds the same year, zone and host.
+//! The journal stores each message after its [`Arrival`], so that a replay uses the same year, zone and host.
 mod frames;
 mod line;
 mod structured;
@@ -34,7 +34,7 @@ use std::borrow::Cow;
 #[derive(Debug)]
 pub struct Syslog;
 
-/// Nothing is kept from one datagram to the next.
+/// This format needs no state from one datagram to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 
@@ -42,7 +42,7 @@ impl Scratch {
     pub(super) fn begin(&mut self) {}
 }
 
-/// Its journal record code; see [`Format::CODE`].
+/// The format's journal record code; see [`Format::CODE`].
 pub const CODE: u8 = 45;
 
 const fn socket(key: &'static str, transport: Transport) -> Socket {
@@ -73,7 +73,7 @@ impl Format for Syslog {
         Ok(())
     }
 
-    /// What remains is Metlog JSON: rules can leave fields that syslog cannot express.
+    /// The redacted message is journaled as Metlog JSON, because rules can leave fields that syslog cannot express.
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
         match message(datagram).and_then(|mut message| rules.message(&mut message).map(|()| message)) {
             Ok(message) => {

@@ -1,9 +1,10 @@
 //! The structured data of RFC 5424: `[id name="value" …][id …]`.
 
-/// The longest ID or name. The RFC allows 32 bytes, which senders exceed. An ID is repeated in each of its keys.
+/// The maximum length of an ID or name. The RFC allows 32 bytes, but senders exceed that. A limit is needed because an
+/// element's ID is repeated in the key of each parameter.
 const NAME_BYTES_MAX: usize = 128;
 
-/// Splits text into its structured data and what follows. Invalid data is part of what follows.
+/// Splits text into its structured data and the rest. Invalid structured data counts as part of the rest.
 pub(super) fn split(text: &str) -> (&str, &str) {
     let mut rest = text;
     while let Some(after) = element(rest, |_, _, _| ()) {
@@ -16,7 +17,8 @@ pub(super) fn split(text: &str) -> (&str, &str) {
     }
 }
 
-/// Passes on each parameter as `id.name` and its value; an element without any as `id`.
+/// Calls `field` for each parameter, with the key `id.name`. An element without parameters gives the key `id` and an
+/// empty value.
 pub(super) fn fields(mut data: &str, mut field: impl FnMut(&str, &str)) {
     let mut key = String::new();
     let mut parameter = |id: &str, name: &str, value: &str| {
@@ -29,7 +31,7 @@ pub(super) fn fields(mut data: &str, mut field: impl FnMut(&str, &str)) {
     }
 }
 
-/// Reads one element, and returns what follows it.
+/// Reads one `[...]` element, and calls `parameter` with each ID, name and value. Returns the text after the element.
 fn element(text: &str, mut parameter: impl FnMut(&str, &str, &str)) -> Option<&str> {
     let (id, mut rest) = name(text.strip_prefix('[')?)?;
     if rest.starts_with(']') {
@@ -49,7 +51,7 @@ fn name(text: &str) -> Option<(&str, &str)> {
     (1..=NAME_BYTES_MAX).contains(&length).then(|| text.split_at(length))
 }
 
-/// The text before the closing quote, and after it.
+/// Splits text at the closing quote of a value, skipping escaped quotes.
 fn value(text: &str) -> Option<(&str, &str)> {
     let mut at = 0;
     loop {
@@ -61,7 +63,7 @@ fn value(text: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// A backslash escapes `"`, `\` and `]`, and is itself before anything else.
+/// Decodes the escapes `\"`, `\\` and `\]`. Any other backslash stays in the text.
 fn unescaped(value: &str) -> String {
     let mut characters = value.chars().peekable();
     let next = || match characters.next()? {

@@ -7,16 +7,16 @@ use metlog_model::time::{HOUR, Hour, SECOND, civil_from_days};
 use std::ops::RangeInclusive;
 
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-/// How far a date without a year may be ahead before it belongs to the year before, in µs.
+/// How far in the future, in µs, a date without a year may be. A later date belongs to the previous year.
 const AHEAD_MAX: i64 = 31 * 24 * HOUR;
-/// A year that has every date.
+/// A leap year, for validating dates that have no year.
 const LEAP_YEAR: i32 = 2000;
 
 /// The time of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Time {
     kind: Kind,
-    /// Seconds east of UTC, if an abbreviation names its zone.
+    /// The offset in seconds east of UTC, if the time is followed by a known zone abbreviation.
     east: Option<i32>,
 }
 
@@ -33,13 +33,13 @@ enum Kind {
 }
 
 impl Time {
-    /// µs since 1970 UTC, if it has an offset of its own.
+    /// The time in µs since 1970 UTC, if the text had a numeric offset or `Z`.
     pub fn utc(self) -> Option<i64> {
         if let Kind::Utc(timestamp) = self.kind { Some(timestamp) } else { None }
     }
 
-    /// What the sender's clock showed, if it has no zone of its own. A missing year is the last that does not put it
-    /// after `latest`, in µs since 1970.
+    /// The date and time on the sender's clock; `None` if the time has a zone of its own. A missing year becomes the
+    /// latest year that does not put the time after `latest`, in µs since 1970.
     pub fn local(self, latest: i64) -> Option<NaiveDateTime> {
         match self.kind {
             _ if self.east.is_some() => None,
@@ -54,8 +54,10 @@ impl Time {
         }
     }
 
-    /// µs since 1970 UTC. A missing year is the latest that puts it at most 31 days after `near`, and a time that
-    /// occurs twice in `zone` is the one closer to `near`. `None` if it is before 1970 or after 9999.
+    /// Converts the time to µs since 1970 UTC; `None` if the result is before 1970 or after 9999.
+    ///
+    /// A missing year becomes the latest year that puts the time at most 31 days after `near`. If a local time occurs
+    /// twice in `zone`, the occurrence closer to `near` is used.
     pub fn resolve<Z: TimeZone>(self, zone: &Z, near: i64) -> Option<i64> {
         if let Some(timestamp) = self.utc() {
             return Some(timestamp);
@@ -64,21 +66,21 @@ impl Time {
         if let Some(east) = self.east {
             return Some(local.and_utc().timestamp_micros() - i64::from(east) * SECOND).filter(|time| in_range(*time));
         }
-        let with =
+        let to_utc =
             |offset: Z::Offset| local.and_utc().timestamp_micros() - i64::from(offset.fix().local_minus_utc()) * SECOND;
         let timestamp = match zone.offset_from_local_datetime(&local) {
-            MappedLocalTime::Single(offset) => with(offset),
+            MappedLocalTime::Single(offset) => to_utc(offset),
             MappedLocalTime::Ambiguous(first, second) => {
-                std::cmp::min_by_key(with(first), with(second), |timestamp| timestamp.abs_diff(near))
+                std::cmp::min_by_key(to_utc(first), to_utc(second), |timestamp| timestamp.abs_diff(near))
             }
-            // The clocks skipped it, so the sender has not changed its own yet.
-            MappedLocalTime::None => with(zone.offset_from_utc_datetime(&(local - chrono::Days::new(1)))),
+            // A clock change skipped this local time, so the sender must still be using the previous offset.
+            MappedLocalTime::None => to_utc(zone.offset_from_utc_datetime(&(local - chrono::Days::new(1)))),
         };
         in_range(timestamp).then_some(timestamp)
     }
 }
 
-/// `2026-03-04T05:06:07.8+01:00`, also without the zone.
+/// Parses a time such as `2026-03-04T05:06:07.8+01:00`. The zone is optional.
 pub(super) fn rfc3339(text: &str) -> Option<Time> {
     let timestamp = timestamp::parse(text.as_bytes()).ok()?;
     let has_zone = text.bytes().skip("2026-03-04T".len()).any(|byte| matches!(byte, b'Z' | b'z' | b'+' | b'-'));
@@ -89,12 +91,13 @@ pub(super) fn rfc3339(text: &str) -> Option<Time> {
     Some(Time { kind, east: None })
 }
 
-/// True for a valid time that no row can have, such as that of a clock that was never set.
+/// True for a well-formed time outside the range of rows, such as the time of a clock that was never set.
 pub(super) fn is_out_of_range(text: &str) -> bool {
     timestamp::parse(text.as_bytes()) == Err(Refusal::TimestampOutOfRange)
 }
 
-/// `Mar  4 05:06:07` and what follows it. Network devices add a fraction, a zone, and a year before or after the time.
+/// Parses a time such as `Mar  4 05:06:07`, and returns it with the remaining text. Network devices add a fraction, a
+/// zone, and a year before or after the time of day.
 pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
     let (name, rest) = text.split_at_checked(3)?;
     let month = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name))? as u32 + 1;
@@ -109,8 +112,8 @@ pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
     ends_word(rest).then_some((Time { kind, east: zone.and_then(zones::offset_of) }, rest))
 }
 
-/// The abbreviation of a zone after a space, if there is one, and what follows. Right before `tag[pid]:` it is the name
-/// of a host, such as `WEST`.
+/// Parses an optional space and zone abbreviation, and returns the abbreviation with the remaining text. A word such as
+/// `WEST` directly before `tag[pid]:` is a host name instead.
 fn zone_at(text: &str) -> (Option<&str>, &str) {
     let after = text.strip_prefix(' ').unwrap_or_default();
     let (name, rest) = after.split_at(after.bytes().take_while(u8::is_ascii_uppercase).count());
@@ -123,7 +126,7 @@ fn ends_word(rest: &str) -> bool {
     rest.is_empty() || rest.starts_with([' ', ':'])
 }
 
-/// A space and a plausible year.
+/// Parses a space and a plausible year, and returns the year with the remaining text.
 fn year_at(text: &str) -> Option<(i32, &str)> {
     let (year, rest) = number(text.strip_prefix(' ')?, 4..=4)?;
     ((1971..2100).contains(&year) && ends_word(rest)).then_some((year as i32, rest))
@@ -137,7 +140,7 @@ fn time_of_day(text: &str) -> Option<(NaiveTime, &str)> {
     Some((NaiveTime::from_hms_micro_opt(hour, minute, second, micros as u32)?, &rest[rest.len() - after.len()..]))
 }
 
-/// A number with this many digits, and what follows it.
+/// Parses a number whose count of digits is within `digits`, and returns it with the remaining text.
 pub(super) fn number(text: &str, digits: RangeInclusive<usize>) -> Option<(u32, &str)> {
     let (number, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
     let value = || number.bytes().fold(0, |value, digit| 10 * value + u32::from(digit - b'0'));

@@ -28,16 +28,16 @@ const ABBREVIATIONS: [(i32, &[&str]); 25] = [
     (720, &["NZST"]),
     (780, &["NZDT"]),
 ];
-/// Abbreviations with several meanings, which need a named zone.
+/// Abbreviations with several meanings, which can only be resolved with a named zone.
 const AMBIGUOUS: [&str; 4] = ["AST", "BST", "CST", "IST"];
 
-/// Each abbreviation that is too long to be taken for something else.
+/// All abbreviations of at least three letters. Shorter ones, such as `Z`, are too easily confused with other text.
 pub fn abbreviations() -> impl Iterator<Item = &'static str> {
     let known = ABBREVIATIONS.into_iter().flat_map(|(_, names)| names.iter().copied());
     known.chain(AMBIGUOUS).filter(|name| name.len() > 2)
 }
 
-/// Seconds east of UTC; `None` if the abbreviation is unknown or has several meanings.
+/// An abbreviation's offset in seconds east of UTC; `None` if the abbreviation is unknown or has several meanings.
 pub fn offset_of(name: &str) -> Option<i32> {
     let known = ABBREVIATIONS.iter().find(|(_, names)| names.iter().any(|known| known.eq_ignore_ascii_case(name)));
     known.map(|(minutes, _)| minutes * 60)

@@ -30,14 +30,14 @@ impl<'a> Binary<'a> {
         Ok(byte)
     }
 
-    /// Reads an element count, where each element takes at least `least` bytes.
-    fn len(&mut self, least: usize) -> Result<usize> {
+    /// Reads an element count, where each element takes at least `min_bytes` bytes.
+    fn len(&mut self, min_bytes: usize) -> Result<usize> {
         let len = usize::try_from(self.i32()?).map_err(|_| Error::Malformed)?;
-        if len > self.rest.len() / least { Err(Error::Truncated) } else { Ok(len) }
+        if len > self.rest.len() / min_bytes { Err(Error::Truncated) } else { Ok(len) }
     }
 
     /// A value's minimum size in bytes.
-    fn least(kind: FieldType) -> usize {
+    fn min_bytes(kind: FieldType) -> usize {
         match kind {
             FieldType::Bool | FieldType::Byte | FieldType::Struct => 1,
             FieldType::I16 => 2,
@@ -90,7 +90,7 @@ impl<'a> Protocol<'a> for Binary<'a> {
             return if self.i32()? == 0 { Ok((FieldType::Byte, 0)) } else { Err(Error::Malformed) };
         }
         let kind = Binary::kind(code)?;
-        Ok((kind, self.len(Binary::least(kind))?))
+        Ok((kind, self.len(Binary::min_bytes(kind))?))
     }
 
     fn map(&mut self) -> Result<(FieldType, FieldType, usize)> {
@@ -101,7 +101,7 @@ impl<'a> Protocol<'a> for Binary<'a> {
         }
         let key = Binary::kind(key)?;
         let value = Binary::kind(value)?;
-        Ok((key, value, self.len(Binary::least(key) + Binary::least(value))?))
+        Ok((key, value, self.len(Binary::min_bytes(key) + Binary::min_bytes(value))?))
     }
 
     #[inline]

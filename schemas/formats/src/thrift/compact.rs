@@ -54,14 +54,14 @@ impl<'a> Compact<'a> {
         Ok((value >> 1).cast_signed() ^ -((value & 1).cast_signed()))
     }
 
-    /// Checks an element count, where each element takes at least `least` bytes.
-    fn fitting(&self, len: u64, least: usize) -> Result<usize> {
+    /// Checks an element count, where each element takes at least `min_bytes` bytes.
+    fn checked_len(&self, len: u64, min_bytes: usize) -> Result<usize> {
         let len = usize::try_from(len).map_err(|_| Error::Truncated)?;
-        if len > self.rest.len() / least { Err(Error::Truncated) } else { Ok(len) }
+        if len > self.rest.len() / min_bytes { Err(Error::Truncated) } else { Ok(len) }
     }
 
     /// A value's minimum size in bytes.
-    fn least(kind: FieldType) -> usize {
+    fn min_bytes(kind: FieldType) -> usize {
         match kind {
             FieldType::Double => 8,
             FieldType::Uuid => 16,
@@ -116,7 +116,7 @@ impl<'a> Protocol<'a> for Compact<'a> {
             return Ok((FieldType::Byte, 0));
         }
         let kind = Compact::kind(code)?;
-        Ok((kind, self.fitting(len, Compact::least(kind))?))
+        Ok((kind, self.checked_len(len, Compact::min_bytes(kind))?))
     }
 
     fn map(&mut self) -> Result<(FieldType, FieldType, usize)> {
@@ -127,7 +127,7 @@ impl<'a> Protocol<'a> for Compact<'a> {
         let kinds = self.u8()?;
         let key = Compact::kind(kinds >> 4)?;
         let value = Compact::kind(kinds & 0x0f)?;
-        Ok((key, value, self.fitting(len, Compact::least(key) + Compact::least(value))?))
+        Ok((key, value, self.checked_len(len, Compact::min_bytes(key) + Compact::min_bytes(value))?))
     }
 
     #[inline(always)]

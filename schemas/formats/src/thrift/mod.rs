@@ -27,7 +27,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The reason in the ledger.
+    /// The reason under which the ledger counts the refusal.
     pub fn reason(self) -> &'static str {
         match self {
             Error::Truncated => "thrift_truncated",
@@ -75,11 +75,11 @@ pub struct Call<'a> {
     pub name: &'a [u8],
     /// 1 call, 2 reply, 3 exception, 4 one-way.
     pub kind: u8,
-    /// Pairs a reply with its call.
+    /// The sequence number, which pairs a reply with its call.
     pub sequence: i32,
 }
 
-/// A cursor into Thrift input. A clone continues from the same position.
+/// A cursor into Thrift input. Each method consumes what it reads, and a clone continues from the same position.
 pub trait Protocol<'a>: Clone {
     /// Reads from the beginning of these bytes.
     fn new(bytes: &'a [u8]) -> Self;
@@ -90,85 +90,86 @@ pub trait Protocol<'a>: Clone {
     /// Reads a call header.
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn call(&mut self) -> Result<Call<'a>>;
 
-    /// The id and kind of a struct's next field; `None` at its end. `last` is 0 at the start of the struct.
+    /// Reads the id and type of a struct's next field; `None` at the end of the struct. `last` holds the previous
+    /// field's id, which the compact protocol needs, and must be 0 at the start of the struct.
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn field(&mut self, last: &mut i16) -> Result<Option<(i16, FieldType)>>;
 
-    /// A list's element kind and count. The count fits in the remaining input.
+    /// Reads a list's element type and count. The count is checked against the remaining input.
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn list(&mut self) -> Result<(FieldType, usize)>;
 
-    /// A map's key kind, value kind and entry count. The count fits in the remaining input.
+    /// Reads a map's key type, value type and entry count. The count is checked against the remaining input.
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn map(&mut self) -> Result<(FieldType, FieldType, usize)>;
 
-    /// The value of a field of [`FieldType::Bool`].
+    /// Reads the value of a field of [`FieldType::Bool`].
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn bool(&mut self) -> Result<bool>;
 
-    /// An element of a list or map of [`FieldType::Bool`].
+    /// Reads an element of a list or map of [`FieldType::Bool`].
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn bool_element(&mut self) -> Result<bool>;
 
-    /// A value of [`FieldType::Byte`].
+    /// Reads a value of [`FieldType::Byte`].
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn byte(&mut self) -> Result<i8>;
 
-    /// A value of [`FieldType::Double`].
+    /// Reads a value of [`FieldType::Double`].
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn double(&mut self) -> Result<f64>;
 
-    /// A value of [`FieldType::I16`].
+    /// Reads a value of [`FieldType::I16`].
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn i16(&mut self) -> Result<i16>;
 
-    /// A value of [`FieldType::I32`].
+    /// Reads a value of [`FieldType::I32`].
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn i32(&mut self) -> Result<i32>;
 
-    /// A value of [`FieldType::I64`].
+    /// Reads a value of [`FieldType::I64`].
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn i64(&mut self) -> Result<i64>;
 
-    /// A value of [`FieldType::Bytes`].
+    /// Reads a value of [`FieldType::Bytes`].
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn bytes(&mut self) -> Result<&'a [u8]>;
 
     /// Takes the given number of bytes.
     ///
     /// # Errors
-    /// [`Error::Truncated`]
+    /// [`Error::Truncated`], if too few bytes are left.
     fn take(&mut self, bytes: usize) -> Result<&'a [u8]>;
 
-    /// A value of [`FieldType::Bytes`] that must be UTF-8.
+    /// Reads a value of [`FieldType::Bytes`] that must be UTF-8.
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn string(&mut self) -> Result<&'a str> {
         metlog_wire::short::utf8(self.bytes()?).map_err(|_| Error::NotUtf8)
     }
@@ -176,7 +177,7 @@ pub trait Protocol<'a>: Clone {
     /// Skips a field's value.
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn skip(&mut self, kind: FieldType) -> Result<()> {
         skip(self, kind, false, DEPTH_MAX)
     }
@@ -184,12 +185,14 @@ pub trait Protocol<'a>: Clone {
     /// Skips a list or map element.
     ///
     /// # Errors
-    /// [`Error`]
+    /// If the input is truncated or invalid.
     fn skip_element(&mut self, kind: FieldType) -> Result<()> {
         skip(self, kind, true, DEPTH_MAX)
     }
 }
 
+/// Skips a value that may be nested at most `depth` levels. `is_element` is true inside a list or map, where the
+/// compact protocol encodes a `bool` differently.
 fn skip<'a, P: Protocol<'a>>(from: &mut P, kind: FieldType, is_element: bool, depth: u32) -> Result<()> {
     let Some(below) = depth.checked_sub(1) else { return Err(Error::TooDeep) };
     match kind {

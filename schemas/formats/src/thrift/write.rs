@@ -45,7 +45,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// A call header, in strict or old form.
+    /// Writes a call header, in the strict or the old form.
     pub fn call(&mut self, name: &[u8], kind: u8, sequence: i32, is_strict: bool) -> &mut Writer {
         if is_strict {
             self.i32((0x8001_0000 | u32::from(kind)).cast_signed()).string(name).i32(sequence)
@@ -54,59 +54,59 @@ impl Writer {
         }
     }
 
-    /// A field header.
+    /// Writes a field header.
     pub fn field(&mut self, kind: u8, id: i16) -> &mut Writer {
         self.byte(kind).raw(&id.to_be_bytes())
     }
 
-    /// The end of a struct.
+    /// Writes the end of a struct.
     pub fn stop(&mut self) -> &mut Writer {
         self.byte(code::STOP)
     }
 
-    /// A list header.
+    /// Writes a list header.
     pub fn list(&mut self, kind: u8, len: usize) -> &mut Writer {
         self.byte(kind).len(len)
     }
 
-    /// A map header.
+    /// Writes a map header.
     pub fn map(&mut self, key: u8, value: u8, len: usize) -> &mut Writer {
         self.byte(key).byte(value).len(len)
     }
 
-    /// A string.
+    /// Writes a string with its length.
     pub fn string(&mut self, text: &[u8]) -> &mut Writer {
         self.len(text.len()).raw(text)
     }
 
-    /// A byte.
+    /// Writes a byte.
     pub fn byte(&mut self, byte: u8) -> &mut Writer {
         self.bytes.push(byte);
         self
     }
 
-    /// An `i32`.
+    /// Writes an `i32`.
     pub fn i32(&mut self, number: i32) -> &mut Writer {
         self.raw(&number.to_be_bytes())
     }
 
-    /// An `i64`.
+    /// Writes an `i64`.
     pub fn i64(&mut self, number: i64) -> &mut Writer {
         self.raw(&number.to_be_bytes())
     }
 
-    /// A `double`.
+    /// Writes a `double`.
     pub fn double(&mut self, number: f64) -> &mut Writer {
         self.raw(&number.to_be_bytes())
     }
 
-    /// Raw bytes.
+    /// Writes bytes without a length.
     pub fn raw(&mut self, bytes: &[u8]) -> &mut Writer {
         self.bytes.extend_from_slice(bytes);
         self
     }
 
-    /// A length. Nothing that is written here reaches 2 GiB.
+    /// Writes a length. No caller writes 2 GiB, so the length always fits.
     fn len(&mut self, len: usize) -> &mut Writer {
         self.i32(i32::try_from(len).unwrap_or(i32::MAX))
     }

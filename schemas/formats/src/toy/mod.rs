@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 #[derive(Debug)]
 pub struct ToyLines;
 
-/// Gives each row its id.
+/// Counts the rows of the current record, to give each row a unique id.
 #[derive(Debug, Default)]
 pub struct Scratch {
     rows: u128,

@@ -1,38 +1,40 @@
-//! Cuts frames out of a wire datagram, or replaces them. All other bytes stay as they are.
+//! Removes or replaces frames of a wire datagram, and leaves all other bytes unchanged.
 use super::span::Rewritten;
 use crate::Redacted;
 use crate::fate::{Fate, Judge};
 use metlog_wire::limits::DATAGRAM_BYTES_MAX;
 use metlog_wire::v1::{Datagram, DoesNotFit, Encoder, Frame, Header};
 
-/// More than an encoder's header takes.
+/// An upper bound on the size of an encoder's header.
 const HEADER_BYTES_MAX: usize = 1 << 10;
 
-/// What is to become of the current frame. Unless it is told otherwise, the frame stays.
+/// Receives the caller's decision about the current frame in [`splice`]. A frame is kept unless one of the methods is
+/// called.
 #[derive(Debug, Default)]
 pub struct Splice {
-    /// With the length of its header.
+    /// The encoder for replacement frames, and the length of the header that precedes those frames.
     encoder: Option<(Encoder, usize)>,
     is_cut: bool,
 }
 
 impl Splice {
-    /// Leaves the frame out.
+    /// Removes the current frame.
     pub fn cut(&mut self) {
         self.is_cut = true;
     }
 
-    /// Replaces the frame with what `push` adds to an encoder, which has room for `bytes`. Its time must be given as the
-    /// header's `opened_at`.
+    /// Replaces the current frame with the frame that `push` adds to an encoder, which has room for `bytes`. `push`
+    /// must pass the datagram header's `opened_at` as the time.
     ///
     /// # Errors
-    /// That of `push`. The frame is then left out.
+    /// Any error from `push`, in which case the frame is removed.
     pub fn replace(
         &mut self,
         bytes: usize,
         push: impl FnOnce(&mut Encoder) -> Result<(), DoesNotFit>,
     ) -> Result<(), DoesNotFit> {
         self.is_cut = true;
+        // An encoder that is too small is replaced.
         self.encoder.take_if(|(encoder, header)| encoder.buffer_bytes() < *header + bytes);
         let (encoder, _) = self.encoder.get_or_insert_with(|| {
             let mut encoder = Encoder::new(2 * bytes + HEADER_BYTES_MAX, 0, 0, "", "", None);
@@ -43,7 +45,8 @@ impl Splice {
     }
 }
 
-/// Shows `edit` each readable frame, and returns the datagram if it has changed. Its signature must have been checked.
+/// Calls `edit` for each readable frame, and returns the edited datagram, or `None` if nothing changed. The caller must
+/// already have verified the datagram's signature.
 pub fn splice<'a>(bytes: &'a [u8], mut edit: impl FnMut(&Header<'a>, Frame<'a>, &mut Splice)) -> Option<Vec<u8>> {
     let datagram = Datagram::decode(bytes).ok()?;
     let mut frames = datagram.frames();
@@ -68,12 +71,14 @@ pub fn splice<'a>(bytes: &'a [u8], mut edit: impl FnMut(&Header<'a>, Frame<'a>, 
             copied = frames_end - frames.unread().len();
         }
     }
-    (copied > 0).then(|| {
-        edited.extend_from_slice(&bytes[copied..]);
-        edited
-    })
+    if copied == 0 {
+        return None;
+    }
+    edited.extend_from_slice(&bytes[copied..]);
+    Some(edited)
 }
 
+/// Removes or replaces the spans of a wire datagram, as `judge` decides.
 pub(crate) fn edit_spans(bytes: &[u8], judge: Judge<'_>) -> Redacted {
     let mut rejected = Vec::new();
     let edited = splice(bytes, |header, frame, splice| {
@@ -82,9 +87,11 @@ pub(crate) fn edit_spans(bytes: &[u8], judge: Judge<'_>) -> Redacted {
             Fate::Keep => (),
             Fate::Drop => splice.cut(),
             Fate::Replace(data) => {
-                let rewritten = Rewritten::of(&view, &data);
+                let rewritten = Rewritten::from_otlp(&view, &data);
                 let push = |encoder: &mut Encoder| encoder.push_span(header.opened_at, &rewritten.draft(&view));
-                rejected.extend(splice.replace(DATAGRAM_BYTES_MAX, push).err().map(|_| ("too_long_after_rules", 1)));
+                if splice.replace(DATAGRAM_BYTES_MAX, push).is_err() {
+                    rejected.push(("too_long_after_rules", 1));
+                }
             }
         }
     });

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 #[derive(Debug)]
 pub struct Wire;
 
-/// What [`Format::enter`] found out about each datagram of the record, for [`Format::decode`].
+/// The verdict of [`Format::enter`] on each datagram of the record, which [`Format::decode`] then applies.
 #[derive(Debug, Default)]
 pub struct Scratch {
     verdicts: Vec<Verdict>,
@@ -74,7 +74,7 @@ impl Format for Wire {
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
         match Datagram::decode(datagram) {
-            // It holds nothing that a rule covers, and its values must get through.
+            // A heartbeat holds nothing that a rule covers, and its counts must reach the journal.
             Ok(decoded) if decoded.heartbeat.is_some() => {
                 Redacted { datagram: Some(datagram.to_vec()), ..Redacted::default() }
             }

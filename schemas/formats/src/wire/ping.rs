@@ -4,12 +4,12 @@ use metlog_model::table::{pings, probes};
 use metlog_wire::v1::{Pair, Ping, Probe};
 use serde_json::{Value as Json, json};
 
-/// Appends a result as a row.
+/// Appends a ping, which is the mesh's result for one node pair and interval, as a row.
 ///
 /// # Errors
 /// The refusal reason.
 pub(super) fn push(ping: &Ping<'_>, received_at: i64, rows: &mut pings::Rows) -> Result<(), &'static str> {
-    checked(&ping.pair, ping.timestamp)?;
+    validate(&ping.pair, ping.timestamp)?;
     rows.push(ping, received_at);
     Ok(())
 }
@@ -19,12 +19,13 @@ pub(super) fn push(ping: &Ping<'_>, received_at: i64, rows: &mut pings::Rows) ->
 /// # Errors
 /// The refusal reason.
 pub(super) fn push_probe(probe: &Probe<'_>, received_at: i64, rows: &mut probes::Rows) -> Result<(), &'static str> {
-    checked(&probe.pair, probe.timestamp)?;
+    validate(&probe.pair, probe.timestamp)?;
     rows.push(probe, received_at);
     Ok(())
 }
 
-fn checked(pair: &Pair<'_>, timestamp: i64) -> Result<(), &'static str> {
+/// Checks that the timestamp is in range, and that the pair has a source, a target and a kind.
+fn validate(pair: &Pair<'_>, timestamp: i64) -> Result<(), &'static str> {
     if !in_range(timestamp) {
         return Err("timestamp_out_of_range");
     }
@@ -41,12 +42,12 @@ fn pair_json(pair: &Pair<'_>) -> Json {
     })
 }
 
-/// A result as JSON, for operators and the examples.
+/// A ping as JSON, for operators and the examples.
 pub fn describe(ping: &Ping<'_>) -> Json {
     json!({
         "pair": pair_json(&ping.pair), "timestamp": ping.timestamp, "interval": ping.interval,
-        "payload_bytes": ping.payload_bytes, "source_port": ping.source_port, "sequence": ping.sequence, "sent": ping.sent,
-        "received": ping.received, "lost": [ping.lost_forward, ping.lost_reverse, ping.lost_unknown],
+        "payload_bytes": ping.payload_bytes, "source_port": ping.source_port, "sequence": ping.sequence,
+        "sent": ping.sent, "received": ping.received, "lost": [ping.lost_forward, ping.lost_reverse, ping.lost_unknown],
         "timeouts": ping.timeouts, "refused": ping.refused, "syn_retransmits": ping.syn_retransmits,
         "host_late": ping.host_late, "rtt": [ping.rtt_count, ping.rtt_min, ping.rtt_max, ping.rtt_sum],
         "sketch": metlog_model::span::hex(ping.sketch),

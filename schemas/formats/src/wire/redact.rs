@@ -5,58 +5,58 @@ use metlog_model::span::redact::SpanRules;
 use metlog_wire::Message;
 use metlog_wire::v1::{Datagram, Draft, Encoder, Frame, Header};
 
-/// How much a datagram may grow by being rewritten: it need not fit a socket any more.
+/// The most bytes by which redaction may enlarge a datagram. The result only goes to the journal, so it need not fit a
+/// socket.
 const GROWTH_BYTES_MAX: usize = 4 << 20;
 
-/// Rewritten with the same sender and sequence; the signature has been checked and is left out.
+/// Applies the rules, and encodes the result with the same sender and sequence number. The signature has already been
+/// checked, and is left out. `bytes` is the datagram's size.
 pub(super) fn redact(datagram: &Datagram<'_>, bytes: usize, rules: &dyn Redactor) -> Redacted {
     let Header { sender, sequence, opened_at, dropped, pid, hostname, logger, key_id: _ } = datagram.header;
     let mut redacted = Redacted::default();
     let mut encoder = Encoder::new(bytes + GROWTH_BYTES_MAX, sender, pid, hostname, logger, None);
     for frame in datagram.frames() {
-        let mut message = match frame {
-            Ok(Frame::Message(message)) => message.to_message(),
-            Ok(Frame::Span(view)) => {
-                let rewritten = Rewritten::new(&view, &mut SpanRules::new(rules, view.service));
-                let pushed = rewritten.and_then(|rewritten| {
-                    let pushed = encoder.push_span(opened_at, &rewritten.draft(&view));
-                    pushed.map_err(|_| "too_long_after_privacy")
-                });
-                redacted.rejected.extend(pushed.err().map(|reason| (reason, 1)));
-                continue;
-            }
-            // Only node names and counts, which no rule covers.
-            Ok(Frame::Ping(ping)) => {
-                let pushed = encoder.push_ping(opened_at, &ping);
-                redacted.rejected.extend(pushed.err().map(|_| ("too_long_after_privacy", 1)));
-                continue;
-            }
-            Ok(Frame::Probe(probe)) => {
-                let pushed = encoder.push_probe(opened_at, &probe);
-                redacted.rejected.extend(pushed.err().map(|_| ("too_long_after_privacy", 1)));
-                continue;
-            }
-            Err(refusal) => {
-                redacted.rejected.push((refusal.reason(), 1));
-                continue;
-            }
+        let written = match frame {
+            Ok(frame) => redact_frame(frame, opened_at, rules, &mut encoder),
+            Err(refusal) => Err(refusal.reason()),
         };
-        if let Err(reason) = rules.message(&mut message) {
+        if let Err(reason) = written {
             redacted.rejected.push((reason, 1));
-            continue;
-        }
-        let fields: Vec<_> = message.fields.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-        let tokens = message.tokens.iter().map(String::as_str);
-        if encoder.push(opened_at, &draft_of(&message), tokens, fields.into_iter()).is_err() {
-            redacted.rejected.push(("too_long_after_privacy", 1));
         }
     }
-    // Even without a message its sequence number counts, or it would look lost.
+    // Even an empty datagram is journaled, because its sequence number would otherwise count as lost.
     redacted.datagram = Some(encoder.finish(sequence, dropped).to_vec());
     redacted
 }
 
-/// A message without its tokens and fields. It takes nothing from the datagram's header.
+/// Redacts one frame and adds it to `encoder`, or returns the reason for refusing the frame.
+fn redact_frame(
+    frame: Frame<'_>,
+    opened_at: i64,
+    rules: &dyn Redactor,
+    encoder: &mut Encoder,
+) -> Result<(), &'static str> {
+    let pushed = match frame {
+        Frame::Message(view) => {
+            let mut message = view.to_message();
+            rules.message(&mut message)?;
+            let fields: Vec<_> = message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+            let tokens = message.tokens.iter().map(String::as_str);
+            encoder.push(opened_at, &draft_of(&message), tokens, fields.into_iter())
+        }
+        Frame::Span(view) => {
+            let rewritten = Rewritten::new(&view, &mut SpanRules::new(rules, view.service))?;
+            encoder.push_span(opened_at, &rewritten.draft(&view))
+        }
+        // Pings and probes hold only node names and counts, which no rule covers.
+        Frame::Ping(ping) => encoder.push_ping(opened_at, &ping),
+        Frame::Probe(probe) => encoder.push_probe(opened_at, &probe),
+    };
+    pushed.map_err(|_| "too_long_after_privacy")
+}
+
+/// A draft of a message, without its tokens and fields. The draft states every value, and inherits none from the
+/// datagram's header.
 pub(crate) fn draft_of(message: &Message) -> Draft<'_> {
     Draft {
         timestamp: message.timestamp,

@@ -63,7 +63,8 @@ pub fn describe(view: &SpanView<'_>) -> Json {
     });
     json!({
         "trace_id": hex(&view.trace_id), "span_id": hex(&view.span_id), "parent_span_id": hex(&view.parent_span_id),
-        "start_unix_nanos": view.start_unix_nanos.to_string(), "duration_nanos": view.duration_nanos.to_string(), "flags": view.flags,
+        "start_unix_nanos": view.start_unix_nanos.to_string(), "duration_nanos": view.duration_nanos.to_string(),
+        "flags": view.flags,
         "kind": view.kind.word(), "status": view.status.word(), "status_message": view.status_message,
         "name": view.name, "trace_state": view.trace_state, "sampling_probability": view.sampling_probability,
         "service": view.service, "hostname": view.hostname, "pid": view.pid, "resource": pairs(view.resource),
@@ -75,18 +76,19 @@ pub fn describe(view: &SpanView<'_>) -> Json {
 /// Each attribute as its key, its type and its value.
 fn pairs(attributes: Attributes<'_>) -> Json {
     use metlog_wire::span::Value as Sent;
-    let pair = |(key, value)| match value {
+    let pairs = attributes.map(|(key, value)| match value {
         Sent::Str(text) => json!([key, "text", text]),
         Sent::Int(number) => json!([key, "int", number.to_string()]),
         Sent::Double(number) => json!([key, "double", number]),
         Sent::Bool(value) => json!([key, "bool", value]),
         Sent::Bytes(bytes) => json!([key, "bytes", hex(bytes)]),
         Sent::Nested(bytes) => json!([key, "nested", hex(bytes)]),
-    };
-    attributes.map(pair).collect()
+    });
+    pairs.collect()
 }
 
-/// A redacted span, which owns the data that its draft borrows.
+/// The changed parts of a span, after privacy rules or the listener's rules. [`Rewritten::draft`] borrows from this
+/// value.
 #[derive(Debug, Default)]
 pub(super) struct Rewritten {
     service: Option<String>,
@@ -99,13 +101,13 @@ pub(super) struct Rewritten {
 }
 
 impl Rewritten {
-    /// Applies the rules.
+    /// Applies the privacy rules to a span.
     ///
     /// # Errors
     /// Why the span must be refused.
     pub(super) fn new(view: &SpanView<'_>, rules: &mut SpanRules<'_>) -> Result<Rewritten, &'static str> {
-        let of_events = view.events.flat_map(|event| event.attributes);
-        let all = view.attributes.chain(of_events).chain(view.links.flat_map(|link| link.attributes));
+        let in_events = view.events.flat_map(|event| event.attributes);
+        let all = view.attributes.chain(in_events).chain(view.links.flat_map(|link| link.attributes));
         rules.begin(view.name, all.map(|(key, value)| (key, value.into())))?;
         let mut to = Rewritten {
             name: rules.text(view.name)?,
@@ -129,26 +131,33 @@ impl Rewritten {
         Ok(to)
     }
 
-    /// Takes the texts and attributes from the span's row, as a rule has changed it.
-    pub(super) fn of(view: &SpanView<'_>, data: &TracesData) -> Rewritten {
+    /// Takes the texts and attributes from `data`, which is the span as OTLP after one of the listener's rules changed
+    /// it.
+    pub(super) fn from_otlp(view: &SpanView<'_>, data: &TracesData) -> Rewritten {
         let mut to = Rewritten::default();
-        let Some(of_resource) = data.resource_spans.first() else { return to };
-        // The frame has these apart from its attributes.
-        let mut apart = vec!["service.name", "process.pid"];
-        apart.extend((!view.hostname.is_empty()).then_some("host.name"));
-        with_pairs(of_resource.resource.as_ref().map_or(&[][..], |resource| &resource.attributes), |pairs| {
+        let Some(resource_spans) = data.resource_spans.first() else { return to };
+        // A wire frame stores these values outside its resource attributes.
+        let mut outside = vec!["service.name", "process.pid"];
+        if !view.hostname.is_empty() {
+            outside.push("host.name");
+        }
+        with_pairs(resource_spans.resource.as_ref().map_or(&[][..], |resource| &resource.attributes), |pairs| {
             for (key, value) in pairs {
-                match (apart.iter().position(|known| *known == key).map(|at| apart.remove(at)), value) {
+                match (outside.iter().position(|known| *known == key).map(|at| outside.remove(at)), value) {
                     (Some("service.name"), metlog_wire::span::Value::Str(name)) => to.service = Some(name.to_owned()),
                     (Some(_), _) => (),
                     (None, value) => to.resource.attribute(key, value),
                 }
             }
         });
-        let Some(span) = of_resource.scope_spans.first().and_then(|scope| scope.spans.first()) else { return to };
+        let Some(span) = resource_spans.scope_spans.first().and_then(|scope| scope.spans.first()) else { return to };
         to.name.clone_from(&span.name);
         to.status_message = span.status.as_ref().map(|status| status.message.clone()).unwrap_or_default();
-        with_pairs(&span.attributes, |pairs| pairs.for_each(|(key, value)| to.attributes.attribute(key, value)));
+        with_pairs(&span.attributes, |pairs| {
+            for (key, value) in pairs {
+                to.attributes.attribute(key, value);
+            }
+        });
         for (event, sent) in span.events.iter().zip(view.events) {
             let after = sent.unix_nanos.saturating_sub(view.start_unix_nanos);
             with_pairs(&event.attributes, |pairs| to.events.event(after, &event.name, pairs));
@@ -163,7 +172,7 @@ impl Rewritten {
         to
     }
 
-    /// The draft for re-encoding it.
+    /// A draft for encoding the span again, with the unchanged parts taken from `view`.
     pub(super) fn draft<'a>(&'a self, view: &SpanView<'a>) -> SpanDraft<'a> {
         SpanDraft {
             trace_id: view.trace_id,
@@ -189,8 +198,8 @@ impl Rewritten {
     }
 }
 
-/// Passes on OTLP's attributes as those of the wire format.
-fn with_pairs(list: &[KeyValue], then: impl FnOnce(std::vec::IntoIter<(&str, metlog_wire::span::Value<'_>)>)) {
+/// Converts OTLP attributes to the wire format's, and passes them to `visit`.
+fn with_pairs(list: &[KeyValue], visit: impl FnOnce(std::vec::IntoIter<(&str, metlog_wire::span::Value<'_>)>)) {
     use any_value::Value as Any;
     use metlog_wire::span::Value as Sent;
     let encoded = Vec::from_iter(list.iter().map(|pair| pair.value.as_ref().map(|value| value.encode_to_vec())));
@@ -206,37 +215,39 @@ fn with_pairs(list: &[KeyValue], then: impl FnOnce(std::vec::IntoIter<(&str, met
         };
         pairs.push((pair.key.as_str(), value));
     }
-    then(pairs.into_iter());
+    visit(pairs.into_iter());
 }
 
 /// An attribute that the rules kept or rewrote.
 struct Kept<'a> {
     key: &'a str,
     value: metlog_wire::span::Value<'a>,
-    put: Option<String>,
+    replacement: Option<String>,
 }
 
 impl Kept<'_> {
     fn pair(&self) -> (&str, metlog_wire::span::Value<'_>) {
-        (self.key, self.put.as_deref().map_or(self.value, metlog_wire::span::Value::Str))
+        (self.key, self.replacement.as_deref().map_or(self.value, metlog_wire::span::Value::Str))
     }
 }
 
+/// Applies the rules to attributes, and returns the attributes that remain.
 fn kept<'a>(attributes: Attributes<'a>, rules: &mut SpanRules<'_>) -> Result<Vec<Kept<'a>>, &'static str> {
     let mut kept = Vec::new();
     for (key, value) in attributes {
         match rules.value(key, value.into())? {
             Change::Drop => (),
-            Change::Keep => kept.push(Kept { key, value, put: None }),
-            Change::Replace(text) => kept.push(Kept { key, value, put: Some(text) }),
+            Change::Keep => kept.push(Kept { key, value, replacement: None }),
+            Change::Replace(text) => kept.push(Kept { key, value, replacement: Some(text) }),
         }
     }
     Ok(kept)
 }
 
-fn attributes(of: Attributes<'_>, rules: &mut SpanRules<'_>) -> Result<Encoded, &'static str> {
+/// Applies the rules to attributes, and encodes the attributes that remain.
+fn attributes(original: Attributes<'_>, rules: &mut SpanRules<'_>) -> Result<Encoded, &'static str> {
     let mut encoded = Encoded::default();
-    for kept in kept(of, rules)? {
+    for kept in kept(original, rules)? {
         let (key, value) = kept.pair();
         encoded.attribute(key, value);
     }

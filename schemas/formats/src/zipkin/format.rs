@@ -1,4 +1,4 @@
-//! Zipkin intake.
+//! The [`Format`] implementation for Zipkin, which dispatches on a request's first byte.
 use super::{json, proto, thrift};
 use crate::metlog_json::array_items;
 use crate::thrift::{Binary, Protocol};
@@ -6,16 +6,16 @@ use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// See the parent module.
+/// The format of Zipkin's span lists, in JSON, Thrift or protobuf.
 #[derive(Debug)]
 pub struct Zipkin;
 
-/// Its journal record code.
+/// The format's journal record code.
 pub const CODE: u8 = 41;
 
 /// The first byte of a list of structs in Thrift's binary protocol.
 pub(super) const THRIFT: u8 = 0x0c;
-/// The first byte of a `ListOfSpans`: its only field.
+/// The first byte of a protobuf `ListOfSpans`, which is the tag of the list's only field.
 pub(super) const PROTO: u8 = 0x0a;
 
 impl Format for Zipkin {

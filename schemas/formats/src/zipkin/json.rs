@@ -1,5 +1,5 @@
-//! v1 and v2 JSON. A span is v1 if it has `binaryAnnotations`, or annotations with endpoints. List items that are not
-//! spans are refused individually.
+//! Decodes Zipkin's v1 and v2 JSON. A span is v1 if it has `binaryAnnotations`, or annotations with endpoints. List
+//! items that are not spans are refused individually.
 use super::span::{Endpoint, Span, id};
 use super::v1::{self, Binary, V1Span};
 use crate::metlog_json::{array_items, replace_surrogates};
@@ -10,10 +10,10 @@ use serde::de::{Deserializer, MapAccess, Visitor};
 use std::borrow::Cow;
 use std::fmt;
 
-/// Decodes a list.
+/// Decodes a JSON array of spans.
 pub(super) fn decode(list: &[u8], at: Entry, out: &mut Decoded) {
-    let whole = replace_surrogates(list);
-    let items = match array_items(whole.as_deref().unwrap_or(list)) {
+    let repaired = replace_surrogates(list);
+    let items = match array_items(repaired.as_deref().unwrap_or(list)) {
         Ok(items) => items,
         Err(_) => return out.reject(at, "zipkin_not_json", 1, list),
     };
@@ -43,27 +43,32 @@ fn ids(span: &JsonSpan<'_>) -> Result<Ids, &'static str> {
     Ok((trace_id, own, parent))
 }
 
+/// Appends a span's rows, or returns the refusal reason for an invalid id. `item` is the span's JSON.
 fn write(span: JsonSpan<'_>, at: Entry, out: &mut Decoded, item: &[u8]) -> Result<(), &'static str> {
     let (trace_id, id, parent_id) = ids(&span)?;
-    if !span.binary_annotations.is_empty() || span.annotations.iter().any(|of| of.endpoint.is_some()) {
-        let mut old = V1Span { trace_id, id, parent_id, name: span.name.0, ..V1Span::default() };
-        old.timestamp = span.timestamp;
-        old.duration = span.duration;
-        old.debug = span.debug;
-        old.annotations = span
+    if !span.binary_annotations.is_empty() || span.annotations.iter().any(|entry| entry.endpoint.is_some()) {
+        let mut v1_span = V1Span { trace_id, id, parent_id, name: span.name.0, ..V1Span::default() };
+        v1_span.timestamp = span.timestamp;
+        v1_span.duration = span.duration;
+        v1_span.debug = span.debug;
+        v1_span.annotations = span
             .annotations
             .into_iter()
-            .map(|of| (of.timestamp, of.value.0, of.endpoint.map(JsonEndpoint::endpoint)))
+            .map(|entry| (entry.timestamp, entry.value.0, entry.endpoint.map(JsonEndpoint::endpoint)))
             .collect();
-        old.binary = span
+        v1_span.binary = span
             .binary_annotations
             .into_iter()
-            .map(|of| Binary { key: of.key.0, value: of.value.0, endpoint: of.endpoint.map(JsonEndpoint::endpoint) })
+            .map(|entry| Binary {
+                key: entry.key.0,
+                value: entry.value.0,
+                endpoint: entry.endpoint.map(JsonEndpoint::endpoint),
+            })
             .collect();
-        v1::write(&old, at, out, item);
+        v1::write(&v1_span, at, out, item);
         return Ok(());
     }
-    let new = Span {
+    let v2_span = Span {
         trace_id,
         id,
         parent_id,
@@ -73,15 +78,16 @@ fn write(span: JsonSpan<'_>, at: Entry, out: &mut Decoded, item: &[u8]) -> Resul
         duration: span.duration,
         local: span.local_endpoint.map(JsonEndpoint::endpoint).unwrap_or_default(),
         remote: span.remote_endpoint.map(JsonEndpoint::endpoint).unwrap_or_default(),
-        annotations: span.annotations.into_iter().map(|of| (of.timestamp, of.value.0)).collect(),
+        annotations: span.annotations.into_iter().map(|entry| (entry.timestamp, entry.value.0)).collect(),
         tags: span.tags.0,
         debug: span.debug,
         shared: span.shared,
     };
-    new.write(at, out, item);
+    v2_span.write(at, out, item);
     Ok(())
 }
 
+/// A span with the fields of both v1 and v2.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct JsonSpan<'a> {
@@ -146,6 +152,7 @@ struct JsonAnnotation<'a> {
     endpoint: Option<JsonEndpoint<'a>>,
 }
 
+/// A binary annotation of v1.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct JsonBinary<'a> {

@@ -2,8 +2,14 @@
 //!
 //! Everything is converted to a v2 span ([`span`]): tags become attributes in order, annotations become events, and the
 //! local endpoint becomes the resource. Data without a column goes into `extras`, so that the Zipkin API can show each
-//! span as sent: `zipkin.debug`, `zipkin.shared`, `zipkin.local`, `zipkin.remote`, `zipkin.tags` (how many attributes
-//! are tags; later ones derive from the remote endpoint), `zipkin.timestamp` (`absent`).
+//! span as it was sent:
+//!
+//! | extra | value |
+//! |---|---|
+//! | `zipkin.debug`, `zipkin.shared` | `true`, if the flag was set |
+//! | `zipkin.local`, `zipkin.remote` | the endpoint, as JSON |
+//! | `zipkin.tags` | how many of the leading attributes are tags; later attributes come from the remote endpoint |
+//! | `zipkin.timestamp` | `absent`, if the span had no timestamp |
 mod format;
 mod json;
 mod proto;
@@ -16,7 +22,7 @@ mod v1;
 
 pub use format::{CODE, Zipkin};
 
-/// Keeps no state from one list to the next.
+/// Zipkin needs no state from one list to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 

@@ -1,4 +1,4 @@
-//! v2 protobuf. Source: openzipkin/zipkin-api, zipkin.proto.
+//! Decodes Zipkin's v2 protobuf. Source: openzipkin/zipkin-api, zipkin.proto.
 use super::span::{Endpoint, Span, id_of_bytes};
 use super::thrift::{ipv4, ipv6};
 use crate::otlp::proto::{Cursor, Malformed, Value};
@@ -85,16 +85,16 @@ fn read_endpoint(bytes: &[u8]) -> Result<Endpoint<'_>, Malformed> {
 
 fn read_annotation(bytes: &[u8]) -> Result<(u64, Cow<'_, str>), Malformed> {
     let mut timestamp = 0;
-    let mut what = Cow::Borrowed("");
+    let mut label = Cow::Borrowed("");
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
             1 => timestamp = value.fixed64()?,
-            2 => what = text(value)?,
+            2 => label = text(value)?,
             _ => (),
         }
     }
-    Ok((timestamp, what))
+    Ok((timestamp, label))
 }
 
 fn read_tag(bytes: &[u8]) -> Result<(Cow<'_, str>, Cow<'_, str>), Malformed> {

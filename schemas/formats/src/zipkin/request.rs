@@ -6,7 +6,7 @@ use crate::thrift::{Binary, FieldType, Protocol};
 /// Checks a JSON array.
 ///
 /// # Errors
-/// A description, if it is not a JSON array.
+/// A description of the error, if the bytes are not a JSON array.
 pub fn check_json(bytes: &[u8]) -> Result<(), String> {
     array_items(bytes).map(drop)
 }

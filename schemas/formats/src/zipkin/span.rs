@@ -44,7 +44,7 @@ impl Endpoint<'_> {
     }
 }
 
-/// A Zipkin v2 span, borrowed from the input. One value is reused across spans.
+/// A Zipkin v2 span, borrowed from the input.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Span<'a> {
     pub trace_id: [u8; 16],
@@ -52,13 +52,13 @@ pub(super) struct Span<'a> {
     pub parent_id: [u8; 8],
     pub name: Cow<'a, str>,
     pub kind: SpanKind,
-    /// µs since 1970 UTC; 0 if there is none.
+    /// The start in µs since 1970 UTC; 0 if the sender gave none.
     pub timestamp: u64,
-    /// µs; 0 if there is none.
+    /// The duration in µs; 0 if the sender gave none.
     pub duration: u64,
     pub local: Endpoint<'a>,
     pub remote: Endpoint<'a>,
-    /// µs since 1970 UTC, and what happened.
+    /// Each annotation's time in µs since 1970 UTC, and its text.
     pub annotations: Vec<(u64, Cow<'a, str>)>,
     pub tags: Vec<(Cow<'a, str>, Cow<'a, str>)>,
     pub debug: bool,
@@ -66,7 +66,7 @@ pub(super) struct Span<'a> {
 }
 
 impl Span<'_> {
-    /// Writes it as a row, or counts the refusal. `bytes` is the original input.
+    /// Writes the span as a row, or counts its refusal. `bytes` is the original input.
     pub fn write(&self, at: Entry, out: &mut Decoded, bytes: &[u8]) {
         let rows = out.rows.of::<SpanRows>();
         // Nanosecond timestamps overflow in 2554.
@@ -108,8 +108,8 @@ impl Span<'_> {
         for (timestamp, value) in &self.annotations {
             row.event(timestamp.checked_mul(NANOS_PER_MICRO).unwrap_or(0), value, 0);
         }
-        for (key, is) in [("zipkin.debug", self.debug), ("zipkin.shared", self.shared)] {
-            if is {
+        for (key, is_set) in [("zipkin.debug", self.debug), ("zipkin.shared", self.shared)] {
+            if is_set {
                 row.extra(key, "true");
             }
         }
@@ -125,7 +125,8 @@ impl Span<'_> {
         for (key, value) in &self.tags {
             row.attribute(key, Value::Str(value));
             match (&**key, &**value) {
-                // In Zipkin any value of `error` marks an error, and may be its message. Here `false` is an exception.
+                // In Zipkin, any value of `error` marks an error, and may be the error's message. metlog makes an
+                // exception for `false`.
                 ("error", "false") => (),
                 ("error", text) => {
                     status = Status::Error;
@@ -157,7 +158,7 @@ impl Span<'_> {
     }
 }
 
-/// Parses a hexadecimal id of up to `N` bytes; shorter ones are accepted, longer ones are invalid.
+/// Parses a hexadecimal id of up to `N` bytes. A shorter id is padded with leading zeros, and a longer one is invalid.
 pub(super) fn id<const N: usize>(digits: &str) -> Option<[u8; N]> {
     if digits.is_empty() || digits.len() > 2 * N {
         return None;
@@ -170,7 +171,7 @@ pub(super) fn id<const N: usize>(digits: &str) -> Option<[u8; N]> {
     Some(id)
 }
 
-/// An id from raw bytes; shorter ones are accepted, longer ones are invalid.
+/// An id from up to `N` raw bytes. A shorter id is padded with leading zeros, and a longer one is invalid.
 pub(super) fn id_of_bytes<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
     let mut id = [0; N];
     id.get_mut(N.checked_sub(bytes.len())?..)?.copy_from_slice(bytes);

@@ -1,4 +1,4 @@
-//! v1 Thrift. Source: openzipkin/zipkin-api, thrift/zipkinCore.thrift.
+//! Decodes Zipkin's v1 Thrift. Source: openzipkin/zipkin-api, thrift/zipkinCore.thrift.
 use super::span::Endpoint;
 use super::v1::{self, Binary, V1Span};
 use crate::thrift::{Error, FieldType, Protocol, Result};
@@ -85,6 +85,7 @@ fn read_annotations<'a, P: Protocol<'a>>(from: &mut P, span: &mut V1Span<'a>) ->
     Ok(())
 }
 
+/// Reads a span's binary annotations, which are its tags and addresses.
 fn read_binary<'a, P: Protocol<'a>>(from: &mut P, span: &mut V1Span<'a>) -> Result<()> {
     let (kind, len) = from.list()?;
     for _ in 0..len {
@@ -94,6 +95,7 @@ fn read_binary<'a, P: Protocol<'a>>(from: &mut P, span: &mut V1Span<'a>) -> Resu
         }
         let mut key = Cow::Borrowed("");
         let mut value = &b""[..];
+        // The default type is 6, a string.
         let mut r#type = 6;
         let mut endpoint = None;
         let mut last = 0;
@@ -111,7 +113,8 @@ fn read_binary<'a, P: Protocol<'a>>(from: &mut P, span: &mut V1Span<'a>) -> Resu
     Ok(())
 }
 
-/// A binary annotation's value as text; numbers are big-endian.
+/// A binary annotation's value as text. The types are 0 for a bool, 2 to 4 for big-endian integers, and 5 for a double.
+/// Any other value is taken as text, or as base64 if it is not UTF-8.
 fn value_text(r#type: i32, value: &[u8]) -> Cow<'_, str> {
     let number = match (r#type, value.len()) {
         (0, 1) => Some((value[0] != 0).to_string()),

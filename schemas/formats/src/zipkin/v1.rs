@@ -1,6 +1,13 @@
-//! v1 spans, in which annotations with endpoints (`cs`, `sr` and so on) express what v2 has fields for. A v1 span may
-//! hold both sides of a call, and then becomes two v2 spans: the client's and the server's, which is `shared`. Source:
-//! openzipkin/zipkin, zipkin2.v1.V1SpanConverter.
+//! Converts Zipkin's v1 spans to v2. Source: openzipkin/zipkin, zipkin2.v1.V1SpanConverter.
+//!
+//! In v1, annotations with endpoints express what v2 has fields for. A v1 span may hold both sides of a call, and then
+//! becomes two v2 spans with the same id:
+//!
+//! ```text
+//! v1 annotations                             v2 spans
+//! cs (client send) at 10, cr (recv) at 50    client, from 10 for 40
+//! sr (server recv) at 20, ss (send) at 45    server, from 20 for 25, shared
+//! ```
 use super::span::{Endpoint, Span};
 use crate::{Decoded, Entry};
 use metlog_model::span::SpanKind;
@@ -13,12 +20,12 @@ pub(super) struct V1Span<'a> {
     pub id: [u8; 8],
     pub parent_id: [u8; 8],
     pub name: Cow<'a, str>,
-    /// µs since 1970 UTC; 0 if there is none.
+    /// The start in µs since 1970 UTC; 0 if the sender gave none.
     pub timestamp: u64,
-    /// µs; 0 if there is none.
+    /// The duration in µs; 0 if the sender gave none.
     pub duration: u64,
     pub debug: bool,
-    /// µs since 1970 UTC, what happened, and where.
+    /// Each annotation's time in µs since 1970 UTC, its text, and the endpoint that recorded it.
     pub annotations: Vec<(u64, Cow<'a, str>, Option<Endpoint<'a>>)>,
     pub binary: Vec<Binary<'a>>,
 }
@@ -40,15 +47,24 @@ const SIDES: [(SpanKind, &str, &str, &str); 4] = [
 ];
 
 impl<'a> V1Span<'a> {
+    /// The first annotation with this text.
     fn first(&self, value: &str) -> Option<&(u64, Cow<'a, str>, Option<Endpoint<'a>>)> {
-        self.annotations.iter().find(|(_, of, _)| of == value)
+        self.annotations.iter().find(|(_, text, _)| text == value)
     }
 
+    /// The endpoint of the address annotation with this key.
     fn address(&self, key: &str) -> Option<&Endpoint<'a>> {
-        self.binary.iter().find(|of| of.key == key && is_address(of)).and_then(|of| of.endpoint.as_ref())
+        self.binary
+            .iter()
+            .find(|binary| binary.key == key && is_address(binary))
+            .and_then(|binary| binary.endpoint.as_ref())
     }
 
-    /// The span for one side; uses annotation times if the span has none of its own.
+    /// The v2 span for one side of a call; `None` if that side has no annotations. `is_only` is true if no other side
+    /// has any.
+    ///
+    /// The v1 span's own timestamp and duration take precedence over the annotations' times, except for the server of a
+    /// span with several sides.
     fn side(&self, (kind, begin, end, address): (SpanKind, &str, &str, &str), is_only: bool) -> Option<Span<'a>> {
         let begins = self.first(begin);
         let ends = self.first(end);
@@ -70,6 +86,7 @@ impl<'a> V1Span<'a> {
         Some(span)
     }
 
+    /// A v2 span with this span's ids, name and debug flag, but no times.
     fn bare(&self, kind: SpanKind, local: Endpoint<'a>) -> Span<'a> {
         Span {
             trace_id: self.trace_id,
@@ -83,9 +100,10 @@ impl<'a> V1Span<'a> {
         }
     }
 
-    /// A span with none of the known annotations: takes whatever endpoint it has, and infers its kind from an address.
-    fn only(&self) -> Span<'a> {
-        let tagged = self.binary.iter().filter(|of| !is_address(of)).find_map(|of| of.endpoint.clone());
+    /// The v2 span for a v1 span that has none of the annotations in [`SIDES`]. The local endpoint is the first one
+    /// found, and the kind is inferred from the addresses.
+    fn without_sides(&self) -> Span<'a> {
+        let tagged = self.binary.iter().filter(|binary| !is_address(binary)).find_map(|binary| binary.endpoint.clone());
         let local = self.annotations.iter().find_map(|(.., endpoint)| endpoint.clone()).or(tagged);
         let (kind, remote) = match (self.address("sa"), self.address("ca")) {
             (Some(server), None) => (SpanKind::Client, server.clone()),
@@ -101,24 +119,25 @@ impl<'a> V1Span<'a> {
     }
 }
 
-/// `sa`, `ca` and `ma` are addresses if their value is `true`, however it is encoded.
-fn is_address(of: &Binary<'_>) -> bool {
-    matches!(&*of.key, "sa" | "ca" | "ma") && of.endpoint.is_some() && of.value == "true"
+/// True if a binary annotation is an address: the key is `sa`, `ca` or `ma`, an endpoint is given, and the value is
+/// `true`, as a bool or a string.
+fn is_address(binary: &Binary<'_>) -> bool {
+    matches!(&*binary.key, "sa" | "ca" | "ma") && binary.endpoint.is_some() && binary.value == "true"
 }
 
 /// Writes the v2 equivalent of a v1 span.
-pub(super) fn write(old: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &[u8]) {
-    let there = SIDES.iter().filter(|(_, begin, end, _)| old.first(begin).or(old.first(end)).is_some()).count();
-    let mut spans: Vec<Span<'_>> = SIDES.iter().filter_map(|side| old.side(*side, there == 1)).collect();
+pub(super) fn write(v1_span: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &[u8]) {
+    let sides = SIDES.iter().filter(|(_, begin, end, _)| v1_span.first(begin).or(v1_span.first(end)).is_some()).count();
+    let mut spans: Vec<Span<'_>> = SIDES.iter().filter_map(|side| v1_span.side(*side, sides == 1)).collect();
     if spans.is_empty() {
-        spans.push(old.only());
+        spans.push(v1_span.without_sides());
     }
     let is_known = |value: &str| SIDES.iter().any(|(_, begin, end, _)| value == *begin || value == *end);
-    for (timestamp, value, endpoint) in old.annotations.iter().filter(|(_, value, _)| !is_known(value)) {
+    for (timestamp, value, endpoint) in v1_span.annotations.iter().filter(|(_, value, _)| !is_known(value)) {
         let side = side_of(&mut spans, endpoint.as_ref());
         side.annotations.push((*timestamp, value.clone()));
     }
-    for Binary { key, value, endpoint } in old.binary.iter().filter(|of| !is_address(of)) {
+    for Binary { key, value, endpoint } in v1_span.binary.iter().filter(|binary| !is_address(binary)) {
         // `lc` names a local component; without a value it only supplies the endpoint.
         if key == "lc" && value.is_empty() {
             continue;
@@ -126,11 +145,13 @@ pub(super) fn write(old: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &[u8]
         let side = side_of(&mut spans, endpoint.as_ref());
         side.tags.push((key.clone(), value.clone()));
     }
-    // Both sides count: one span on the wire becomes two rows.
-    spans.iter().for_each(|span| span.write(at, out, bytes));
+    // Each side counts as a span of its own, so one v1 span may be counted as two rows.
+    for span in &spans {
+        span.write(at, out, bytes);
+    }
 }
 
-/// The span that is at an endpoint, or else the first.
+/// The span whose local endpoint is `endpoint`, or else the first span.
 fn side_of<'s, 'a>(spans: &'s mut [Span<'a>], endpoint: Option<&Endpoint<'a>>) -> &'s mut Span<'a> {
     let at = spans.iter().position(|span| endpoint.is_some_and(|endpoint| span.local == *endpoint)).unwrap_or(0);
     &mut spans[at]

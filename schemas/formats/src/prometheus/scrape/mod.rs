@@ -1,4 +1,6 @@
-//! Scrapes as requests of remote write: a page's samples, markers for the series that have left it, and `up`.
+//! Converts a scrape to a remote write request. A *page* is the text that an exporter serves. The request holds the
+//! page's samples, staleness markers for the series that have disappeared since the previous page, and the scraper's
+//! own series, such as `up`.
 //!
 //! Only the request is journaled, so a replay never scrapes, and needs nothing of the previous page.
 mod page;
@@ -26,30 +28,31 @@ pub enum Syntax {
     OpenMetrics,
 }
 
-/// What a target adds to its page.
+/// The labels that a scrape target adds to the samples of its page.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Target {
-    /// `job`, `instance` and any others but `__name__`.
+    /// The target's labels: `job`, `instance` and any others except `__name__`.
     pub labels: BTreeMap<String, String>,
-    /// True if the page's labels of the same names win.
+    /// True if a page's label takes precedence over the target's label of the same name, as with Prometheus's
+    /// `honor_labels`.
     pub honors_labels: bool,
 }
 
-/// Why nothing of a page is kept.
+/// Why a page is refused as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Error {
     /// A line is invalid.
     Line {
-        /// From 1.
+        /// The line number, starting at 1.
         number: usize,
-        /// What it lacks.
+        /// What the parser expected to find.
         expected: &'static str,
     },
-    /// A page of OpenMetrics lacks its last line.
+    /// An OpenMetrics page does not end with `# EOF`.
     Truncated,
-    /// Its samples would exceed [`ROW_BYTES_MAX`].
+    /// The page's samples would exceed [`ROW_BYTES_MAX`].
     TooLarge,
 }
 
@@ -70,12 +73,12 @@ impl std::error::Error for Error {}
 pub struct Report {
     /// True if the page was read.
     pub is_up: bool,
-    /// How long that took.
+    /// The duration of the scrape.
     pub seconds: f64,
 }
 
-/// The request for a scrape at `time`, in ms, and the samples that the next scrape is compared with, as this one is
-/// with `previous`.
+/// Builds the request for a scrape at `time`, in ms. Also returns the accepted samples, which the caller passes as
+/// `previous` for the target's next scrape.
 pub fn prepare(
     target: &Target,
     mut page: Page,
@@ -84,9 +87,11 @@ pub fn prepare(
     previous: &Page,
     receiver: &mut impl Receiver,
 ) -> (Prepared, Page) {
-    let before: HashMap<&[u8], Option<i64>> = previous.samples().map(|(labels, it)| (labels, it.time)).collect();
+    let before: HashMap<&[u8], Option<i64>> =
+        previous.samples().map(|(labels, sample)| (labels, sample.time)).collect();
     let exposed = page.samples().len();
-    let added: HashSet<&[u8]> = page.samples().map(|it| it.0).filter(|labels| !before.contains_key(labels)).collect();
+    let added: HashSet<&[u8]> =
+        page.samples().map(|(labels, _)| labels).filter(|labels| !before.contains_key(labels)).collect();
     let reported = [
         ("up", f64::from(u8::from(report.is_up))),
         ("scrape_duration_seconds", report.seconds),
@@ -95,10 +100,12 @@ pub fn prepare(
         ("scrape_series_added", added.len() as f64),
     ];
     drop(added);
-    reported.into_iter().for_each(|(name, value)| page.push_report(name, target, value));
+    for (name, value) in reported {
+        page.push_report(name, target, value);
+    }
 
-    // Markers come first: they make room for new series.
-    let mut prepared = mark_ended(previous, &page.samples().map(|it| it.0).collect(), time, receiver);
+    // Staleness markers come first, because ending series makes room for new ones under the series limit.
+    let mut prepared = mark_ended(previous, &page.samples().map(|(labels, _)| labels).collect(), time, receiver);
     prepared.samples.reserve(page.bytes());
     let mut kept = Page::default();
     let mut seen = HashSet::with_capacity(page.samples().len());
@@ -110,7 +117,7 @@ pub fn prepare(
             prepared.reject(REPEATED_SERIES, u64::from(!is_report), series_of(labels).label(NAME));
             false
         } else if sample.time.is_some() && before.get(labels) == Some(&sample.time) {
-            // It is stored already.
+            // The previous scrape already stored this sample, with the same timestamp.
             true
         } else {
             add(&mut prepared, labels, stored, !is_report, receiver)
@@ -119,9 +126,10 @@ pub fn prepare(
             kept.push(labels, sample);
         }
     }
-    // `Page` wrote these messages.
+    // `Page` encoded the metadata itself, so reading cannot fail.
     let _ = crate::otlp::each(&page.metadata, METADATA, |message| {
-        let is_wanted = |it: &Metadata<'_>| receiver.wants_metadata([it.name, it.kind(), it.help, it.unit]);
+        let is_wanted =
+            |entry: &Metadata<'_>| receiver.wants_metadata([entry.name, entry.kind(), entry.help, entry.unit]);
         if let Some(metadata) = Metadata::read(message)?.filter(is_wanted) {
             metadata.write(&mut prepared.metadata);
         }
@@ -136,15 +144,18 @@ pub fn prepare_end(time: i64, previous: &Page, receiver: &mut impl Receiver) -> 
     mark_ended(previous, &HashSet::new(), time, receiver)
 }
 
-/// As in Prometheus, a series whose samples have their own times gets no marker.
+/// Builds a request with a staleness marker for each series of `previous` that is not `present`. As in Prometheus, a
+/// series whose samples have their own timestamps gets no marker.
 fn mark_ended(previous: &Page, present: &HashSet<&[u8]>, time: i64, receiver: &mut impl Receiver) -> Prepared {
     let mut prepared = Prepared::default();
-    for (labels, _) in previous.samples().filter(|(labels, it)| it.time.is_none() && !present.contains(labels)) {
+    for (labels, _) in previous.samples().filter(|(labels, sample)| sample.time.is_none() && !present.contains(labels))
+    {
         add(&mut prepared, labels, Sample::new(time, None), false, receiver);
     }
     prepared
 }
 
+/// Parses the encoded labels of a sample as a series.
 fn series_of(labels: &[u8]) -> Series<'_> {
     let mut series = Series::default();
     let is_valid = series.read(labels, None).is_ok();
@@ -152,8 +163,10 @@ fn series_of(labels: &[u8]) -> Series<'_> {
     series
 }
 
-/// False if the sample is rejected. Markers and `up` are needed most when the series limit is reached, so only a sample
-/// that `is_limited` is subject to it.
+/// Adds a sample to the request, and returns false if the sample is rejected.
+///
+/// The series limit applies only if `is_limited` is true. Staleness markers and `up` are exempt, because they are
+/// needed most when the limit is reached.
 fn add(prepared: &mut Prepared, labels: &[u8], sample: Sample, is_limited: bool, receiver: &mut impl Receiver) -> bool {
     let mut series = series_of(labels);
     let checked = check_labels(&mut series).and(sample.time().ok_or(OUT_OF_RANGE));

@@ -1,4 +1,4 @@
-//! The samples of one page, with the labels of its target.
+//! Parses an exporter's page into samples, and adds the target's labels to each sample.
 use super::text::{self, Expected, Label, Line};
 use super::{Error, Syntax, Target};
 use crate::prometheus::ROW_BYTES_MAX;
@@ -6,20 +6,21 @@ use crate::prometheus::messages::{Metadata, NAME, put_label};
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// A longer line fails the page. Its labels would take ten times its size, and could not be stored.
+/// A longer line makes the page invalid. The labels of such a line could take ten times the line's size, and could not
+/// be stored.
 const LINE_BYTES_MAX: usize = 256 << 10;
-/// Memory is asked for in steps of this size.
+/// Memory is reserved in steps of this size.
 const STEP_BYTES: usize = 32 << 10;
 
-/// Samples in the order of their lines. The default is that of a scrape that failed.
+/// A page's samples, in the order of their lines. The default, an empty page, stands for a failed scrape.
 #[derive(Debug, Default)]
 pub struct Page {
     /// The labels of all samples, as the fields of a `TimeSeries`.
     labels: Vec<u8>,
     samples: Vec<Sample>,
-    /// A request with the descriptions of the metrics that were kept.
+    /// A `WriteRequest` with the metadata of the metrics that were kept.
     pub(super) metadata: Vec<u8>,
-    /// The number of samples before names were chosen.
+    /// The number of samples on the page, before filtering by metric name.
     pub(super) scraped: usize,
 }
 
@@ -27,11 +28,11 @@ pub struct Page {
 pub(super) struct Sample {
     labels: Range<usize>,
     pub value: f64,
-    /// In ms, if the page states it.
+    /// The sample's time in ms, if the page states one.
     pub time: Option<i64>,
 }
 
-/// What the page last said about a family of metrics.
+/// The metric family that the page's latest `HELP`, `TYPE` and `UNIT` lines describe.
 #[derive(Debug, Default)]
 struct Family<'p> {
     name: Cow<'p, str>,
@@ -42,6 +43,7 @@ struct Family<'p> {
 }
 
 impl<'p> Family<'p> {
+    /// Switches to the family with this name, and clears the metadata if that is a new family.
     fn named(&mut self, name: Cow<'p, str>) -> &mut Family<'p> {
         if self.name != name {
             *self = Family { name, ..Family::default() };
@@ -51,11 +53,11 @@ impl<'p> Family<'p> {
 }
 
 impl Page {
-    /// Reads the samples of the metrics whose names it `keeps`. `reserve` gets [`Page::bytes`] whenever that has grown
-    /// by a step.
+    /// Parses a page, keeping the samples of the metrics for whose names `keeps` returns true. Whenever [`Page::bytes`]
+    /// exceeds the memory reserved so far, `reserve` is called with a new total.
     ///
     /// # Errors
-    /// Those of `reserve`, or an [`Error`] if any line is invalid.
+    /// Any error from `reserve`, or an [`Error`] if the page is invalid.
     pub fn read<E: From<Error>>(
         text: &[u8],
         syntax: Syntax,
@@ -66,7 +68,7 @@ impl Page {
         let mut page = Page::default();
         let mut labels = Vec::new();
         let mut family = Family::default();
-        // As in Prometheus, a type holds until the next one, whatever the names.
+        // As in Prometheus, a `TYPE` line applies until the next one, even to metrics with other names.
         let mut kind = None;
         let mut reserved = 0;
         let mut has_ended = false;
@@ -92,7 +94,7 @@ impl Page {
                     page.scraped += 1;
                     let Some((_, name)) = labels.last().filter(|(_, name)| keeps(name)) else { continue };
                     page.describe(&mut family, name);
-                    spell_bounds(&mut labels, kind);
+                    normalise_bounds(&mut labels, kind);
                     add_target(&mut labels, target).map_err(invalid)?;
                     page.push_labels(&labels, value, time);
                 }
@@ -109,11 +111,12 @@ impl Page {
         if is_cut { Err(Error::Truncated.into()) } else { Ok(page) }
     }
 
-    /// About the memory that it takes.
+    /// The approximate memory that the page takes, in bytes.
     pub fn bytes(&self) -> usize {
         self.labels.len() + size_of_val(self.samples.as_slice()) + self.metadata.len()
     }
 
+    /// Writes the family's metadata, when the first sample of that family is kept.
     fn describe(&mut self, family: &mut Family<'_>, metric: &str) {
         if !family.is_written && !family.name.is_empty() && metric.starts_with(&*family.name) {
             family.is_written = true;
@@ -121,7 +124,7 @@ impl Page {
         }
     }
 
-    /// Appends a sample of the scraper's own.
+    /// Appends one of the scraper's own samples, such as `up`.
     pub(super) fn push_report(&mut self, name: &str, target: &Target, value: f64) {
         let own = target.labels.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into()));
         let mut labels: Vec<Label<'_>> = own.chain([(NAME.into(), name.into())]).collect();
@@ -155,7 +158,8 @@ impl Page {
     }
 }
 
-fn spell_bounds(labels: &mut [Label<'_>], kind: Option<&str>) {
+/// Normalises the `le` label of a histogram or the `quantile` label of a summary, so that `1` and `1.0` are one series.
+fn normalise_bounds(labels: &mut [Label<'_>], kind: Option<&str>) {
     let bound = match kind {
         Some("histogram") => "le",
         Some("summary") => "quantile",
@@ -168,7 +172,8 @@ fn spell_bounds(labels: &mut [Label<'_>], kind: Option<&str>) {
     }
 }
 
-/// Adds the target's labels, and sorts all. One of the page's with the same name gets `exported_` before it.
+/// Adds the target's labels to a sample's, and sorts the result. A page's label that conflicts with a target's label
+/// gets the prefix `exported_`, unless the target honors the page's labels.
 fn add_target<'l>(labels: &mut Vec<Label<'l>>, target: &'l Target) -> Result<(), Expected> {
     labels.sort_unstable();
     if !labels.is_sorted_by(|a, b| a.0 < b.0) {

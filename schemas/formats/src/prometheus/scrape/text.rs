@@ -1,4 +1,4 @@
-//! The lines of an exporter's page, in Prometheus's text format or OpenMetrics. It reads them as Prometheus 3 does.
+//! Parses the lines of an exporter's page, in Prometheus's text format or OpenMetrics, as Prometheus 3 does.
 use super::Syntax;
 use crate::prometheus::messages::{NAME, TYPES};
 use std::borrow::Cow;
@@ -6,26 +6,27 @@ use std::borrow::Cow;
 /// A label's name and value.
 pub(super) type Label<'p> = (Cow<'p, str>, Cow<'p, str>);
 
-/// What should have been at the place where a line stops making sense. It never quotes the page, to which no privacy
-/// rule has been applied.
+/// A syntax error, as a description of what the parser expected. The description never quotes the page, because no
+/// privacy rule has been applied to the page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Expected(pub &'static str);
 
-/// The first text of a description is the name of a family of metrics.
+/// A parsed line. The first field of `Help`, `Type` and `Unit` is the name of a metric family.
 #[derive(Debug, PartialEq)]
 pub(super) enum Line<'p> {
     Help(Cow<'p, str>, Cow<'p, str>),
-    /// One of [`TYPES`].
+    /// The second field is one of [`TYPES`].
     Type(Cow<'p, str>, &'static str),
     Unit(Cow<'p, str>, &'p str),
-    /// Its value, and its time in ms if it has its own.
+    /// A sample's value, and its time in ms if the line has a timestamp.
     Sample(f64, Option<i64>),
     /// `# EOF`
     End,
     Comment,
 }
 
-/// Reads a line without its line break. A sample's labels, including its name, replace `labels`.
+/// Parses a line without its line break. For a sample, `labels` is replaced by the sample's labels, the last of which
+/// is `__name__`.
 pub(super) fn line<'p>(text: &'p str, syntax: Syntax, labels: &mut Vec<Label<'p>>) -> Result<Line<'p>, Expected> {
     labels.clear();
     let mut cursor = Cursor { rest: text, syntax };
@@ -51,18 +52,22 @@ struct Cursor<'p> {
 }
 
 impl<'p> Cursor<'p> {
+    /// Consumes `prefix` if the rest of the line starts with it. Returns true if the prefix was consumed.
     fn take(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+        let Some(rest) = self.rest.strip_prefix(prefix) else { return false };
+        self.rest = rest;
+        true
     }
 
-    /// `is_part` must say the same of all bytes beyond ASCII.
+    /// Consumes bytes while `is_part` is true. `is_part` must give the same result for all non-ASCII bytes, so that no
+    /// character is split.
     fn take_while(&mut self, is_part: impl Fn(u8) -> bool) -> &'p str {
         let (taken, rest) = self.rest.split_at(self.rest.bytes().take_while(|byte| is_part(*byte)).count());
         self.rest = rest;
         taken
     }
 
-    /// Skips the blanks that the text format allows anywhere, and OpenMetrics nowhere.
+    /// Skips blanks, which the text format allows anywhere and OpenMetrics nowhere. Returns true if any were skipped.
     fn padding(&mut self) -> bool {
         self.syntax == Syntax::Text && !self.take_while(|byte| matches!(byte, b' ' | b'\t')).is_empty()
     }
@@ -71,7 +76,7 @@ impl<'p> Cursor<'p> {
         self.padding() || self.take(" ")
     }
 
-    /// A name without quotes. That of a metric may have colons.
+    /// Consumes an unquoted name. Only a metric's name may contain colons.
     fn word(&mut self, is_metric: bool) -> Option<&'p str> {
         if self.rest.starts_with(|letter: char| letter.is_ascii_digit()) {
             return None;
@@ -80,6 +85,7 @@ impl<'p> Cursor<'p> {
         Some(self.take_while(is_part)).filter(|word| !word.is_empty())
     }
 
+    /// Consumes and unescapes a quoted string; `None` if no quote comes next.
     fn quoted(&mut self) -> Result<Option<Cow<'p, str>>, Expected> {
         if !self.take("\"") {
             return Ok(None);
@@ -95,7 +101,8 @@ impl<'p> Cursor<'p> {
         Ok(Some(unescape(text, true)))
     }
 
-    /// Reads up to the closing brace. A quoted text that stands alone is the metric's name.
+    /// Reads labels up to the closing brace. A quoted string without a value, as in `{"my.metric"}`, is the metric's
+    /// name.
     fn labels(&mut self, labels: &mut Vec<Label<'p>>, metric: &mut Option<Cow<'p, str>>) -> Result<(), Expected> {
         loop {
             self.padding();
@@ -122,16 +129,21 @@ impl<'p> Cursor<'p> {
         }
     }
 
-    /// The next of the parts after the labels, unless the line ends or an exemplar begins.
+    /// Consumes the next word after the labels, which is the value or the timestamp; `None` at the end of the line or
+    /// at an exemplar.
     fn part(&mut self) -> Option<&'p str> {
         let has_part = !self.starts_exemplar() && (self.separator() || self.syntax == Syntax::Text);
-        has_part.then(|| self.take_while(|byte| !matches!(byte, b' ' | b'\t'))).filter(|part| !part.is_empty())
+        if !has_part {
+            return None;
+        }
+        Some(self.take_while(|byte| !matches!(byte, b' ' | b'\t'))).filter(|part| !part.is_empty())
     }
 
     fn starts_exemplar(&self) -> bool {
         self.syntax == Syntax::OpenMetrics && self.rest.starts_with(" # {")
     }
 
+    /// Reads a sample's value and optional timestamp.
     fn sample(&mut self) -> Result<Line<'p>, Expected> {
         let value = self.part().and_then(number).ok_or(Expected("a number as the value"))?;
         let syntax = self.syntax;
@@ -148,6 +160,7 @@ impl<'p> Cursor<'p> {
         Err(Expected("the end of the line"))
     }
 
+    /// Reads what follows a `#`.
     fn comment(&mut self) -> Result<Line<'p>, Expected> {
         let keyword = if self.separator() { self.word(false) } else { None };
         let is_strict = self.syntax == Syntax::OpenMetrics;
@@ -172,7 +185,7 @@ impl<'p> Cursor<'p> {
     }
 }
 
-/// Any other backslash stays as it is.
+/// Decodes `\\` and `\n`, and also `\"` if `has_quotes` is true. Any other backslash stays in the text.
 fn unescape(text: &str, has_quotes: bool) -> Cow<'_, str> {
     if !text.contains('\\') {
         return Cow::Borrowed(text);
@@ -187,12 +200,13 @@ fn unescape(text: &str, has_quotes: bool) -> Cow<'_, str> {
     Cow::Owned(plain)
 }
 
-/// A number that is too large is none, rather than infinite.
+/// Parses a number. A number too large for an `f64` is `None` rather than infinite; `+Inf` and `NaN` are accepted.
 fn number(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| number.is_finite() || !text.contains(|it: char| it.is_ascii_digit()))
 }
 
-/// The one spelling of a bucket's bound or a quantile, such as `1.0` or `2.5e+06`; `None` if it is not a number.
+/// The canonical spelling of a bucket's bound or a quantile, such as `1.0` or `2.5e+06`; `None` if the text is not a
+/// number.
 pub(super) fn canonical_bound(text: &str) -> Option<String> {
     let bound = number(text)?;
     if bound.is_infinite() {
