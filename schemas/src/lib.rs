@@ -1,13 +1,17 @@
-//! The contract: what any two programs must agree on. It does no I/O and reads no clock.
+//! The formats and data model that all of metlog's programs share. This crate does no I/O and reads no clock.
 //!
-//! Input formats (`format`), what they are decoded to (`rows`, `window`), how it is stored (`table`, `object_path`,
-//! `ddl`), what it is called in Graphite (`carbon`), rows that are not stored yet (`hot`), and how text is quoted in
-//! queries (`sql`).
+//! - Input formats: `format`.
+//! - Decoded input: `rows`, `span` and `window`.
+//! - The layout of the warehouse: `table`, `object_path` and `ddl`.
+//! - Rows that are not stored yet: `hot`.
+//! - Metric names in Graphite: `carbon`.
+//! - Quoting of text in queries: `sql`.
+//! - Status documents: `fleet`, `status`, `merge_status` and `warehouse_status`.
+//! - Utilities of the server's crates: the memory budget (`budget`), errors (`error`) and the API's description
+//!   (`openapi`).
 //!
-//! This crate only re-exports `metlog-model` and `metlog-formats`, which the rest of the workspace uses directly.
-//!
-//! It also has what the server's crates share: the memory budget, which is run-time state (`budget`), errors and the API's
-//! description (`error`, `openapi`), and status documents (`fleet`, `status`, `warehouse_status`).
+//! This crate only re-exports `metlog-model`, `metlog-formats` and parts of `metlog-runtime`. The rest of the workspace
+//! uses those crates directly.
 
 pub use metlog_formats as format;
 pub use metlog_formats::{metlog_json, statsd};
@@ -15,7 +19,7 @@ pub use metlog_model::{carbon, ddl, fleet, hot, merge_status, object_path, rows,
 pub use metlog_model::{status, table, time, trace_index, trace_summary, warehouse_status, window, wire};
 pub use metlog_runtime::{budget, error, openapi};
 
-/// The module's former name.
+/// The former name of the module `table`.
 #[deprecated = "use `table`"]
 pub mod tables {
     pub use crate::table::*;

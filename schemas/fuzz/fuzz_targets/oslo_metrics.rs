@@ -1,14 +1,15 @@
-//! Arbitrary bytes as an oslo.metrics datagram: it yields one value or one refusal, and parses to the same value after
-//! redaction.
+//! Arbitrary bytes as an oslo.metrics datagram. The datagram must yield one value or one refusal, and parse to the same
+//! value after redaction.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 use metlog_schemas::format::statsd::canonical;
 use metlog_schemas::format::{self, Decoded, Entry, Redactor, Scratch, oslo_metrics};
 use metlog_schemas::wire::Message;
 
-struct Nothing;
+/// A redactor without any rules.
+struct NoRules;
 
-impl Redactor for Nothing {
+impl Redactor for NoRules {
     fn message(&self, _: &mut Message) -> Result<(), &'static str> {
         Ok(())
     }
@@ -29,10 +30,10 @@ fn decoded(bytes: &[u8]) -> Decoded {
 fuzz_target!(|bytes: &[u8]| {
     let out = decoded(bytes);
     assert_eq!(out.samples.len() as u64 + out.counts.received, 1);
-    let left = format::redact(oslo_metrics::CODE, bytes, &Nothing).datagram;
-    assert_eq!(left.is_some(), out.samples.len() == 1);
-    if let (Some(left), Some(sample)) = (left, out.samples.first()) {
-        let again = decoded(&left).samples.pop().expect("it was good");
+    let redacted = format::redact(oslo_metrics::CODE, bytes, &NoRules).datagram;
+    assert_eq!(redacted.is_some(), out.samples.len() == 1);
+    if let (Some(redacted), Some(sample)) = (redacted, out.samples.first()) {
+        let again = decoded(&redacted).samples.pop().expect("it was good");
         assert_eq!((again.kind, again.value), (sample.kind, sample.value));
         assert_eq!(canonical(again.name.as_bytes(), b""), canonical(sample.name.as_bytes(), b""));
     }

@@ -22,6 +22,7 @@ fn check(signal: Signal, request: &[u8]) {
 }
 
 fuzz_target!(|bytes: &[u8]| {
+    // The first byte chooses the signal, and its top bit chooses JSON.
     let Some((first, request)) = bytes.split_first() else { return };
     let signal = [Signal::Traces, Signal::Logs, Signal::Metrics][usize::from(first % 3)];
     if first & 0x80 == 0 {

@@ -1,13 +1,14 @@
-//! Arbitrary bytes as an exporter's page, in both formats: it fails as a whole, or gives a request that decodes without
-//! a rejection, and whose series can all be ended.
+//! Arbitrary bytes as an exporter's page, in both formats. Either the page is refused as a whole, or both its request
+//! and the request that ends all its series must pass remote write's validation.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 use metlog_schemas::format::prometheus::scrape::{self, Error, Page, Report, Syntax, Target};
 use metlog_schemas::format::prometheus::{self, Prepared, Receiver, Version};
 
-struct All;
+/// A receiver without any limits.
+struct AdmitAll;
 
-impl Receiver for All {
+impl Receiver for AdmitAll {
     fn admit(&mut self, _: &[(&str, &str)], _: bool) -> Result<(), &'static str> {
         Ok(())
     }
@@ -17,11 +18,11 @@ impl Receiver for All {
     }
 }
 
-/// Remote write would journal the same.
+/// Checks that remote write would accept the request, and journal the same bytes.
 fn check(prepared: &Prepared) {
-    let again = prometheus::prepare(Version::First, &prepared.samples, &mut All).expect("it is a request");
+    let again = prometheus::prepare(Version::First, &prepared.samples, &mut AdmitAll).expect("it is a request");
     assert!(again.samples == prepared.samples && again.counts.rejected.is_empty());
-    prometheus::prepare(Version::First, &prepared.metadata, &mut All).expect("it is a request");
+    prometheus::prepare(Version::First, &prepared.metadata, &mut AdmitAll).expect("it is a request");
 }
 
 fuzz_target!(|bytes: &[u8]| {
@@ -31,8 +32,8 @@ fuzz_target!(|bytes: &[u8]| {
     for syntax in [Syntax::Text, Syntax::OpenMetrics] {
         let Ok(page) = Page::read::<Error>(bytes, syntax, &target, |_| true, |_| Ok(())) else { continue };
         let report = Report { is_up: true, seconds: 0.0 };
-        let (prepared, kept) = scrape::prepare(&target, page, report, 1, &Page::default(), &mut All);
+        let (prepared, kept) = scrape::prepare(&target, page, report, 1, &Page::default(), &mut AdmitAll);
         check(&prepared);
-        check(&scrape::prepare_end(2, &kept, &mut All));
+        check(&scrape::prepare_end(2, &kept, &mut AdmitAll));
     }
 });

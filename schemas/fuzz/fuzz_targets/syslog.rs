@@ -1,5 +1,5 @@
-//! Arbitrary bytes as a syslog datagram and as a stream: each message is one row unless it is empty, and framing always
-//! advances and holds back no more than one message.
+//! Arbitrary bytes as a syslog datagram and as a stream. Each message that is not empty must become one row, and the
+//! framer must always advance and hold back no more than one message.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 use metlog_schemas::format::syslog::{self, Flow, Frame, Framer, MESSAGE_BYTES_MAX};
