@@ -15,7 +15,7 @@ fn add(rows: &mut MessageRows, own: Pairs<'_>, stream: Option<Pairs<'_>>) {
 }
 
 fn fields(batch: &RecordBatch) -> Vec<Vec<(&str, &str)>> {
-    let entries = Entries::of(batch["fields"].as_map());
+    let entries = Entries::new(batch["fields"].as_map());
     (0..batch.num_rows()).map(|row| entries.pairs(row)).collect()
 }
 
@@ -78,7 +78,7 @@ fn spans_get_their_own_resources_back() {
         }
         let batch = rows.finish().unwrap();
         assert_eq!(batch.schema(), Table::Spans.schema());
-        let entries = Entries::of(batch["resource_attributes"].as_map());
+        let entries = Entries::new(batch["resource_attributes"].as_map());
         assert_eq!(Vec::from_iter((0..batch.num_rows()).map(|row| entries.pairs(row))), resources);
     }
 }
