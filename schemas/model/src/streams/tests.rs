@@ -15,7 +15,7 @@ fn add(rows: &mut MessageRows, own: Pairs<'_>, stream: Option<Pairs<'_>>) {
 }
 
 fn fields(batch: &RecordBatch) -> Vec<Vec<(&str, &str)>> {
-    let entries = Entries::of(batch["fields"].as_map());
+    let entries = Entries::new(batch["fields"].as_map());
     (0..batch.num_rows()).map(|row| entries.pairs(row)).collect()
 }
 
@@ -78,7 +78,7 @@ fn spans_get_their_own_resources_back() {
         }
         let batch = rows.finish().unwrap();
         assert_eq!(batch.schema(), Table::Spans.schema());
-        let entries = Entries::of(batch["resource_attributes"].as_map());
+        let entries = Entries::new(batch["resource_attributes"].as_map());
         assert_eq!(Vec::from_iter((0..batch.num_rows()).map(|row| entries.pairs(row))), resources);
     }
 }
@@ -123,8 +123,8 @@ fn streams_are_numbered_across_batches_by_their_fields() {
         rows.finish_compact().unwrap()
     };
     let batches = [batch(&["c", "", "a"]), batch(&[""]), batch(&["b", "c"])];
-    let streams = Streams::of(&batches);
-    let numbers = [(0, 0), (0, 1), (0, 2), (1, 0), (2, 0), (2, 1)].map(|(batch, row)| streams.of_row(batch, row));
+    let streams = Streams::new(&batches);
+    let numbers = [(0, 0), (0, 1), (0, 2), (1, 0), (2, 0), (2, 1)].map(|(batch, row)| streams.row_stream(batch, row));
     assert_eq!(numbers, [3, 0, 1, 0, 2, 3]);
     assert_eq!((streams.count(), streams.fields(0), streams.fields(2)), (4, &[][..], &[("pod", "b")][..]));
 }
