@@ -1,7 +1,8 @@
-//! What Docker knows about the container of a log: it keeps `ID/config.v2.json` beside `ID/ID-json.log`.
+//! Reads the name, image and Compose labels of a log's container. Docker keeps them in `ID/config.v2.json`, beside the
+//! log `ID/ID-json.log`.
 //!
-//! That file also has the container's environment and command line, which hold secrets. They are skipped unread, and no
-//! problem quotes the file.
+//! That file also has the container's environment and command line, which hold secrets. Those parts are skipped without
+//! being decoded, and no error message quotes the file.
 use crate::record::Fields;
 use serde::Deserialize;
 use std::collections::HashMap;
@@ -10,13 +11,13 @@ use std::io::{self, BufReader, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The field for its service in Docker Compose.
+/// The field for the container's service in Docker Compose.
 pub const SERVICE: &str = "compose.service";
 const CONFIG_FILE: &str = "config.v2.json";
 const HOST_CONFIG_FILE: &str = "hostconfig.json";
 const LOG_SUFFIX: &str = "-json.log";
 const ID_DIGITS: usize = 64;
-/// As `docker ps` shows an ID.
+/// The length of an ID as `docker ps` shows it.
 const SHORT_ID_DIGITS: usize = 12;
 
 #[derive(Deserialize)]
@@ -29,7 +30,7 @@ struct Document {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Config {
-    /// As the user named it; the one outside of this part is a digest.
+    /// The image as the user named it. The top-level `Image` key only has a digest.
     image: Option<String>,
     labels: Option<Labels>,
 }
@@ -54,7 +55,7 @@ struct LogConfig {
     driver: String,
 }
 
-/// Why a container has no log that can be read, in words.
+/// Why a container has no readable log. Each variant holds a message for the user.
 pub enum Unread {
     Denied(String),
     OtherDriver(String),
@@ -63,10 +64,10 @@ pub enum Unread {
 /// What is known about a container.
 #[derive(Debug, Default)]
 struct Container {
-    /// The inode, size and time of change of the file that was read. Docker replaces the file.
+    /// The inode, size and change time of the configuration file when it was read. Docker replaces the file on updates.
     stamp: Option<(u64, u64, i64, i64)>,
     fields: Fields,
-    /// Why its name is not known.
+    /// Why the container's name is not known.
     problem: Option<String>,
 }
 
@@ -75,7 +76,8 @@ struct Container {
 pub(crate) struct Containers(HashMap<PathBuf, Container>);
 
 impl Containers {
-    /// The fields for a log's messages, if it is Docker's. A removed container keeps those that it had.
+    /// The fields for a log's messages, or `None` if the log is not Docker's. A removed container keeps its last
+    /// fields.
     pub fn fields(&mut self, log: &Path) -> Option<&Fields> {
         let (directory, id) = container_of(log)?;
         let container = self.0.entry(directory.to_owned()).or_default();
@@ -89,8 +91,8 @@ impl Containers {
         Some(&container.fields)
     }
 
-    /// Forgets the containers of all other logs, and learns about the unknown ones while they still exist. Returns the
-    /// problems of those that are new.
+    /// Forgets every container except those of `logs`, and reads the configuration of unknown containers while they
+    /// still exist. Returns the problems of the containers that are new.
     pub fn keep<'l>(&mut self, logs: impl Iterator<Item = &'l Path>) -> Vec<String> {
         let mut before = std::mem::take(&mut self.0);
         let mut problems = Vec::new();
@@ -136,32 +138,35 @@ fn fields(name: &str, id: &str, Config { image, labels }: Config) -> Fields {
     fields.push("container", name);
     fields.push("container.id", id);
     for (key, value) in [("image", image), ("compose.project", project), (SERVICE, service)] {
-        value.iter().for_each(|value| fields.push(key, value));
+        if let Some(value) = value {
+            fields.push(key, &value);
+        }
     }
     fields
 }
 
-/// The directory and the short ID, if Docker has named this log or the one that it is a rotation of.
+/// The container's directory and short ID, if the path is a Docker log or a rotation of one.
 fn container_of(log: &Path) -> Option<(&Path, &str)> {
     let (id, rest) = log.file_name()?.to_str()?.split_at_checked(ID_DIGITS)?;
     let is_dockers = rest.starts_with(LOG_SUFFIX) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_dockers.then(|| Some((log.parent()?, &id[..SHORT_ID_DIGITS])))?
+    if is_dockers { Some((log.parent()?, &id[..SHORT_ID_DIGITS])) } else { None }
 }
 
-/// Where the log of each container would be, if the pattern is one for Docker's logs.
+/// The expected log path of each container, if the pattern is meant for Docker's logs.
 pub fn expected_logs(pattern: &str) -> impl Iterator<Item = PathBuf> {
     let is_dockers =
         |(directories, name): &(&str, &str)| name.contains(LOG_SUFFIX) || directories.ends_with("containers/*");
     let directories =
         pattern.rsplit_once('/').filter(is_dockers).and_then(|(directories, _)| glob::glob(directories).ok());
-    // The pattern itself reports the directories that cannot be listed.
+    // Errors are ignored here, because expanding the pattern itself reports directories that cannot be listed.
     directories.into_iter().flatten().flatten().filter_map(|directory| {
         let log = directory.join(format!("{}{LOG_SUFFIX}", directory.file_name()?.to_str()?));
         container_of(&log).is_some().then_some(log)
     })
 }
 
-/// `None` if one of the [`expected_logs`] is there, may still come, or was turned off.
+/// Explains why one of the [`expected_logs`] is missing. Returns `None` if the log exists, may still appear, or was
+/// turned off on purpose.
 pub fn why_unread(log: &Path) -> Option<Unread> {
     let error = log.metadata().err()?;
     let (directory, id) = container_of(log)?;

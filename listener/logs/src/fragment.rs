@@ -1,23 +1,23 @@
-//! Carries a datagram that is too long for a socket as several, and puts it together again.
+//! Splits a datagram that is too long for a socket into fragments, and reassembles the fragments.
 //!
-//! The receiver treats the whole like any other datagram: it has one signature and one sequence number, and privacy
-//! rules see all of it. `schemas/wire.v1.md` describes the format.
+//! The receiver treats the reassembled datagram like any other: it has one signature and one sequence number, and
+//! privacy rules see all of it. `schemas/wire.v1.md` describes the format.
 use crate::record::RECORD_BYTES_MAX;
 use std::collections::{BTreeMap, VecDeque};
 
 const MAGIC: [u8; 4] = [0xF5, b'M', b'F', 1];
-/// The magic, the ID of the whole, this fragment's index and the number of fragments.
+/// The header holds the magic, the ID of the whole datagram, this fragment's index and the number of fragments.
 const HEADER_BYTES: usize = 16;
-/// The content of each fragment but the last.
+/// The size of the content of every fragment but the last.
 const CONTENT_BYTES: usize = 48 << 10;
-/// Enough for the longest record and a header.
+/// Enough fragments for the longest record and a datagram's header.
 const FRAGMENTS_MAX: usize = RECORD_BYTES_MAX / CONTENT_BYTES + 2;
 /// Incomplete datagrams are evicted, oldest first, once they would take this many fragments in all: 32 MiB.
 const HELD_FRAGMENTS_MAX: usize = (32 << 20) / CONTENT_BYTES;
 /// An incomplete datagram is forgotten after this many µs.
 const HELD_MICROSECONDS: i64 = 60_000_000;
 
-/// The fragments of a datagram. The same bytes get the same ID, so that repeated attempts complete each other.
+/// Splits a datagram into fragments. The same bytes get the same ID, so that fragments from repeated attempts combine.
 pub fn split(datagram: &[u8], sender: u64) -> Vec<Vec<u8>> {
     let id = sender ^ u64::from(crc32c::crc32c(datagram));
     let count = datagram.len().div_ceil(CONTENT_BYTES) as u16;
@@ -37,7 +37,7 @@ pub struct Fragment<'d> {
 }
 
 impl<'d> Fragment<'d> {
-    /// `None` if the datagram is not a valid fragment.
+    /// Decodes a fragment. Returns `None` if the datagram is not a valid fragment.
     #[inline]
     pub fn decode(datagram: &'d [u8]) -> Option<Fragment<'d>> {
         let (header, content) = datagram.split_first_chunk::<HEADER_BYTES>()?;
@@ -48,7 +48,8 @@ impl<'d> Fragment<'d> {
     }
 }
 
-/// Incomplete datagrams, oldest first. Their senders' sequence numbers reveal those that are never completed.
+/// The incomplete datagrams, oldest first. A datagram that is never completed shows up as a gap in its sender's
+/// sequence numbers.
 #[derive(Debug, Default)]
 pub struct Reassembly(VecDeque<Incomplete>);
 
@@ -71,11 +72,14 @@ impl Reassembly {
             self.0.len() - 1
         });
         self.0[at].contents.insert(index, content.to_vec());
-        let whole = (self.0[at].contents.len() == count).then(|| self.0.remove(at))??;
+        if self.0[at].contents.len() != count {
+            return None;
+        }
+        let whole = self.0.remove(at)?;
         Some(Vec::from_iter(whole.contents.into_values()).concat())
     }
 
-    /// Frees what has waited too long.
+    /// Drops the incomplete datagrams that have waited too long.
     pub fn expire(&mut self, now: i64) {
         self.0.retain(|it| now - it.started_at < HELD_MICROSECONDS);
     }

@@ -1,30 +1,36 @@
-//! Finds where the lines of a text end: at newlines, at carriage returns, or with each object of a JSON array.
+//! Finds where the lines of a text end: at newlines, at carriage returns, or after each object of a JSON array.
 //!
-//! The start of a text decides, and nothing is carried from one line to the next, so reading can resume after any line.
+//! ```text
+//! [ {"msg":"a"},             two lines: {"msg":"a"}
+//!   {"msg":"b"} ]                  and  {"msg":"b"}
+//! ```
+//!
+//! The start of a text decides its framing. No state is carried between lines, so reading can resume after any line.
 use serde::de::IgnoredAny;
 use std::collections::HashMap;
 
-/// How much of a first line is searched for its end.
+/// How many bytes at the start of a text are examined to detect its framing.
 pub const START_BYTES_MAX: usize = 64 << 10;
 
-/// What comes before the objects of [`Framing::Records`], apart from case and white space.
+/// The text that precedes the objects of [`Framing::Records`], ignoring case and white space.
 const OPENINGS: [&str; 4] = [r#"{"records":["#, r#"{"events":["#, r#"{"entries":["#, r#"{"logs":["#];
 
-/// What ends the lines of a text.
+/// How the lines of a text are delimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Framing {
     /// LF or CRLF. A lone CR is text, as in a progress bar.
     Newlines,
-    /// CR too.
+    /// CR, LF or CRLF.
     CarriageReturns,
     /// Each object is a line. So is any text between the objects, other than an array's punctuation.
     Array,
     /// Like [`Framing::Array`], for an array that is the only member of an object, as CloudTrail and Azure write their
-    /// events. It has one of the [`OPENINGS`].
+    /// events. Holds the matching entry of [`OPENINGS`], and the array's key.
     Records(&'static str, ListKey),
 }
 
-/// The key in one of the [`OPENINGS`] as its text spells it, padded with spaces. Privacy rules tell capitals apart.
+/// The key of one of the [`OPENINGS`], padded with spaces. Keeps the file's spelling, because privacy rules are
+/// case-sensitive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListKey([u8; 8]);
 
@@ -40,18 +46,18 @@ impl ListKey {
 }
 
 impl Framing {
-    /// True if its lines are objects.
+    /// Whether the lines are the objects of a JSON array.
     pub fn is_array(self) -> bool {
         matches!(self, Framing::Array | Framing::Records(..))
     }
 
-    /// The key of its list, if that is a program's own and not the envelope of a cloud's events.
+    /// The key of the array, unless the key is `records`, which is only the envelope around a cloud provider's events.
     pub fn list(self) -> Option<ListKey> {
         let Framing::Records(_, key) = self else { return None };
         (!key.as_str().eq_ignore_ascii_case("records")).then_some(key)
     }
 
-    /// That of a text with this start.
+    /// Detects the framing of a text from its start. JSON arrays are only considered if `takes_arrays`.
     pub fn detect(start: &str, takes_arrays: bool) -> Framing {
         if takes_arrays && first_item(start).is_some_and(may_be_object) && !has_text_after_array(start) {
             Framing::Array
@@ -64,7 +70,7 @@ impl Framing {
         }
     }
 
-    /// False if the lines after this start may still change its framing.
+    /// Whether `start` is enough to detect the framing, so that later lines cannot change the result.
     pub fn is_decided(start: &str) -> bool {
         let may_have_records = OPENINGS.iter().any(|it| it.starts_with(&opening(start, it))) && start.contains('{');
         start.contains('\n')
@@ -73,14 +79,14 @@ impl Framing {
     }
 }
 
-/// One character more of a text's start than the `expected` opening has, written like it.
+/// The start of a text in lower case and without white space, cut to one character more than `expected`.
 fn opening(start: &str, expected: &str) -> String {
     let characters = start.trim_start_matches('\u{feff}').chars().filter(|c| !c.is_ascii_whitespace());
     characters.take(expected.len() + 1).map(|c| c.to_ascii_lowercase()).collect()
 }
 
 fn has_records(start: &str, expected: &str) -> bool {
-    // A line of an ordinary log may start with that key too.
+    // An ordinary JSON log line may start with the same key, but has other keys too.
     let has_other_keys = || {
         let line = start.trim_start_matches('\u{feff}').trim_ascii_start().lines().next().unwrap_or_default();
         serde_json::from_str::<HashMap<String, IgnoredAny>>(line).is_ok_and(|members| members.len() > 1)
@@ -94,12 +100,12 @@ pub fn is_otlp(line: &[u8]) -> bool {
     line.strip_prefix(b"{").is_some_and(|members| members.trim_ascii_start().starts_with(b"\"resourceLogs\""))
 }
 
-/// What follows the bracket that opens a text.
+/// The text after a leading `[`, or `None` if the text starts with anything else.
 fn first_item(start: &str) -> Option<&str> {
     Some(start.trim_start_matches('\u{feff}').trim_ascii_start().strip_prefix('[')?.trim_ascii_start())
 }
 
-/// Many text logs start with a bracket too.
+/// Whether the text after a leading `[` could be a JSON object. Many text logs start with a bracket too.
 fn may_be_object(item: &str) -> bool {
     match item.strip_prefix('{').map(str::trim_ascii_start) {
         Some(members) => members.is_empty() || members.starts_with(['"', '}']),
@@ -115,18 +121,20 @@ fn has_text_after_array(start: &str) -> bool {
     rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with(',') && !first_item(rest).is_some_and(may_be_object))
 }
 
-/// What becomes of a byte, or of a unit of UTF-16.
+/// What to do with the next *unit* of input: a byte, or a code unit of UTF-16.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
+    /// Append the unit to the line.
     Keep,
+    /// Drop the unit.
     Skip,
-    /// What was kept so far is punctuation, and the line starts with this unit.
+    /// Discard the line so far, which was only punctuation, and start the line with this unit.
     Restart,
-    /// It is punctuation, like what was kept so far.
+    /// Discard the line so far and this unit, which are all punctuation.
     Discard,
-    /// It is the last of the line.
+    /// Append the unit, and end the line.
     Close,
-    /// It follows the line.
+    /// End the line without the unit, which is its terminator.
     Terminate,
 }
 
@@ -141,14 +149,14 @@ enum State {
     Escape,
 }
 
-/// Finds the end of one line.
+/// A state machine that finds the end of one line.
 #[derive(Debug)]
 pub struct Splitter {
     framing: Framing,
     state: State,
     /// How many objects are open.
     depth: usize,
-    /// How much of the opening the line has been so far; `None` once it differs.
+    /// How many bytes of the framing's opening the line has matched so far. `None` after a mismatch.
     matched: Option<usize>,
 }
 
@@ -157,7 +165,7 @@ impl Splitter {
         Splitter { framing, state: State::Start, depth: 0, matched: Some(0) }
     }
 
-    /// True if all so far is an array's punctuation.
+    /// Whether everything so far was an array's punctuation.
     pub fn is_between_objects(&self) -> bool {
         self.framing.is_array() && self.state == State::Start
     }
@@ -177,7 +185,7 @@ impl Splitter {
         step
     }
 
-    /// The object around the array is punctuation too.
+    /// Like [`Splitter::in_array`], but also treats the object around the array as punctuation.
     fn in_records(&mut self, opening: &str, character: char) -> (State, Step) {
         if self.state == State::Start && character == '}' {
             return (State::Start, Step::Keep);
@@ -197,7 +205,7 @@ impl Splitter {
     fn in_array(&mut self, character: char) -> (State, Step) {
         match (self.state, character) {
             (State::Start, '\n') => (State::Start, Step::Discard),
-            // The last four are a byte order mark, in UTF-16 and in UTF-8.
+            // The last four characters are the byte order mark: one unit in UTF-16, and three bytes in UTF-8.
             (State::Start, ' ' | '\t' | '\r' | '[' | ']' | ',' | '\u{feff}' | '\u{ef}' | '\u{bb}' | '\u{bf}') => {
                 (State::Start, Step::Keep)
             }
@@ -205,7 +213,7 @@ impl Splitter {
                 self.depth = 1;
                 (State::Object, Step::Restart)
             }
-            // No string has a line break, so that object was cut off.
+            // A JSON string cannot contain a line break, so the object was cut off.
             (State::Text | State::String | State::Escape, '\n') => (State::Text, Step::Terminate),
             (State::Start | State::Text, _) => (State::Text, Step::Keep),
             (State::String, '\\') => (State::Escape, Step::Keep),

@@ -7,17 +7,17 @@ use std::str::FromStr;
 
 /// Longer lines are truncated to this many bytes.
 pub const LINE_BYTES_MAX: usize = 2 << 20;
-/// The limit for a line of OTLP, which is a batch of thousands of messages.
+/// The length limit for a line of OTLP, which holds a batch of thousands of messages.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
 const BUFFER_BYTES: usize = 64 << 10;
 const PEEK_BYTES: usize = 1_024;
-/// The length of the longest signature.
+/// The length of the longest signature of a file format.
 const SIGNATURE_BYTES: usize = 10;
 /// Where the header of a tar archive names its format.
 const TAR_MAGIC_AT: usize = 257;
 const TAR_HEADER_BYTES: usize = 512;
-/// Where that header has the sum of its bytes, in octal digits.
+/// Where a tar header has the sum of its bytes, in octal digits.
 const TAR_CHECKSUM: Range<usize> = 148..156;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
@@ -50,7 +50,7 @@ pub enum Encoding {
     Utf16Be,
 }
 
-/// The name is not that of an [`Encoding`].
+/// The error for an unknown name of an [`Encoding`].
 #[derive(Debug, thiserror::Error)]
 #[error("expected utf-8, latin-1, utf-16le or utf-16be")]
 pub struct UnknownEncoding;
@@ -85,22 +85,22 @@ impl Encoding {
         Framing::detect(&self.decode_start(start), takes_arrays)
     }
 
-    /// False if more of the text is needed to tell its framing.
+    /// Whether `start` is enough to detect the text's framing.
     pub(crate) fn shows_framing(self, start: &[u8]) -> bool {
         start.contains(&b'\n') && Framing::is_decided(&self.decode_start(start))
     }
 
-    /// Leaves out a character that is cut off.
+    /// Decodes the start of a text, without a last character that is cut off.
     fn decode_start(self, start: &[u8]) -> String {
         self.decode(start.to_vec()).0.trim_end_matches(char::REPLACEMENT_CHARACTER).to_owned()
     }
 
-    /// The size of its smallest character.
+    /// The size of a code unit, in bytes.
     pub(crate) fn unit_bytes(self) -> usize {
         if matches!(self, Encoding::Utf16Le | Encoding::Utf16Be) { 2 } else { 1 }
     }
 
-    /// The text, and [`Line::invalid`].
+    /// Decodes bytes. Returns the text, and the value for [`Line::invalid`].
     pub(crate) fn decode(self, bytes: Vec<u8>) -> (String, Option<Vec<u8>>) {
         let unit = match self {
             Encoding::Utf8 => {
@@ -117,7 +117,7 @@ impl Encoding {
             Encoding::Utf16Be => u16::from_be_bytes,
         };
         let (pairs, odd) = bytes.as_chunks::<2>();
-        // Half a unit becomes a lone surrogate, and so U+FFFD.
+        // An odd last byte becomes a lone surrogate, which is decoded as U+FFFD.
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).chain(odd.iter().map(|_| 0xd800)).collect();
         let lossy = |_| (String::from_utf16_lossy(&units), Some(Vec::new()));
         String::from_utf16(&units).map_or_else(lossy, |text| (text, None))
@@ -127,14 +127,14 @@ impl Encoding {
 /// One line, without its terminator or a byte order mark.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Line {
-    /// Its text.
+    /// The decoded text.
     pub text: String,
-    /// False if the source ended in the middle of it.
+    /// False if the source ended in the middle of the line.
     pub is_terminated: bool,
-    /// It was longer than [`LINE_BYTES_MAX`].
+    /// Whether the line was longer than [`LINE_BYTES_MAX`].
     pub is_truncated: bool,
-    /// Set if invalid bytes were replaced with U+FFFD. For UTF-8 it holds the line's bytes, which may be a part of a
-    /// longer line that is valid.
+    /// Set if invalid bytes were replaced with U+FFFD. For UTF-8, holds the line's original bytes, because they may be
+    /// one part of a longer line that is valid.
     pub invalid: Option<Vec<u8>>,
 }
 
@@ -143,15 +143,15 @@ pub struct Lines {
     reader: BufReader<Source>,
     encoding: Encoding,
     pub(crate) framing: Framing,
-    /// Its framing if it may be JSON.
+    /// The framing to use if JSON arrays are split into their objects.
     as_json: Framing,
 }
 
 impl Lines {
-    /// Reads a source from its start. Its first bytes determine the compression, and may override the encoding.
+    /// Reads a source from its start. The first bytes determine the compression, and may override the encoding.
     ///
     /// # Errors
-    /// If it cannot be read, or has a known format that is not supported ([`ErrorKind::Unsupported`]).
+    /// If the source cannot be read, or has a known format that is not supported ([`ErrorKind::Unsupported`]).
     pub fn open(source: impl Read + Send + 'static, encoding: Encoding) -> io::Result<Lines> {
         let (start, source) = peek(Box::new(source), |start| start.len() >= SIGNATURE_BYTES || start.contains(&b'\n'))?;
         let source = if is_compressed(&start)? { decompress(&start, source)? } else { source };
@@ -182,7 +182,8 @@ impl Lines {
         self.reader.buffer().contains(&if self.framing.is_array() { b'}' } else { b'\n' })
     }
 
-    /// Appends the next whole lines as they are, within this many bytes. It stops at one that needs [`Lines::read`].
+    /// Appends the buffered whole lines to `run` unchanged, up to `bytes_max`. Stops before any line that needs
+    /// [`Lines::read`], such as one with invalid UTF-8.
     pub(crate) fn read_run(&mut self, bytes_max: usize, run: &mut String) {
         if self.encoding != Encoding::Utf8 || self.framing != Framing::Newlines {
             return;
@@ -287,13 +288,13 @@ fn take_units(
     (available.len(), false)
 }
 
-/// Enough of a text to tell its framing, and the whole text. It does not wait for interactive input beyond the first line,
-/// unless that opens an array.
+/// Reads enough of a source to detect its framing. Returns those bytes, and a source that starts from the beginning
+/// again. Does not wait for interactive input beyond the first line, unless that line opens an array.
 pub(crate) fn peek_framing(source: Source, encoding: Encoding) -> io::Result<(Vec<u8>, Source)> {
     peek(source, |start| encoding.detect(start).shows_framing(start))
 }
 
-/// The first bytes of a source, and the whole source.
+/// Reads a source until `is_enough`. Returns those bytes, and a source that starts from the beginning again.
 fn peek(mut source: Source, is_enough: impl Fn(&[u8]) -> bool) -> io::Result<(Vec<u8>, Source)> {
     let mut start = Vec::new();
     let mut bytes = [0; PEEK_BYTES];
@@ -327,7 +328,7 @@ pub fn is_binary(start: &[u8]) -> bool {
     is_compressed(start).is_ok_and(|is_compressed| !is_compressed) && start.windows(3).any(|bytes| bytes == [0; 3])
 }
 
-/// Fails if a text, after any decompression, starts like a tar archive: its headers are no lines.
+/// Fails if the decompressed data starts like a tar archive, whose headers would be read as garbage lines.
 pub(crate) fn refuse_archive(start: &[u8]) -> io::Result<()> {
     let has_magic = |rest: &[u8]| rest.starts_with(b"ustar\0") || rest.starts_with(b"ustar  \0");
     match start.get(TAR_MAGIC_AT..).is_some_and(has_magic) || start.get(..TAR_HEADER_BYTES).is_some_and(is_tar_header) {
@@ -338,10 +339,11 @@ pub(crate) fn refuse_archive(start: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The oldest format of tar does not name itself, so only its checksum tells it from text.
+/// Whether the bytes have a valid tar checksum. The oldest tar format has no magic, so only this distinguishes it from
+/// text.
 fn is_tar_header(header: &[u8]) -> bool {
     let digits = String::from_utf8_lossy(&header[TAR_CHECKSUM]);
-    // The checksum itself counts as spaces.
+    // The checksum's own bytes are summed as spaces.
     let counted = |(at, byte): (usize, &u8)| u32::from(if TAR_CHECKSUM.contains(&at) { b' ' } else { *byte });
     let is_sum = |stated: u32| stated == header.iter().enumerate().map(counted).sum::<u32>();
     header.contains(&0) && u32::from_str_radix(digits.trim_matches([' ', '\0']), 8).is_ok_and(is_sum)

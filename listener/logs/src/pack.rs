@@ -7,15 +7,16 @@ use metlog_model::wire::limits::{DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX, MAC
 use metlog_model::wire::v1::{Draft, Encoder, SigningKey};
 use std::sync::Arc;
 
-/// A datagram's preamble and header, without the text of its names.
+/// The size of a datagram's preamble and header, without the text of the names in the header.
 const HEADER_BYTES: usize = 46;
-/// The most that a datagram takes beyond its messages, whatever the host name and key.
+/// The most bytes that a datagram needs besides its messages, for any host name and key.
 const OVERHEAD_BYTES_MAX: usize = HEADER_BYTES + 2 * NAME_BYTES_MAX + MAC_BYTES;
-/// Messages of this size in all fit a socket's datagram.
+/// The largest total size of messages that fits into one datagram on a socket.
 pub(crate) const BATCH_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - OVERHEAD_BYTES_MAX;
 /// The size of a datagram that goes straight into a journal.
 const BULK_BYTES: usize = 256 << 10;
-/// A fragmented datagram's time is a multiple of this many µs, so that attempts to send it have the same fragments.
+/// The time in a fragmented datagram is rounded down to a multiple of this many µs, so that repeated attempts to send
+/// the datagram produce the same fragments.
 const FRAGMENTED_MICROSECONDS: i64 = 10_000_000;
 
 /// The messages of one datagram.
@@ -35,7 +36,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// An encoder with room for messages of this size in all.
+    /// An encoder with room for messages of `bytes` in total.
     fn encoder(&self, bytes: usize) -> Encoder {
         Encoder::new(bytes + OVERHEAD_BYTES_MAX, self.sender, self.pid, &self.hostname, "", self.key.clone())
     }
@@ -52,7 +53,7 @@ impl Origin {
         }
     }
 
-    /// False if the record does not fit.
+    /// Encodes a record. Returns false if the record does not fit.
     fn put(&self, encoder: &mut Encoder, record: &Record, now: i64) -> bool {
         encoder.push(now, &self.draft(record), record.tokens.iter().map(String::as_str), record.fields.iter()).is_ok()
     }
@@ -63,14 +64,14 @@ impl Origin {
 pub struct Packer {
     encoder: Encoder,
     origin: Origin,
-    /// What the messages may take in a datagram of the usual size.
+    /// The room for messages in a datagram of the default size, in bytes.
     room: usize,
     open: Batch,
     open_bytes: usize,
 }
 
 impl Packer {
-    /// A packer without messages.
+    /// Creates an empty packer.
     pub fn new(origin: &Origin) -> Packer {
         let Origin { hostname, key, .. } = origin;
         let header = HEADER_BYTES + hostname.len() + key.as_ref().map_or(0, |key| key.id.len() + MAC_BYTES);
@@ -83,7 +84,7 @@ impl Packer {
         }
     }
 
-    /// Adds a record. Returns the batch before it, if that is full.
+    /// Adds a record. If the record does not fit into the open batch, returns that batch and starts a new one.
     pub fn push(&mut self, record: Record) -> Option<Batch> {
         let bytes = record.bytes(self.origin.hostname.len());
         let full = if self.open_bytes + bytes > self.room { self.close() } else { None };
@@ -98,7 +99,8 @@ impl Packer {
         Some(std::mem::take(&mut self.open)).filter(|batch| !batch.is_empty())
     }
 
-    /// Encodes and signs a batch, as one datagram or else as its fragments. `None` means that no packer made it.
+    /// Encodes and signs a batch, as one datagram or else as fragments. Returns `None` if the batch cannot be encoded,
+    /// which never happens for a batch that a packer made.
     pub fn encode(&mut self, batch: &Batch, sequence: u64, now: i64) -> Option<Vec<Vec<u8>>> {
         self.encoder.clear();
         if batch.iter().all(|record| self.origin.put(&mut self.encoder, record, now)) {
@@ -111,7 +113,8 @@ impl Packer {
         fits.then(|| fragment::split(long.finish(sequence, 0), self.origin.sender))
     }
 
-    /// Tells the server the next sequence number; otherwise the loss of the last datagrams would go unnoticed.
+    /// Encodes a heartbeat, which tells the server the next sequence number. Without heartbeats, the loss of the last
+    /// datagrams would go unnoticed.
     pub fn heartbeat(&self, next: u64, now: i64) -> Vec<u8> {
         self.encoder.heartbeat(now, next, 0)
     }
@@ -125,19 +128,19 @@ pub struct Bulk {
     datagrams: Vec<Vec<u8>>,
     bytes: usize,
     has_streams: bool,
-    /// The last record's shared fields, and their stream in the open datagram.
+    /// The last record's shared fields, and the number of their stream in the open datagram.
     last: Option<(Arc<Fields>, usize)>,
 }
 
 impl Bulk {
-    /// For messages of this host, in wire datagrams.
+    /// Creates a collector of wire datagrams for messages of this host.
     pub fn new(hostname: &str) -> Bulk {
         let origin = Origin { hostname: hostname.to_owned(), ..Origin::default() };
         let writer = Writer::new(origin.encoder(BULK_BYTES));
         Bulk { writer, origin, datagrams: Vec::new(), bytes: 0, has_streams: false, last: None }
     }
 
-    /// Like [`Bulk::new`], in datagrams of [`metlog_formats::streams`].
+    /// Like [`Bulk::new`], but writes datagrams in the format of [`metlog_formats::streams`].
     #[doc(hidden)]
     pub fn with_streams(hostname: &str) -> Bulk {
         Bulk { has_streams: true, ..Bulk::new(hostname) }
@@ -154,7 +157,7 @@ impl Bulk {
         }
     }
 
-    /// False if the record does not fit.
+    /// Encodes a record into the open datagram. Returns false if the record does not fit.
     fn put(&mut self, record: &Record) -> bool {
         let draft = self.origin.draft(record);
         let tokens = record.tokens.iter().map(String::as_str);
@@ -172,19 +175,19 @@ impl Bulk {
         self.datagrams.push(datagram.to_vec());
     }
 
-    /// About the size of what was added, if each message had a copy of the fields that it shares.
+    /// The approximate size of everything added, counting shared fields once for each message.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Takes all that was added.
+    /// Takes all datagrams, and leaves the collector empty.
     pub fn take(&mut self) -> Vec<Vec<u8>> {
         self.close(0);
         self.bytes = 0;
         std::mem::take(&mut self.datagrams)
     }
 
-    /// Starts a datagram with room for at least `bytes`.
+    /// Finishes the open datagram, and starts a new one with room for at least `bytes`.
     fn close(&mut self, bytes: usize) {
         self.datagrams.extend(self.writer.finish());
         self.last = None;

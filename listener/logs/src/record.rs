@@ -1,4 +1,5 @@
-//! A message made from a log. A parser reuses one, so that most lines need no allocation.
+//! [`Record`] is a message made from a log line, and [`Fields`] holds its keys and values. A parser reuses one record,
+//! so that most lines need no allocation.
 use metlog_model::colours::without_colours;
 use metlog_model::wire::message::ENV_VERSION_WIRE;
 use metlog_model::wire::{Message, Severity, short};
@@ -7,7 +8,8 @@ use std::fmt::{Display, Write};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The most that a record may take on the wire. A line grows when it is decoded, and when groups repeat it.
+/// The largest size of a record on the wire. A record can outgrow its line through decoding, and through a pattern's
+/// groups that repeat the line.
 pub const RECORD_BYTES_MAX: usize = 7 << 20;
 
 /// A message to send.
@@ -16,27 +18,27 @@ pub const RECORD_BYTES_MAX: usize = 7 << 20;
 pub struct Record {
     /// µs since 1970 UTC.
     pub timestamp: i64,
-    /// Its type.
+    /// The message's type.
     pub r#type: String,
-    /// Its logger.
+    /// The name of the logger.
     pub logger: String,
-    /// 0 to 7.
+    /// The syslog severity, from 0 to 7.
     pub severity: u8,
-    /// `None` for the sender's own.
+    /// The host name. `None` stands for the sender's host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
-    /// `None` for the sender's own, or for 0 if there is a host name.
+    /// The process ID. `None` stands for the sender's process or, if `hostname` is set, for 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pid: Option<i64>,
-    /// `None` for that of the wire format.
+    /// The envelope's version. `None` stands for the version of the wire format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub env_version: Option<String>,
-    /// Its tokens.
+    /// The message's tokens.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tokens: Vec<String>,
-    /// Its text.
+    /// The message's text.
     pub payload: String,
-    /// Its fields.
+    /// The message's keys and values.
     #[serde(skip_serializing_if = "Fields::is_empty")]
     pub fields: Fields,
 }
@@ -48,7 +50,8 @@ impl Record {
             .then(|| (self.hostname.as_deref().unwrap_or(own_hostname), self.pid.unwrap_or(0)))
     }
 
-    /// Sets the logger and the host of the program that wrote the line. Other names in the line become fields.
+    /// Sets the logger and the host of the program that wrote the line. A different logger or host that the line itself
+    /// named is kept as a field.
     pub(crate) fn assign(&mut self, logger: &str, hostname: Option<&str>) {
         if self.logger != logger {
             if !self.logger.is_empty() {
@@ -62,7 +65,7 @@ impl Record {
         }
     }
 
-    /// As a message whose sender has no host name and no pid.
+    /// Converts the record to a message. A missing host name becomes empty, and a missing pid becomes 0.
     pub fn to_message(&self) -> Message {
         Message {
             timestamp: self.timestamp,
@@ -78,12 +81,12 @@ impl Record {
         }
     }
 
-    /// An upper bound of its size on the wire, whenever it is sent.
+    /// An upper bound of the record's size on the wire, regardless of when it is sent.
     pub(crate) fn bytes(&self, own_hostname_bytes: usize) -> usize {
         let origin = self.origin("").map_or(0, |_| 11 + self.hostname.as_ref().map_or(own_hostname_bytes, String::len));
         let texts =
             [&self.r#type, &self.logger, &self.payload].into_iter().chain(&self.env_version).chain(&self.tokens);
-        // The length, flags, timestamp and two counts.
+        // The 23 bytes are for the length, the flags, the timestamp and two counts.
         23 + origin + texts.map(|it| text_bytes(it.len())).sum::<usize>() + self.fields.bytes()
     }
 }
@@ -94,7 +97,7 @@ impl Record {
 pub struct Fields {
     text: String,
     spans: Vec<Span>,
-    /// The last fields, which other records have too. They share none themselves.
+    /// Trailing fields that are shared with other records. Shared fields have no `shared` part of their own.
     shared: Option<Arc<Fields>>,
 }
 
@@ -105,7 +108,7 @@ pub(crate) struct Span {
     pub value: Range<usize>,
 }
 
-/// The fields at some indexes. Unlike a closure over them, this is inlined into the loops that every line passes.
+/// An iterator over the fields at a range of indexes. Unlike `map` with a closure, it is inlined into the hot loops.
 #[derive(Clone)]
 struct Pairs<'f> {
     fields: &'f Fields,
@@ -141,14 +144,14 @@ impl Fields {
         self.end_field(start..start + key.len());
     }
 
-    /// Adds the field whose value is the text after its key.
+    /// Finishes a field whose value is all the text after `key`.
     #[inline(always)]
     fn end_field(&mut self, key: Range<usize>) {
         self.spans.push(Span { value: key.end..self.text.len(), key });
     }
 
-    /// Replaces the fields with the parts of a line that `find` adds to an empty list, or with none if that fails.
-    /// One copy of the line costs less than one of each key and value.
+    /// Replaces the fields with slices of `line`, whose spans `find` adds to an empty list. If `find` fails, no fields
+    /// remain. One copy of the whole line is cheaper than a copy of each key and value.
     #[inline]
     pub(crate) fn slice(&mut self, line: &str, find: impl FnOnce(&mut Vec<Span>) -> Option<()>) -> Option<()> {
         self.clear();
@@ -160,7 +163,7 @@ impl Fields {
         found
     }
 
-    /// Adds a field whose value is not text yet.
+    /// Adds a field, formatting its value directly into the buffer.
     pub(crate) fn push_displayed(&mut self, key: &str, value: impl Display) {
         self.copy_shared();
         let start = self.text.len();
@@ -170,7 +173,7 @@ impl Fields {
         self.end_field(start..start + key.len());
     }
 
-    /// Adds fields without copying them.
+    /// Appends shared fields without copying them.
     pub(crate) fn share(&mut self, shared: &Arc<Fields>) {
         debug_assert!(shared.shared.is_none());
         self.copy_shared();
@@ -179,16 +182,18 @@ impl Fields {
 
     fn copy_shared(&mut self) {
         if let Some(shared) = self.shared.take() {
-            shared.own().for_each(|(key, value)| self.push(key, value));
+            for (key, value) in shared.own() {
+                self.push(key, value);
+            }
         }
     }
 
-    /// The last fields, if they were added by [`Fields::share`].
+    /// The trailing fields that [`Fields::share`] added.
     pub(crate) fn shared(&self) -> Option<&Arc<Fields>> {
         self.shared.as_ref()
     }
 
-    /// The fields before those that are shared.
+    /// The fields that are not shared.
     #[inline]
     pub(crate) fn own(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
         Pairs { fields: self, indexes: 0..self.spans.len() }
@@ -199,13 +204,14 @@ impl Fields {
         (&self.text[span.key.clone()], &self.text[span.value.clone()])
     }
 
-    /// Every line is searched for several keys, and slicing text would check each boundary.
+    /// A field's key as bytes. Every line is searched for several keys, and slicing a `str` would check both
+    /// boundaries.
     #[inline(always)]
     fn key_bytes(&self, span: &Span) -> &[u8] {
         &self.text.as_bytes()[span.key.clone()]
     }
 
-    /// Adds a field that keeps its key even if an earlier one has the same.
+    /// Adds a field that takes precedence over an earlier field with the same key, by swapping places with that field.
     pub(crate) fn push_preferred(&mut self, key: &str, value: &str) {
         let same = self.iter().position(|(found, _)| found == key);
         let last = self.len();
@@ -242,7 +248,7 @@ impl Fields {
         self.spans.iter().find(has_key).map(|span| &self.text[span.value.clone()])
     }
 
-    /// True if both have the same keys in the same order, and share none with other records.
+    /// Whether both have the same keys in the same order, and neither has shared fields.
     pub(crate) fn has_same_keys(&self, other: &Fields) -> bool {
         let is_same = |(own, theirs): (&Span, &Span)| short::equal(self.key_bytes(own), other.key_bytes(theirs));
         self.shared.is_none()
@@ -251,7 +257,7 @@ impl Fields {
             && self.spans.iter().zip(&other.spans).all(is_same)
     }
 
-    /// True if a key is in both.
+    /// Whether any key of `other` is also in these fields.
     pub(crate) fn has_a_key_of(&self, other: &Fields) -> bool {
         other.iter().any(|(key, _)| self.get(key).is_some())
     }
@@ -262,12 +268,12 @@ impl Fields {
         self.spans.len() + self.shared.as_ref().map_or(0, |shared| shared.spans.len())
     }
 
-    /// True if there are none.
+    /// Whether there are no fields.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// An upper bound of their size on the wire.
+    /// An upper bound of the fields' size on the wire.
     fn bytes(&self) -> usize {
         let own: usize = self.spans.iter().map(|span| text_bytes(span.key.len()) + text_bytes(span.value.len())).sum();
         own + self.shared.as_ref().map_or(0, |shared| shared.bytes())
@@ -290,7 +296,9 @@ impl Fields {
     pub(crate) fn remove_colours(&mut self) {
         if memchr::memchr(0x1b, self.text.as_bytes()).is_some() {
             let mut plain = Fields::default();
-            self.own().for_each(|(key, value)| plain.push(key, &without_colours(value)));
+            for (key, value) in self.own() {
+                plain.push(key, &without_colours(value));
+            }
             *self = Fields { shared: self.shared.take(), ..plain };
         }
     }
@@ -319,7 +327,8 @@ fn text_bytes(length: usize) -> usize {
 
 impl PartialEq for Fields {
     fn eq(&self, other: &Fields) -> bool {
-        // Most lines are given no fields, and some CPUs take long to compare empty texts, whose address is not mapped.
+        // Avoid comparing empty strings, which is slow on some CPUs because their address is not mapped. Empty fields
+        // are the usual case here.
         if self.is_empty() || other.is_empty() {
             return self.len() == other.len();
         }
@@ -331,7 +340,9 @@ impl PartialEq for Fields {
 impl From<Vec<(String, String)>> for Fields {
     fn from(pairs: Vec<(String, String)>) -> Fields {
         let mut fields = Fields::default();
-        pairs.iter().for_each(|(key, value)| fields.push(key, value));
+        for (key, value) in &pairs {
+            fields.push(key, value);
+        }
         fields
     }
 }

@@ -17,23 +17,24 @@ pub struct Stream {
     previous: Previous,
     number: u64,
     path: PathBuf,
-    /// Its first lines, until they are enough for a plan.
+    /// The source's first lines, kept until there are enough of them for a final plan.
     sample: Option<Sample>,
-    /// What was read for the sample, and is yet to be parsed.
+    /// The lines that were read for the sample, and have not been parsed yet.
     ahead: VecDeque<io::Result<Option<Line>>>,
-    /// When it was last written, if it is a regular file.
+    /// When the source was last written, if it is a regular file.
     written_at: Option<i64>,
 }
 
 impl Stream {
-    /// `path` names the source, for its logger.
+    /// Opens a source. The file name in `path` becomes the default logger.
     ///
     /// # Errors
     /// As for [`Lines::open`].
     pub fn open(source: impl Read + Send + 'static, path: &Path, encoding: Encoding) -> io::Result<Stream> {
         let lines = Lines::open(source, encoding)?;
         let joiner = Joiner::new(path);
-        // A request has no name. It is any few lines of a log, which must not be read differently from the next few.
+        // A request has no path, and gets no plan: it holds a few arbitrary lines of a log, which must be read in the
+        // same way as the lines of the next request.
         let sample = (!path.as_os_str().is_empty()).then(Sample::default);
         Ok(Stream {
             lines,
@@ -60,7 +61,8 @@ impl Stream {
         self.ahead.is_empty() && self.lines.is_drained()
     }
 
-    /// Adds to the sample the next line and those that need no waiting, and makes a new plan.
+    /// Adds the next line to the sample, with any further lines that can be read without blocking, and makes a new
+    /// plan.
     fn plan(&mut self, parser: &Parser, now: i64) {
         let Some(sample) = &mut self.sample else { return };
         let mut has_more = true;
@@ -77,10 +79,11 @@ impl Stream {
         self.sample.take_if(|sample| sample.is_full());
     }
 
-    /// Reads a line, and passes on the messages that it completes. False at the end. `now` is in µs since 1970 UTC.
+    /// Reads a line, and passes on the messages that it completes. Returns false at the end of the source. `now` is in
+    /// µs since 1970 UTC.
     ///
     /// # Errors
-    /// If the source cannot be read or decompressed. All that came before has been passed on.
+    /// If the source cannot be read or decompressed. All messages before the error have been passed on.
     pub fn step(&mut self, parser: &mut Parser, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> io::Result<bool> {
         if parser.reads_json() {
             self.lines.split_array();
@@ -124,7 +127,12 @@ pub fn to_metlog_json(
                 Parsed::Text(record) => as_json(&record.to_message(), Some(record.timestamp)),
                 Parsed::Json(_, text) | Parsed::Statistic(text) => text.into(),
             });
-        })? & items.drain(..).try_for_each(&mut each).is_continue();
+        })?;
+        for item in items.drain(..) {
+            if each(item).is_break() {
+                return Ok(());
+            }
+        }
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Moves on to the positions that a copy of this follower has reached, as after a restore.
+//! Advances a follower to the positions that another copy of it has reached, as is needed after restoring a backup.
 //!
-//! That copy may have run on a cloned machine, whose files have the same names. So a position counts only if a file here
-//! has the content that it describes.
+//! The other copy may have run on a cloned machine, whose files have the same names but different content. So a
+//! position is adopted only if a local file has the content that the position describes.
 use super::Follower;
 use super::entry::{Entry, Role, Tracked};
 use super::identify::Identification;
@@ -9,17 +9,18 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::PathBuf;
 
-/// The file that an entry turns out to be about.
+/// The local file that an entry describes.
 #[derive(Clone, Copy)]
 struct Match {
+    /// The device and inode numbers.
     file: (u64, u64),
-    /// Less than the entry's if the file is a shorter copy.
+    /// The offset reached in the file. Less than the entry's offset if the file is a shorter copy.
     offset: u64,
 }
 
 impl Follower {
-    /// Skips what `later` has read of the same files. Call it before the first scan. Returns the logs in which `later` is
-    /// at a place that no file here has.
+    /// Skips the lines that `later` has already read from the same files. Must be called before the first scan. Returns
+    /// the logs for which the position in `later` matches no local file.
     ///
     /// # Errors
     /// If a directory cannot be read. Nothing has changed then.
@@ -39,7 +40,7 @@ impl Follower {
                 _ => (),
             }
         }
-        // The earlier files of these logs were read to their end, so it is no loss that some are gone.
+        // The earlier files of these logs were read to their end, so nothing is lost if some of those files are gone.
         let continued = adopted.values().filter(|entry| entry.is_current).map(|entry| entry.log.name.clone());
         let continued: HashSet<_> = continued.collect();
         let mut own_matches = own_matches.into_iter();
@@ -54,11 +55,13 @@ impl Follower {
         Ok(unmatched)
     }
 
-    /// For each entry, what a scan would find.
+    /// For each entry of `tracked`, the file that a scan would match it with.
     fn matches(&mut self, mut tracked: Tracked) -> io::Result<Vec<Option<Match>>> {
         let mut matches = vec![None; tracked.files.len()];
-        // A scan reorders the entries, and adds some with the serial 0.
-        tracked.files.iter_mut().zip(1..).for_each(|(entry, serial)| entry.serial = serial);
+        // Number the entries from 1, because a scan reorders them and adds new ones with serial 0.
+        for (entry, serial) in tracked.files.iter_mut().zip(1..) {
+            entry.serial = serial;
+        }
         let own = std::mem::replace(&mut self.tracked, tracked);
         let candidates = self.look();
         let is_known = self.known_logs();

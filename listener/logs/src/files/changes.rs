@@ -1,4 +1,4 @@
-//! Positions as keys and values, so that a journal can store only those that have changed.
+//! Encodes a follower's positions as keys and values, so that a journal only needs to store the positions that changed.
 use super::Follower;
 use super::entry::{Entry, Tracked};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -9,7 +9,7 @@ const LOGS: u64 = 0;
 /// A key and its new value, which is empty if the key is removed.
 pub type Change = (u64, String);
 
-/// Knows what is stored.
+/// Remembers the values that are already stored, in order to compute the changes.
 #[derive(Debug, Default)]
 pub struct Changes {
     stored: HashMap<u64, String>,
@@ -17,7 +17,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Resumes from the stored keys and values. Also returns how many of them cannot be read.
+    /// Resumes from the stored keys and values. Also returns the number of values that could not be decoded.
     pub fn restore<'s>(stored: impl Iterator<Item = (u64, &'s str)>) -> (Changes, Tracked, usize) {
         let mut changes = Changes::default();
         let mut tracked = Tracked::default();
@@ -34,12 +34,13 @@ impl Changes {
         (changes, tracked, unreadable)
     }
 
-    /// What has changed since the last call. It must be stored together with the messages that were read meanwhile.
+    /// The changes since the last call. The caller must store them together with the messages that were read meanwhile.
     pub fn take(&mut self, follower: &mut Follower) -> Vec<Change> {
         let Tracked { logs, files } = &mut follower.tracked;
         let mut changes = Vec::new();
         let mut set = |key: u64, value: serde_json::Result<String>| {
-            // Only a path that is not UTF-8 cannot be encoded, and neither patterns nor a configuration yield one.
+            // Encoding only fails for a path that is not UTF-8, and neither patterns nor a configuration yield such
+            // paths.
             if let Some(value) = value.ok().filter(|value| self.stored.get(&key) != Some(value)) {
                 self.stored.insert(key, value.clone());
                 changes.push((key, value));

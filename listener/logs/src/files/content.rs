@@ -1,4 +1,12 @@
 //! Recognises a file by its content, and reads it from a position without mixing old and new content.
+//!
+//! A [`Position`] holds checksums of the file's first bytes and of the bytes before its offset. A file that was
+//! truncated and has grown past the offset again fails the comparison, and so does another file with the same inode.
+//!
+//! ```text
+//! [ head, up to 1 KiB ] ...... [ tail, up to 1 KiB ] | unread
+//!                                                    ^ offset
+//! ```
 use super::run::Run;
 use crate::framing::Framing;
 use crate::lines::{Encoding, Line, Lines, Source, decompress, is_compressed, peek_framing, refuse_archive};
@@ -12,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The number of bytes that are compared at the start of a file, and before a position.
 const MARK_BYTES: usize = 1_024;
 
-/// A checksum of a few bytes.
+/// The length and checksum of a short range of bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
     bytes: usize,
@@ -20,12 +28,13 @@ pub struct Mark {
 }
 
 impl Mark {
-    fn of(bytes: &[u8]) -> Mark {
+    fn new(bytes: &[u8]) -> Mark {
         Mark { bytes: bytes.len(), crc: crc32c::crc32c(bytes) }
     }
 
+    /// Whether `bytes` begins with the bytes that this mark was made from.
     fn starts(self, bytes: &[u8]) -> bool {
-        bytes.get(..self.bytes).is_some_and(|start| Mark::of(start) == self)
+        bytes.get(..self.bytes).is_some_and(|start| Mark::new(start) == self)
     }
 }
 
@@ -34,24 +43,24 @@ impl Mark {
 pub struct Position {
     pub offset: u64,
     head: Mark,
-    /// The bytes before `offset`.
+    /// The mark of the bytes just before `offset`.
     tail: Mark,
-    /// Recognises a copy that is shorter than `head`.
+    /// The mark of the first line, which recognises a copy that is shorter than `head`.
     #[serde(default)]
     first_line: Mark,
 }
 
 impl Position {
-    /// One that recognises nothing, until [`Sample::position_within`] replaces it.
+    /// A position without checksums. It recognises no file, and must be replaced using [`Sample::position_within`].
     pub fn unmarked(offset: u64) -> Position {
         Position { offset, ..Position::default() }
     }
 }
 
-/// The start of a file, and the bytes before an offset.
+/// The first bytes of a file and the bytes before an offset, from which a [`Position`] is computed.
 #[derive(Debug, Clone, Default)]
 pub struct Sample {
-    /// Less than was requested if the file is shorter.
+    /// The sampled offset. Less than the requested one if the file is shorter.
     pub offset: u64,
     pub is_compressed: bool,
     head: Vec<u8>,
@@ -72,29 +81,29 @@ impl Sample {
         self.position_after(Position::default())
     }
 
-    /// The position at an offset in the run that follows this sample.
+    /// The position at `offset`, which must lie within a `run` that starts at this sample's offset.
     pub(super) fn position_within(&self, run: &Run, offset: u64) -> Position {
         let mut sample = self.clone();
         sample.advance(&run.text.as_bytes()[..(offset - run.start) as usize]);
         sample.position()
     }
 
-    /// Like [`Sample::position`], but reuses what is the same as at an `earlier` position in this file.
+    /// Like [`Sample::position`], but reuses the head's checksums from an `earlier` position in the same file.
     fn position_after(&self, earlier: Position) -> Position {
         let offset = self.offset;
-        let tail = Mark::of(&self.tail);
+        let tail = Mark::new(&self.tail);
         if earlier.head.bytes == MARK_BYTES {
             return Position { offset, tail, ..earlier };
         }
         let head = &self.head[..(self.head.len() as u64).min(offset) as usize];
         let first_line = head.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
-        Position { offset, head: Mark::of(head), tail, first_line: Mark::of(first_line) }
+        Position { offset, head: Mark::new(head), tail, first_line: Mark::new(first_line) }
     }
 
-    /// True if this is the file and place that the position describes.
+    /// Whether this sample has the offset and the content that the position describes.
     pub fn matches(&self, position: &Position) -> bool {
         let tail = &self.tail[self.tail.len().saturating_sub(position.tail.bytes)..];
-        self.offset == position.offset && position.head.starts(&self.head) && Mark::of(tail) == position.tail
+        self.offset == position.offset && position.head.starts(&self.head) && Mark::new(tail) == position.tail
     }
 
     /// True if the file begins like the one that the position describes.
@@ -116,31 +125,33 @@ impl Sample {
 pub struct Reader {
     lines: Lines,
     fetched: Arc<AtomicU64>,
-    /// Up to the end of the last line that was returned.
+    /// The sample at the end of the last line that was returned.
     sample: Sample,
-    /// After that line.
+    /// The position after the last line that was returned.
     pub position: Position,
-    /// The offset at which it began.
+    /// The offset at which the reader started.
     pub start: u64,
     encoding: Encoding,
     pub framing: Framing,
-    /// The reading has ended before a line without its end.
+    /// Whether reading stopped before an unterminated last line.
     pub has_left_a_line: bool,
-    /// A line was the rest of one that had been taken without its end.
+    /// Whether a returned line was the rest of a line that had earlier been read without its terminator.
     pub has_split_a_line: bool,
 }
 
-/// A last line without its end.
+/// A last line that has no terminator yet.
 #[derive(Debug, Clone, Copy)]
 pub struct Unterminated {
-    /// The offset after it.
+    /// The offset after the line.
     pub end: u64,
-    /// Whatever is appended could not be read without it: it ends within a character, an object or preallocated space.
+    /// Whether appended data could not be read separately, because the line ends within a character, a JSON object or
+    /// preallocated space.
     pub is_inseparable: bool,
 }
 
 impl Reader {
-    /// Reads no further than the offset `end`. Fails with [`Changed`] if the file does not match the position.
+    /// Opens a reader at `position` that stops at the offset `end`. Fails with [`Changed`] if the file does not match
+    /// the position.
     pub fn open(
         file: &Arc<File>,
         position: &Position,
@@ -176,12 +187,12 @@ impl Reader {
         })
     }
 
-    /// How far it has read in the file as that is on the disk.
+    /// The offset reached in the file on disk, which counts compressed bytes for a compressed file.
     pub fn fetched_bytes(&self) -> u64 {
         self.fetched.load(Ordering::Relaxed)
     }
 
-    /// True if any newline in the file on the disk ends a line.
+    /// Whether every newline byte in the file on disk ends a line.
     pub fn has_plain_lines(&self) -> bool {
         !self.is_compressed() && self.framing == Framing::Newlines && self.encoding.unit_bytes() == 1
     }
@@ -190,8 +201,8 @@ impl Reader {
         self.sample.is_compressed
     }
 
-    /// The next lines within this many bytes, which `take` sees first, together with the sample before them.
-    /// `None` if the next line needs [`Reader::read`].
+    /// Reads the next whole lines, up to `bytes_max`. Before the position advances, `take` is called with the run and
+    /// the sample at its start. Returns `None` if the next line needs [`Reader::read`].
     pub(super) fn read_run(&mut self, bytes_max: usize, take: impl FnOnce(&Run, &Sample)) -> Option<Run> {
         let mut run = Run { text: String::new(), start: self.sample.offset };
         if self.has_ended_line() {
@@ -206,12 +217,12 @@ impl Reader {
         Some(run)
     }
 
-    /// The next line. An unterminated one counts only if `takes` says so; `None` ends the reading.
+    /// Reads the next line. An unterminated line is only returned if `takes` accepts it. `None` ends the reading.
     pub fn read(&mut self, takes: impl FnOnce(Unterminated) -> bool) -> io::Result<Option<Line>> {
         let (line, ended_line) = loop {
             let ended_line = self.has_ended_line();
             match self.lines.read(|bytes| self.sample.advance(bytes))? {
-                // The terminator of a line that was taken before it had one.
+                // Skip the terminator of a line that was earlier read without one.
                 Some(line) if line.text.is_empty() && !ended_line => (),
                 Some(line) => break (line, ended_line),
                 None => return Ok(None),
@@ -239,7 +250,8 @@ impl Reader {
         }
     }
 
-    /// Once the reading has ended: true if no line is between the position and `size`, nor space for one.
+    /// Whether the bytes between the position and `size` hold neither a line nor preallocated space for one. Only valid
+    /// once the reading has ended.
     pub fn is_blank_until(&self, size: u64) -> bool {
         let is_passed = self.position.offset < size && size <= self.sample.offset;
         is_passed && !self.has_left_a_line && !self.sample.tail.ends_with(&[0, 0])
@@ -251,8 +263,8 @@ impl Reader {
 #[error("the file changed while it was read")]
 pub struct Changed;
 
-/// True if a file has nothing but the start of another, judging by its first `limit` bytes. Either may be compressed,
-/// and the copy may be cut off.
+/// Whether the first `limit` bytes of `copy` are a prefix of `original`. Either file may be compressed, and the copy
+/// may be incomplete.
 pub fn is_start_of(copy: &Arc<File>, original: &Arc<File>, limit: u64) -> io::Result<bool> {
     let mut copy = seek(copy, 0, Arc::default())?.1.take(limit);
     let mut original = seek(original, 0, Arc::default())?.1;
@@ -272,7 +284,8 @@ pub fn is_start_of(copy: &Arc<File>, original: &Arc<File>, limit: u64) -> io::Re
     }
 }
 
-/// A sample at an offset, and the content after it. `fetched` follows the offset in the file on the disk.
+/// Returns the sample at `offset` and a source for the content after it. The source updates `fetched` with its offset
+/// in the file on disk.
 fn seek(file: &Arc<File>, offset: u64, fetched: Arc<AtomicU64>) -> io::Result<(Sample, Source)> {
     let head = read_at(file, 0, MARK_BYTES)?;
     if !is_compressed(&head)? {
@@ -291,7 +304,7 @@ fn seek(file: &Arc<File>, offset: u64, fetched: Arc<AtomicU64>) -> io::Result<(S
     let mut head = Vec::new();
     let mut source: Source = match source.by_ref().take(MARK_BYTES as u64).read_to_end(&mut head) {
         Ok(_) => Box::new(io::Cursor::new(head.clone()).chain(source)),
-        // The lines before the cut can be read. The error comes again after them.
+        // The file is cut off, but has whole lines. Reopen it to read them; the error recurs after the last one.
         Err(error) if error.kind() == ErrorKind::UnexpectedEof && head.contains(&b'\n') => open()?,
         Err(error) => return Err(error),
     };
@@ -307,7 +320,8 @@ fn seek(file: &Arc<File>, offset: u64, fetched: Arc<AtomicU64>) -> io::Result<(S
     Ok((Sample { head, ..sample }, source))
 }
 
-/// Each read overlaps the previous one, to notice a truncation even if the file has grown again since.
+/// Reads a file such that each read overlaps the previous one. Comparing the overlap reveals a truncation, even if the
+/// file has grown again since.
 struct Verified {
     file: Arc<File>,
     offset: u64,

@@ -1,4 +1,4 @@
-//! What is remembered about each file.
+//! The state that a follower keeps for each file.
 use super::content::Position;
 use super::listing::{Candidate, FileId, Log, Stamp};
 use crate::parse::{Plan, Previous, Seen, Tally};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The known logs and files: all that must be stored to resume after the last line read.
+/// The known logs and files. This is everything that must be stored to resume after the last line that was read.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Tracked {
     /// Logs and patterns that have been scanned. Rotations that exist before a log's first scan are not read.
@@ -21,75 +21,78 @@ pub struct Tracked {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Role {
-    /// Its lines are read.
+    /// The file's lines are read.
     #[default]
     Read,
-    /// It is named like a rotation, but predates the first scan or appeared without a rotation.
+    /// The file is named like a rotation, but predates the first scan or appeared without a rotation.
     Ignored,
-    /// Its lines are read from another file.
+    /// The file is a copy of another file, from which its lines are read.
     Copy,
 }
 
+/// One tracked file. Fields marked `serde(skip)` last only as long as the process.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub log: Log,
     pub role: Role,
     pub id: FileId,
     pub stamp: Stamp,
-    /// For a file that is not read, its end.
+    /// How far the file has been read. For an ignored file or a copy, the end of the file.
     pub position: Position,
     pub previous: Previous,
-    /// The header of the table that goes on at the position.
+    /// The header of the table that continues at `position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub header: Option<String>,
     #[serde(default, skip_serializing_if = "Plan::is_empty")]
     pub plan: Plan,
-    /// Its size when this process last took a sample of it, and its plan in words.
+    /// The file's size when this process last sampled it for a plan.
     #[serde(skip)]
     pub surveyed_bytes: Option<u64>,
+    /// The plan, described for the user.
     #[serde(skip)]
     pub description: Vec<String>,
     pub is_compressed: bool,
-    /// It is compressed, and was read to its end.
+    /// Whether the file is compressed and was read to its end.
     pub is_complete: bool,
-    /// The log's path led to it at the last scan.
+    /// Whether the log's path led to this file at the last scan.
     pub is_current: bool,
-    /// It had been read from before the last scan, so a truncation since then cannot go unnoticed.
+    /// Whether part of the file had been read before the last scan, so that a truncation since then would be noticed.
     pub is_anchored: bool,
-    /// Its stamp when only punctuation followed the position. That stays before the bracket that closes an array, which
-    /// its writer may overwrite.
+    /// The file's stamp when only punctuation followed `position`. The position stays before the closing bracket of a
+    /// JSON array, because the writer may overwrite that bracket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blank_rest: Option<Stamp>,
-    /// Its last growth was a multiple of the usual size of a buffer.
+    /// Whether the file last grew by a multiple of the usual buffer size.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub grew_by_buffers: bool,
-    /// This process has said that it leaves its last line for the next run.
+    /// Whether this process has reported that it leaves the file's last line for the next run.
     #[serde(skip)]
     pub has_noted_last_line: bool,
+    /// The file on disk that the last scan matched with this entry.
     #[serde(skip)]
     pub found: Option<Candidate>,
-    /// Kept open so that it can be read to its end if it is deleted or moved away.
+    /// The open file, kept so that it can be read to its end even if it is deleted or moved away.
     #[serde(skip)]
     pub file: Option<Arc<File>>,
-    /// When it was last seen to be current or to grow.
+    /// When the file was last seen to be current or to grow.
     #[serde(skip)]
     pub active_at: Option<Instant>,
-    /// Its stamp when decompression failed, and the problem; there is no point in retrying until the stamp changes.
+    /// The file's stamp when decompression failed, and the error. Retrying is pointless until the stamp changes.
     #[serde(skip)]
     pub failed: Option<(Stamp, String)>,
-    /// Its indexes in a state file of version 1.
+    /// The file's indexes in a state file of version 1.
     #[serde(skip)]
     pub imported: Vec<usize>,
-    /// Its key in a journal; 0 until it has one.
+    /// The entry's key in a journal; 0 until one is assigned.
     #[serde(skip)]
     pub serial: u64,
-    /// The stamp with which its content was last checked, if any later write must change that.
+    /// The stamp at which the content was last verified. Only set if any later write is sure to change the stamp.
     #[serde(skip)]
     pub verified: Option<Stamp>,
-    /// The index of its input, if it is being read.
+    /// The index of the file's input, if the file is being read.
     #[serde(skip)]
     pub input: Option<usize>,
-    /// It is among the files that may stay open.
+    /// Whether the file is among those that may stay open between scans.
     #[serde(skip)]
     pub stays_open: bool,
     /// A record that ends within this size has had time to be continued.
@@ -98,34 +101,35 @@ pub(super) struct Entry {
     /// A container's partial line that ends within this size has had time to be continued.
     #[serde(skip)]
     pub abandoned: PastSize,
-    /// When a scan first saw its stamp, and whether a last line has had time to be completed since.
+    /// When a scan first saw the file's current stamp.
     #[serde(skip)]
     pub unchanged_since: Option<Instant>,
+    /// Whether the file has been unchanged for so long that an unterminated last line counts as complete.
     #[serde(skip)]
     pub is_quiet: bool,
-    /// How many lines this process has read, and what became of them.
+    /// How many lines this process has read from the file. `tally` and `seen` say how they were parsed.
     #[serde(skip)]
     pub lines: u64,
     #[serde(skip)]
     pub tally: Tally,
     #[serde(skip)]
     pub seen: Seen,
-    /// The offset after the last of those lines. A line that is held back is read more than once.
+    /// The offset after the last counted line. A held line is read more than once, but must be counted only once.
     #[serde(skip)]
     pub counted_until: u64,
-    /// Since when a pattern's file has been gone.
+    /// Since when the file has been missing, if a pattern had matched it.
     #[serde(skip)]
     pub missing_since: Option<Instant>,
-    /// The last scan could not judge its file, so it is not read before the next one.
+    /// Whether the file moved during the last scan, and so is not read before the next scan.
     #[serde(skip)]
     pub is_unsettled: bool,
 }
 
-/// A size that a file had a while ago.
+/// Tracks the size that a file had a while ago.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PastSize {
     pub bytes: u64,
-    /// The size that comes next, and when it was seen.
+    /// A more recent size that will replace `bytes`, and when that size was seen.
     next: Option<(u64, Instant)>,
 }
 
@@ -146,7 +150,7 @@ impl Entry {
         self.found.as_ref().map_or(&self.log.name, |found| &found.path)
     }
 
-    /// Sorts the files of a log as they were written: its rotations by their last write, and then the current one.
+    /// A key that sorts a log's files in the order of writing: rotations by modification time, then the current file.
     pub fn place_in_log(&self) -> impl Ord + use<> {
         (self.is_current, self.stamp.modified)
     }
@@ -155,7 +159,7 @@ impl Entry {
         self.found.is_none() && self.file.is_none()
     }
 
-    /// `None` if it is missing.
+    /// Opens the file, or returns `None` if it is missing.
     pub fn open(&self) -> Option<std::io::Result<Arc<File>>> {
         self.file.clone().map(Ok).or_else(|| Some(self.found.as_ref()?.open()))
     }
@@ -181,7 +185,7 @@ pub(crate) struct FileV1 {
 impl Tracked {
     /// Converts the files of the version 1 state file at `path`.
     pub(crate) fn import(files: &[FileV1], path: &Path) -> std::io::Result<Tracked> {
-        let stamp = Stamp { size: 0, ..Stamp::of(&path.metadata()?) };
+        let stamp = Stamp { size: 0, ..Stamp::from_metadata(&path.metadata()?) };
         let mut furthest_first: Vec<_> = files.iter().enumerate().collect();
         furthest_first.sort_by_key(|(_, file)| std::cmp::Reverse(file.position.offset));
         let mut files: Vec<Entry> = Vec::new();

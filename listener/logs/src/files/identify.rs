@@ -1,4 +1,10 @@
-//! Matches the files on disk with the known entries: first by inode, then by content. The rest are new.
+//! Matches the files on disk with the known entries: first by inode, then by content. Unmatched files are new.
+//!
+//! ```text
+//! rename         app.log -> app.log.1        same inode and content: the entry follows the file
+//! copytruncate   app.log copied, emptied     the inode's content differs: the entry moves to the copy
+//! compress       app.log.1 -> app.log.1.gz   new inode, same content: the entry moves to the archive
+//! ```
 //!
 //! An inode counts only if the content matches too, because files are truncated and inode numbers reused. Content alone
 //! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
@@ -13,16 +19,16 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How much of a copy is compared with its original while files are followed, since every scan may do that.
+/// How much of a copy is compared with its original while following files, when every scan may repeat the comparison.
 const COMPARED_BYTES: u64 = 64 << 10;
 
 /// Samples of compressed files, which are expensive to take.
 pub type Cache = HashMap<(FileId, Stamp, u64), Sample>;
 
-/// An entry's file, and its new position if that was sampled.
+/// The file that matches an entry, and the sample for the entry's new position if one was taken.
 type Match = (Candidate, Option<Sample>);
 
-/// The index of each log, by its name and by its target.
+/// Maps the name and the link target of each log to the log's index.
 pub struct Scope<'l>(HashMap<&'l OsStr, usize>);
 
 impl<'l> Scope<'l> {
@@ -40,19 +46,19 @@ impl<'l> Scope<'l> {
     }
 }
 
-/// What a scan concluded.
+/// The result of identifying the files of one scan.
 pub struct Identified {
     pub tracked: Tracked,
-    /// What the user should know, each about the file or log at a path.
+    /// Notices for the user, each with the path of the file or log that it concerns.
     pub notices: Vec<(PathBuf, String)>,
-    /// The files that were truncated meanwhile, for which the conclusions do not hold.
+    /// The files that were truncated during the scan. The results for these files are not valid.
     pub truncated: Vec<Candidate>,
 }
 
-/// One scan's work.
+/// The working state while the files of one scan are identified.
 pub struct Identification<'s> {
     logs: &'s [Log],
-    /// For each log, whether it has been scanned before. If not, its rotations are not read.
+    /// For each log, whether it has been scanned before. The rotations of a new log are not read.
     is_known: &'s [bool],
     scope: Scope<'s>,
     cache: &'s mut Cache,
@@ -67,7 +73,7 @@ pub struct Identification<'s> {
     archives: Vec<(u64, u64)>,
     /// The files that were copies at the last scan.
     copies: HashSet<(u64, u64)>,
-    /// For each log, its entries that are read.
+    /// For each log, the indexes of its entries with [`Role::Read`].
     families: Vec<Vec<usize>>,
     /// The logs for which a new rotation was compared with the live file.
     compared: HashSet<usize>,
@@ -75,7 +81,7 @@ pub struct Identification<'s> {
 }
 
 impl<'s> Identification<'s> {
-    /// Updates the entries.
+    /// Matches `candidates` with the entries in `tracked`, and adds entries for new files.
     pub fn run(
         logs: &'s [Log],
         is_known: &'s [bool],
@@ -84,8 +90,12 @@ impl<'s> Identification<'s> {
         cache: &'s mut Cache,
         compares_wholly: bool,
     ) -> Identified {
-        tracked.files.iter_mut().for_each(|entry| (entry.found, entry.is_unsettled) = (None, false));
-        // An entry that has read only a header would match the files of the others too.
+        for entry in &mut tracked.files {
+            entry.found = None;
+            entry.is_unsettled = false;
+        }
+        // Match the furthest positions first: an entry that has read only a header would match other entries' files
+        // too.
         tracked.files.sort_by_key(|entry| std::cmp::Reverse(entry.position.offset));
         let unclaimed = candidates.iter().map(|candidate| (candidate.id.number(), candidate.clone())).collect();
         let copies = tracked.files.iter().filter(|it| it.role == Role::Copy).map(|it| it.id.number()).collect();
@@ -111,7 +121,9 @@ impl<'s> Identification<'s> {
         this.for_unmatched(&[Role::Read], Self::match_shorter_copy);
         this.for_unmatched(&[Role::Copy], Self::match_inode);
         this.for_unmatched(&[Role::Ignored, Role::Copy], Self::match_content);
-        (0..this.tracked.files.len()).for_each(|at| this.join_family(at));
+        for at in 0..this.tracked.files.len() {
+            this.join_family(at);
+        }
         let new = this.unclaimed.values().filter(|candidate| candidate.named.or(candidate.rotation_of).is_some());
         for candidate in oldest_first(new) {
             this.add(candidate);
@@ -119,7 +131,8 @@ impl<'s> Identification<'s> {
         this.finish(candidates)
     }
 
-    /// With thousands of files rotated at once, no entry can be compared with all of them.
+    /// Indexes the unclaimed files by path. When thousands of files are rotated at once, comparing each entry with all
+    /// of them would be too slow.
     fn index_unclaimed(&mut self) {
         for (number, candidate) in &self.unclaimed {
             for path in originals(&candidate.path).into_iter().chain([candidate.path.clone()]) {
@@ -145,12 +158,13 @@ impl<'s> Identification<'s> {
         let own = own.filter_map(|number| self.unclaimed.get(number)).filter(|candidate| {
             !paths.contains(&&candidate.path) || (entry.is_current && candidate.path == entry.log.target)
         });
-        // A rotation that was named as a log has other numbers by now.
+        // If the user named a rotation as a log, later rotations have changed its number.
         let is_rotation = paths.iter().any(|path| !originals(path).is_empty());
         let others = self.archives.iter().filter(|_| is_rotation).filter_map(|number| self.unclaimed.get(number));
         oldest_first(own.chain(others.filter(|other| paths.iter().any(|path| are_related(path, &other.path)))))
     }
 
+    /// Calls `find` for each unmatched entry with one of the `roles`, and assigns the file that it returns.
     fn for_unmatched(&mut self, roles: &[Role], find: fn(&mut Self, &Entry) -> Option<Match>) {
         for at in 0..self.tracked.files.len() {
             let entry = &self.tracked.files[at];
@@ -180,7 +194,7 @@ impl<'s> Identification<'s> {
         if entry.stamp == candidate.stamp && (is_verified || entry.is_compressed || entry.role != Role::Read) {
             return Some((candidate, None));
         }
-        // Without content or a creation time to compare, it may be any file that got the same inode number.
+        // With neither content nor a creation time to compare, any file that reuses the inode number would match.
         let is_certain = entry.position.offset > 0 || (entry.role == Role::Read && entry.id.created.is_some());
         if !is_certain && (entry.role != Role::Read || candidate.named.or(candidate.rotation_of).is_none()) {
             return None;
@@ -192,29 +206,33 @@ impl<'s> Identification<'s> {
                 let end = self.sample(&candidate, u64::MAX).ok();
                 Some((candidate, end))
             }
-            // Reading it will report the error.
+            // Reading the file will report the error.
             Err(_) => Some((candidate, None)),
         }
     }
 
     fn match_content(&mut self, entry: &Entry) -> Option<Match> {
         let mut candidates = self.possible_copies(entry);
-        // An earlier backup has less of the file than the copy that a rotation made.
+        // Try known copies last: an earlier backup has less of the file than the copy that a rotation made.
         candidates.sort_by_key(|candidate| (candidate.is_live(), self.copies.contains(&candidate.id.number())));
         candidates.into_iter().find_map(|candidate| {
-            // This is cheaper than to decompress the whole file.
+            // Checking the start first is cheaper than decompressing the whole file.
             let start = self.sample(&candidate, 0).ok()?;
             if entry.position.offset == 0 {
                 let end = entry.file.as_ref().and_then(|_| self.sample(&candidate, u64::MAX).ok())?;
                 return (end.offset > 0 && holds(entry, &end.position())).then_some((candidate, Some(start)));
             }
             let offset = if entry.role == Role::Read { entry.position.offset } else { u64::MAX };
-            let sample = start.starts_like(&entry.position).then(|| self.sample(&candidate, offset).ok())??;
+            if !start.starts_like(&entry.position) {
+                return None;
+            }
+            let sample = self.sample(&candidate, offset).ok()?;
             sample.matches(&entry.position).then_some((candidate, Some(sample)))
         })
     }
 
-    /// Lines can be written and read between the copy and the truncation. Then the copy has nothing new.
+    /// Finds a copy that ends before the entry's position, and so has nothing new. This happens if lines are written
+    /// and read between the copy and the truncation.
     fn match_shorter_copy(&mut self, entry: &Entry) -> Option<Match> {
         let is_truncated = |found: &Candidate| entry.is_current && found.id.is(entry.id);
         self.unclaimed.get(&entry.id.number()).filter(|found| is_truncated(found))?;
@@ -224,7 +242,7 @@ impl<'s> Identification<'s> {
         })
     }
 
-    /// Adds an entry for a new file, unless it is too early to tell what it is.
+    /// Adds an entry for a new file, unless it is too early to decide the file's role.
     fn add(&mut self, candidate: Candidate) {
         let role = match candidate.rotation_of {
             Some(log) => self.role_of_rotation(&candidate, log),
@@ -232,7 +250,7 @@ impl<'s> Identification<'s> {
         };
         let (Some(role), Some(log)) = (role, candidate.named.or(candidate.rotation_of)) else { return };
         let is_compressed = self.sample(&candidate, 0).is_ok_and(|start| start.is_compressed);
-        // Old archives may be huge, and rarely change again: their inode is enough.
+        // Old archives may be huge and rarely change again, so their inode is enough to recognise them.
         let end = match role == Role::Read || (role == Role::Ignored && is_compressed) {
             true => None,
             false => self.sample(&candidate, u64::MAX).ok(),
@@ -244,19 +262,21 @@ impl<'s> Identification<'s> {
         self.join_family(self.tracked.files.len() - 1);
     }
 
+    /// Decides the role of a new file that is named like a rotation of `log`. `None` means that it is too early to
+    /// tell.
     fn role_of_rotation(&mut self, candidate: &Candidate, log: usize) -> Option<Role> {
         let family: Vec<Entry> = self.families[log].iter().map(|at| self.tracked.files[*at].clone()).collect();
         self.compared.insert(log);
         let is_live = |entry: &Entry| entry.found.as_ref().is_some_and(|found| found.named == Some(log));
         let is_named = candidate.named.is_some();
-        // It is being compressed: the original is still there.
+        // A compressed file is still being written while its original exists.
         let is_unfinished =
             candidate.uncompressed_path().filter(|original| original.exists()).is_some_and(|original| {
                 let is_read = self.scope.log_at(&original).is_some() || family.iter().any(|it| it.path() == original);
                 !is_named || (is_read && !self.differs(candidate, File::open(original).map(Arc::new)))
             });
         if !is_named && !self.is_known[log] {
-            // Version 1 of the state file knew only the file being read: later ones are still to be read.
+            // Version 1 of the state file tracked only the file being read, so later rotations are still unread.
             let modified = |entry: &Entry| entry.found.as_ref().map_or(entry.stamp, |found| found.stamp).modified;
             let precedes = |entry: &Entry| !is_live(entry) && modified(entry) <= candidate.stamp.modified;
             if !family.iter().any(|entry| !entry.imported.is_empty() && precedes(entry)) {
@@ -279,7 +299,7 @@ impl<'s> Identification<'s> {
                 return (original.position.offset >= end.offset).then_some(Role::Copy);
             }
         }
-        // It may be what became of a file that was empty when last seen.
+        // The new file may be a rotation of a file that was empty when it was last seen.
         let has_lost_empty = family.iter().any(|entry| entry.found.is_none() && entry.position.offset == 0);
         let unrotated = family.iter().find(|it| it.is_current && it.is_anchored && is_live(it) && !has_lost_empty);
         match (end, unrotated) {
@@ -289,13 +309,14 @@ impl<'s> Identification<'s> {
                 Some(Role::Ignored)
             }
             (Err(_), Some(_)) => None,
-            // If both start with the same header, the log may have been truncated after all.
+            // A file that starts like the live one is read: with a common header, a truncation may have been missed.
             (Ok(end), Some(live)) if !end.starts_like(&live.position) => Some(Role::Ignored),
             _ => Some(Role::Read),
         }
     }
 
-    /// True if a file cannot be a copy of another. While either is being moved, that is for the next scan to say.
+    /// Whether `copy` is certainly not a copy of `original`. Returns false while either file is being moved, which
+    /// leaves the decision to the next scan.
     fn differs(&self, copy: &Candidate, original: io::Result<Arc<File>>) -> bool {
         let (Ok(copy), Ok(original)) = (copy.open(), original) else { return false };
         match is_start_of(&copy, &original, self.compared_bytes) {
@@ -304,27 +325,31 @@ impl<'s> Identification<'s> {
         }
     }
 
+    /// Updates the matched entries, drops or reports the lost ones, and checks for truncations during the scan.
     fn finish(mut self, candidates: &[Candidate]) -> Identified {
         let mut exists = vec![false; self.logs.len()];
         let mut truncated = Vec::new();
-        candidates.iter().filter_map(|candidate| candidate.named).for_each(|log| exists[log] = true);
+        for log in candidates.iter().filter_map(|candidate| candidate.named) {
+            exists[log] = true;
+        }
         let listed: HashSet<_> = candidates.iter().map(|candidate| candidate.id.number()).collect();
         for mut entry in std::mem::take(&mut self.tracked.files) {
             if let Some(found) = entry.found.clone() {
                 let is_compared = found.named.is_some_and(|log| self.compared.contains(&log));
                 let is_checked = (is_compared || entry.verified != Some(found.stamp))
                     && (entry.role == Role::Read && found.is_live() && !entry.is_compressed);
-                let sample = is_checked.then(|| self.sample(&found, entry.position.offset).ok()).flatten();
+                let sample = if is_checked { self.sample(&found, entry.position.offset).ok() } else { None };
                 if sample.is_some_and(|sample| !sample.matches(&entry.position)) {
                     truncated.push(found.clone());
                 }
                 self.update(&mut entry, &found);
             } else if holds(&entry, &entry.position) && !listed.contains(&entry.id.number()) {
-                let stamp = entry.file.as_ref().and_then(|file| file.metadata().ok()).map(|now| Stamp::of(&now));
+                let stamp =
+                    entry.file.as_ref().and_then(|file| file.metadata().ok()).map(|now| Stamp::from_metadata(&now));
                 set_stamp(&mut entry, stamp);
                 entry.is_current = false;
             } else if self.scope.log_of(&entry).is_some_and(|log| exists[log]) {
-                // While the log is missing, its volume may just not be mounted; so this waits for a new file.
+                // A file counts as lost only once its log exists again: until then, the volume may just be unmounted.
                 let is_rotation = originals(&entry.log.name).iter().any(|path| self.scope.log_at(path).is_some());
                 let was_live = entry.is_current && !is_rotation;
                 if entry.role == Role::Read && entry.position.offset > 0 && (was_live || entry.has_unread()) {
@@ -395,7 +420,7 @@ fn oldest_first<'c>(candidates: impl Iterator<Item = &'c Candidate>) -> Vec<Cand
     candidates.into_iter().cloned().collect()
 }
 
-/// True if the entry's file, open or found, has the content that the position describes.
+/// Whether the entry's file has the content that `position` describes.
 fn holds(entry: &Entry, position: &Position) -> bool {
     let file = entry.open().and_then(Result::ok);
     file.and_then(|file| Sample::take(&file, position.offset).ok()).is_some_and(|sample| sample.matches(position))

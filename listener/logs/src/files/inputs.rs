@@ -1,4 +1,4 @@
-//! Finds the logs that the configured paths and patterns stand for at this moment.
+//! Expands the configured paths and patterns into the list of logs for one scan.
 use super::entry::Entry;
 use super::identify::Scope;
 use super::listing::{Log, Resolver, directory_of};
@@ -20,11 +20,11 @@ const MATCHING: glob::MatchOptions =
 pub struct Input {
     /// Paths, and patterns with `*`, `**`, `?` or `[…]`.
     pub paths: Vec<PathBuf>,
-    /// Leaves out matches of the patterns, by their path or, if it has no `/`, by their name.
+    /// Patterns of files to leave out of the matches. A pattern without `/` is compared with the file's name.
     pub exclude: Vec<Pattern>,
-    /// For files that do not reveal their own.
+    /// The encoding of files whose first bytes do not reveal one.
     pub encoding: Encoding,
-    /// What their lines mean.
+    /// How the lines are parsed.
     pub parse: parse::Options,
 }
 
@@ -35,11 +35,11 @@ impl Input {
     }
 }
 
-/// What keeps logs from being read.
+/// The reasons why some logs cannot be read.
 #[derive(Debug, Default)]
 pub(super) struct Problems {
     pub all: BTreeSet<String>,
-    /// Those that do not pass by themselves.
+    /// The problems that will not go away by themselves.
     pub failures: BTreeSet<String>,
 }
 
@@ -53,7 +53,7 @@ impl Problems {
         self.note(problem);
     }
 
-    /// A file that is not found may not have been written yet, or be in the middle of a rotation.
+    /// Adds an error. A missing file is no failure: it may not exist yet, or be in the middle of a rotation.
     fn add(&mut self, error: &io::Error) {
         match error.kind() {
             ErrorKind::NotFound => self.note(error.to_string()),
@@ -62,27 +62,28 @@ impl Problems {
     }
 }
 
-/// Why a log is read.
+/// The input and the pattern through which a log was found.
 #[derive(Debug, Clone)]
 pub(super) struct Reason {
-    /// The index of its input.
+    /// The index of the log's input.
     pub input: usize,
-    /// The pattern that it matches, with its directory resolved; `None` if it is named.
+    /// The pattern that the log matches, with its directory resolved. `None` if the input names the log directly.
     pub pattern: Option<PathBuf>,
 }
 
-/// The logs of one scan. A log belongs to the first input that has it.
+/// The logs of one scan. A log that several inputs match belongs to the first of them.
 #[derive(Debug, Default)]
 pub(super) struct Watched {
     pub logs: Vec<Log>,
     pub reasons: Vec<Reason>,
-    /// All patterns, as in [`Reason::pattern`].
+    /// All patterns, resolved as in [`Reason::pattern`], each with the index of its input.
     pub patterns: Vec<(usize, PathBuf)>,
     indexes: HashMap<PathBuf, usize>,
 }
 
 impl Watched {
-    /// The logs that exist, and those that the `entries` remember: they may be in the middle of a rotation.
+    /// Finds the logs that exist. Also includes missing logs that `entries` remember, because such a log may be in the
+    /// middle of a rotation.
     pub fn find(
         inputs: &[Input],
         excluded: &[PathBuf],
@@ -100,7 +101,7 @@ impl Watched {
                     Some(text) => matches(text, |error| errors.push(error)),
                     None => vec![path.clone()],
                 };
-                // A wildcard also leads to directories that are not meant, such as `lost+found`.
+                // If there are matches, errors are no failures: a wildcard also reaches directories like `lost+found`.
                 for error in errors {
                     if paths.is_empty() { problems.add(&error) } else { problems.note(error.to_string()) }
                 }
@@ -109,7 +110,9 @@ impl Watched {
                     let is_excluded = excluded.iter().any(|excluded| log.target.starts_with(excluded))
                         || (pattern.is_some() && (input.excludes(&path) || input.excludes(&log.name)));
                     if !is_excluded {
-                        if let Some(error) = pattern.is_none().then(|| problem_of(&path)).flatten() {
+                        if pattern.is_none()
+                            && let Some(error) = problem_of(&path)
+                        {
                             problems.add(&error);
                         }
                         watched.add(log, Reason { input: at, pattern: pattern.clone() });
@@ -131,15 +134,8 @@ impl Watched {
         let compile = |(at, pattern): &(usize, PathBuf)| Some((*at, Pattern::new(pattern.to_str()?).ok()?));
         let patterns: Vec<_> = watched.patterns.iter().filter_map(compile).collect();
         for log in gone {
-            let matched = || {
-                let has = |(at, pattern): &&(usize, Pattern)| {
-                    pattern.matches_path_with(&log.name, MATCHING) && !inputs[*at].excludes(&log.name)
-                };
-                let (input, pattern) = patterns.iter().find(has)?;
-                let reason = Reason { input: *input, pattern: Some(pattern.as_str().into()) };
-                log.name.symlink_metadata().is_err().then_some(reason)
-            };
-            if let Some(reason) = before.reason_of(log).cloned().or_else(matched) {
+            let reason = before.reason_of(log).cloned().or_else(|| reason_of_missing(log, &patterns, inputs));
+            if let Some(reason) = reason {
                 watched.add(log.clone(), reason);
             }
         }
@@ -159,6 +155,15 @@ impl Watched {
     }
 }
 
+/// The reason to keep watching a log that no longer exists: the first of the `patterns` that would match its path.
+fn reason_of_missing(log: &Log, patterns: &[(usize, Pattern)], inputs: &[Input]) -> Option<Reason> {
+    let (input, pattern) = patterns.iter().find(|(input, pattern)| {
+        pattern.matches_path_with(&log.name, MATCHING) && !inputs[*input].excludes(&log.name)
+    })?;
+    let reason = Reason { input: *input, pattern: Some(pattern.as_str().into()) };
+    log.name.symlink_metadata().is_err().then_some(reason)
+}
+
 /// The files that a path or pattern stands for.
 ///
 /// # Errors
@@ -174,7 +179,7 @@ fn has_wildcard(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
 
-/// `None` if it has no wildcard, or is the very name of a file.
+/// The path as a glob pattern. `None` if the path has no wildcard, or a file has exactly that name.
 fn as_pattern(path: &Path) -> Option<&str> {
     path.to_str().filter(|text| has_wildcard(text) && path.symlink_metadata().is_err())
 }
@@ -197,7 +202,7 @@ fn matches(pattern: &str, mut problem: impl FnMut(io::Error)) -> Vec<PathBuf> {
     };
     let all = glob::glob_with(pattern, MATCHING).map_err(|error| report(&pattern, &error));
     let Ok(all) = all else { return Vec::new() };
-    // The library's own option for this panics on names that are not UTF-8.
+    // Hidden files are filtered here, because the `glob` crate's own option panics on names that are not UTF-8.
     let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_bytes().starts_with(b"."));
     let mut paths = Vec::new();
     let mut has_failed = false;
@@ -205,7 +210,7 @@ fn matches(pattern: &str, mut problem: impl FnMut(io::Error)) -> Vec<PathBuf> {
         match found {
             Ok(path) if is_hidden(&path) && !is_hidden(Path::new(pattern)) => (),
             Ok(path) => paths.push(path),
-            // It was removed after it was listed.
+            // The path was removed after it was listed.
             Err(error) if error.error().kind() == ErrorKind::NotFound => (),
             Err(error) => {
                 has_failed = true;
@@ -225,7 +230,7 @@ fn matches(pattern: &str, mut problem: impl FnMut(io::Error)) -> Vec<PathBuf> {
     paths
 }
 
-/// Why a path does not lead to a file.
+/// The reason why a path does not lead to a regular file, or `None` if it does.
 fn problem_of(path: &Path) -> Option<io::Error> {
     let reason = match path.metadata() {
         Ok(metadata) if metadata.is_file() => return None,

@@ -1,7 +1,8 @@
-//! What a set of files held when they were read. It tells whether reading on gives the rows of reading them anew.
+//! Records the contents of a set of files when they were read. Comparing two inventories shows whether reading only the
+//! new data gives the same rows as reading everything again.
 //!
-//! That is so only if whole messages were appended, or unrelated files added. Even a rotation changes rows, because
-//! they have the name of their file.
+//! That holds only if whole messages were appended, or unrelated files were added. Even a rotation changes the rows,
+//! because each row carries the name of its file.
 use super::Lag;
 use super::inputs::Input;
 use super::listing::{self, Candidate, FileId, Log, Stamp};
@@ -15,15 +16,15 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 const BUFFER_BYTES: u64 = 1 << 20;
-/// A file's time gives the year to dates that have none, so one that has moved further is read anew.
+/// A file whose modification time has moved further than this is read again, because that time supplies missing years.
 const PAUSE_SECONDS_MAX: i64 = 30 * 86_400;
 
 /// The contents of some files, as checksums.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
-    /// By the path that their rows have.
+    /// The files, keyed by the path that their rows carry.
     files: BTreeMap<String, Content>,
-    /// Their rotations, whether or not those are to be read.
+    /// The files' rotations, whether or not they are to be read.
     rotations: BTreeMap<String, (FileId, Stamp)>,
 }
 
@@ -32,33 +33,33 @@ struct Content {
     id: FileId,
     bytes: u64,
     crc: u32,
-    /// In seconds since 1970.
+    /// The modification time, in seconds since 1970.
     modified: i64,
 }
 
-/// Why files must be read anew.
+/// Why files must be read again from the start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Outdated {
-    /// A file that was read is no longer among them.
+    /// A file that was read is no longer in the set.
     #[error("{0} is no longer among the files")]
     Gone(String),
-    /// It does not begin with what was read.
+    /// A file no longer begins with the bytes that were read.
     #[error("{0} was changed or replaced")]
     Changed(String),
-    /// Its time has moved so far that dates without a year may be read differently.
+    /// A file's modification time has moved so far that dates without a year may be read differently.
     #[error("{0} has another date")]
     Redated(String),
-    /// What was appended cannot be read by itself.
+    /// The data appended to a file depends on the lines before it.
     #[error("what was appended to {0} depends on the lines before it")]
     Continued(String),
-    /// A rotation has appeared, changed or gone.
+    /// A rotation has appeared, changed or disappeared.
     #[error("files were rotated")]
     Rotated,
 }
 
 impl Content {
-    /// Adds the file's bytes up to `end`.
+    /// Extends the checksum over the file's bytes up to `end`.
     fn extend(&mut self, file: &File, end: u64) -> io::Result<()> {
         let mut buffer = Vec::new();
         while self.bytes < end {
@@ -76,10 +77,11 @@ fn text(path: &Path) -> String {
 }
 
 impl Inventory {
-    /// That of the input's paths as they are now, and why the rows that were read for this one are of no use.
+    /// Takes a new inventory of the input's paths. Also returns the reason, if there is one, why the rows that were
+    /// read for `self` cannot be kept.
     ///
     /// # Errors
-    /// If a directory cannot be read. A file that cannot is left to whoever reads its lines.
+    /// If a directory cannot be read. An unreadable file is skipped here, and reported when its lines are read.
     pub fn update(&self, input: &Input, keys: &Keys) -> io::Result<(Inventory, Option<Outdated>)> {
         let logs: Vec<Log> = input.paths.iter().map(|path| Log::resolve(path)).collect();
         let mut now = Inventory::default();
@@ -101,8 +103,9 @@ impl Inventory {
         Ok((now, outdated.or(gone).or(rotated)))
     }
 
-    /// A file whose lines would be there twice if the rows of this inventory were kept, given what
-    /// [`Inventory::update`] has returned: one that was edited or unpacked. A follower recognises rotations by itself.
+    /// Finds a file that was edited or decompressed, whose lines would appear twice if the rows of this inventory were
+    /// kept. The arguments are the results of [`Inventory::update`]. Rotations do not count, because a follower
+    /// recognises them.
     pub fn repeated_file(&self, now: &Inventory, outdated: Option<&Outdated>) -> Option<String> {
         if let Some(Outdated::Changed(name)) = outdated.filter(|_| now.rotations == self.rotations) {
             return Some(name.clone());
@@ -138,7 +141,8 @@ impl Inventory {
         Ok((content, outdated))
     }
 
-    /// Adds what was appended between the inventory and the reading. False if anything else happened in between.
+    /// Adds the bytes that were appended between taking the inventory and reading the files. Returns false if the files
+    /// changed in any other way.
     pub fn extend_to(&mut self, read: &[Lag]) -> bool {
         let by_target = self.files.iter_mut().map(|(name, content)| (Log::resolve(Path::new(name)).target, content));
         let mut by_target: BTreeMap<PathBuf, &mut Content> = by_target.collect();

@@ -1,4 +1,5 @@
-//! Lists the files that may hold lines of the named logs. Names only nominate files; `identify` decides what they are.
+//! Lists the files that may hold lines of the watched logs. A file's name only makes it a candidate; `identify` decides
+//! what the file really is.
 use super::content::Changed;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -12,17 +13,17 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 const COMPRESSED: [&str; 7] = ["gz", "zst", "zstd", "xz", "bz2", "lz4", "zip"];
-/// As many symbolic links as Linux follows.
+/// The longest chain of symbolic links that is followed, the same as in Linux.
 const LINKS_MAX: usize = 40;
-/// File times are coarse: only after this long is a write certain to change them.
+/// File times are coarse, so a write is only certain to change a modification time that is at least this old.
 const STAMP_GRANULARITY: Duration = Duration::from_secs(2);
 
 /// A log's path, independent of how it was spelled.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Log {
-    /// With its directory resolved.
+    /// The log's absolute path, with its directory resolved.
     pub name: PathBuf,
-    /// Where it leads, if it is a symbolic link; otherwise the same.
+    /// The target if `name` is a symbolic link, and otherwise the same as `name`.
     pub target: PathBuf,
 }
 
@@ -36,12 +37,12 @@ impl Log {
     }
 }
 
-/// Resolves paths, and each of their directories only once.
+/// Resolves paths, and caches each resolved directory.
 #[derive(Debug, Default)]
 pub struct Resolver(HashMap<OsString, Option<PathBuf>>);
 
 impl Resolver {
-    /// Works for files that do not exist, too: there may be none in the middle of a rotation.
+    /// Resolves a log's path. The file need not exist, because there may be none in the middle of a rotation.
     pub fn resolve(&mut self, path: &Path) -> Log {
         let name = self.resolve_directory(path);
         let mut target = name.clone();
@@ -65,13 +66,13 @@ impl Resolver {
 pub struct FileId {
     pub device: u64,
     pub inode: u64,
-    /// Its creation time in ns since 1970, where known. It reveals that an inode number has been reused.
+    /// The creation time in ns since 1970, where known. A different time reveals that the inode number was reused.
     #[serde(default)]
     pub created: Option<u64>,
 }
 
 impl FileId {
-    fn of(metadata: &Metadata) -> FileId {
+    fn from_metadata(metadata: &Metadata) -> FileId {
         let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         FileId { device: metadata.dev(), inode: metadata.ino(), created: created.map(|since| since.as_nanos() as u64) }
     }
@@ -85,7 +86,7 @@ impl FileId {
     }
 }
 
-/// Changes whenever a file is written to.
+/// A file's size and modification time, which change whenever the file is written to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Stamp {
     pub size: u64,
@@ -93,60 +94,62 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    pub fn of(metadata: &Metadata) -> Stamp {
+    pub fn from_metadata(metadata: &Metadata) -> Stamp {
         Stamp { size: metadata.len(), modified: (metadata.mtime(), metadata.mtime_nsec()) }
     }
 }
 
-/// A file on disk.
+/// A file on disk that may belong to a log.
 #[derive(Debug, Clone)]
 pub struct Candidate {
     pub path: PathBuf,
     pub id: FileId,
     pub stamp: Stamp,
-    /// The next write will change the stamp.
+    /// Whether the stamp is old enough that the next write is certain to change it.
     pub is_settled: bool,
-    /// The index of the log whose path leads to it.
+    /// The index of the log whose path leads to this file.
     pub named: Option<usize>,
-    /// The index of another log of which, by its name, it is a rotation.
+    /// The index of another log, if this file is named like a rotation of that log.
     pub rotation_of: Option<usize>,
 }
 
 impl Candidate {
-    /// Fails with [`Changed`] if the path leads elsewhere by now.
+    /// Opens the file. Fails with [`Changed`] if the path no longer leads to the same inode.
     pub fn open(&self) -> io::Result<Arc<File>> {
         match File::open(&self.path) {
-            Ok(file) if FileId::of(&file.metadata()?).is(self.id) => Ok(Arc::new(file)),
+            Ok(file) if FileId::from_metadata(&file.metadata()?).is(self.id) => Ok(Arc::new(file)),
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => Err(io::Error::other(Changed)),
         }
     }
 
-    /// True if it is the file that a log is written to.
+    /// Whether this is the file that a log is currently written to.
     pub fn is_live(&self) -> bool {
         self.named.is_some() && self.rotation_of.is_none()
     }
 
-    /// True if its name says that it is a rotation, or compressed.
+    /// Whether the file is named like a rotation or a compressed file.
     pub fn is_archive(&self) -> bool {
         self.rotation_of.is_some() || self.uncompressed_path().is_some()
     }
 
-    /// Its path before compression, if its name says that it is compressed.
+    /// The path without its compression suffix, if it has one.
     pub fn uncompressed_path(&self) -> Option<PathBuf> {
         uncompressed(&self.path)
     }
 }
 
-/// The logs' files and rotations, and files with one of the `inodes` in their directories or in `more_directories`.
+/// Lists the logs' files and their rotations. Also lists renamed files: any file with one of the `inodes`, in the logs'
+/// directories or in `more_directories`.
 pub fn list(
     logs: &[Log],
     more_directories: &[&Path],
     inodes: &HashSet<u64>,
     excluded: &[PathBuf],
 ) -> io::Result<Vec<Candidate>> {
-    let of_logs = logs.iter().flat_map(Log::paths).map(|path| directory_of(path));
-    let mut directories: Vec<&OsStr> = of_logs.chain(more_directories.iter().copied()).map(Path::as_os_str).collect();
+    let log_directories = logs.iter().flat_map(Log::paths).map(|path| directory_of(path));
+    let mut directories: Vec<&OsStr> =
+        log_directories.chain(more_directories.iter().copied()).map(Path::as_os_str).collect();
     directories.sort_unstable();
     directories.dedup();
     let mut found = Candidates { files: BTreeMap::new(), excluded };
@@ -165,7 +168,7 @@ pub fn list(
     for directory in directories.into_iter().map(Path::new) {
         for (name, inode) in read_directory(directory)? {
             let path = directory.join(name);
-            // `app.log.1.gz` belongs to `app.log`, even if `app.log.1` is named too.
+            // `app.log.1.gz` belongs to `app.log`, even if `app.log.1` is watched as a log too.
             let log = originals(&path).iter().find_map(|original| indexes.get(original.as_os_str()).copied());
             if let Some(log) = log
                 && let Some(candidate) = found.add(&path)
@@ -192,8 +195,8 @@ impl Candidates<'_> {
     fn add(&mut self, path: &Path) -> Option<&mut Candidate> {
         let is_excluded = self.excluded.iter().any(|excluded| excluded.as_os_str() == path);
         let metadata = path.metadata().ok().filter(|metadata| metadata.is_file() && !is_excluded)?;
-        let id = FileId::of(&metadata);
-        let stamp = Stamp::of(&metadata);
+        let id = FileId::from_metadata(&metadata);
+        let stamp = Stamp::from_metadata(&metadata);
         let age = metadata.modified().ok().and_then(|modified| modified.elapsed().ok());
         let is_settled = age.is_some_and(|age| age > STAMP_GRANULARITY);
         let new = || Candidate { path: path.to_owned(), id, stamp, is_settled, named: None, rotation_of: None };
@@ -201,7 +204,8 @@ impl Candidates<'_> {
     }
 }
 
-/// Names and inodes. A log can be read even if its directory cannot be listed.
+/// The names and inodes in a directory. A missing or forbidden directory counts as empty, because a log may be readable
+/// even if its directory cannot be listed.
 fn read_directory(directory: &Path) -> io::Result<BTreeMap<OsString, u64>> {
     let entries = directory.read_dir().and_then(|all| all.map(|it| it.map(|it| (it.file_name(), it.ino()))).collect());
     entries.or_else(|error| match error.kind() {
@@ -222,8 +226,8 @@ fn uncompressed_name(path: &Path) -> Vec<u8> {
     uncompressed(path).as_deref().unwrap_or(path).file_name().unwrap_or_default().as_bytes().to_vec()
 }
 
-/// The logs of which a file may be a rotation, shortest first: its name is theirs with a number or date after it or
-/// before its extension, perhaps compressed.
+/// The logs of which a file may be a rotation, shortest name first. A rotation adds a number or date, at the end of the
+/// name or before the extension, and may be compressed: `app.log.2.gz` and `app.1.log` both lead to `app.log`.
 pub fn originals(path: &Path) -> Vec<PathBuf> {
     let is_suffix = |suffix: &[u8]| match suffix {
         [b'.' | b'-' | b'_', rest @ ..] if rest.first().is_some_and(u8::is_ascii_digit) => {
@@ -235,10 +239,16 @@ pub fn originals(path: &Path) -> Vec<PathBuf> {
     let mut names = Vec::new();
     let (stem, extension) = plain.split_at(plain.iter().rposition(|byte| *byte == b'.').unwrap_or(0));
     for at in (1..plain.len()).filter(|at| matches!(plain[*at], b'.' | b'-' | b'_')) {
-        names.extend(is_suffix(&plain[at..]).then(|| plain[..at].to_vec()));
-        names.extend(stem.get(at..).is_some_and(is_suffix).then(|| [&stem[..at], extension].concat()));
+        if is_suffix(&plain[at..]) {
+            names.push(plain[..at].to_vec());
+        }
+        if stem.get(at..).is_some_and(is_suffix) {
+            names.push([&stem[..at], extension].concat());
+        }
     }
-    names.extend(uncompressed(path).map(|_| plain.clone()));
+    if uncompressed(path).is_some() {
+        names.push(plain.clone());
+    }
     names.sort_by_key(Vec::len);
     names.iter().map(|name| path.with_file_name(OsStr::from_bytes(name))).collect()
 }

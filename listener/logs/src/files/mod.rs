@@ -1,8 +1,11 @@
 //! Follows log files through rotations, and yields each message once.
 //!
-//! A scan expands the patterns (`inputs`), lists the files that may belong to the logs (`listing`) and matches them
-//! with what is known (`identify`). Then the files with unread lines take turns (`queue`, `read`). A restart in between
-//! makes no difference: a position never passes a line whose message has not been yielded.
+//! A *log* is a path such as `app.log`. Over time a log has many files: the current one, and its *rotations* such as
+//! `app.log.1` and `app.log.2.gz`.
+//!
+//! A *scan* expands the patterns (`inputs`), lists the files that may belong to the logs (`listing`) and matches them
+//! with the tracked entries (`identify`). Then the files with unread lines take turns (`queue`, `read`). A restart at
+//! any point is harmless, because a position never passes a line whose message has not been yielded.
 //!
 //! `table` reads the same files for a query, without positions.
 mod catch_up;
@@ -56,14 +59,14 @@ use std::time::{Duration, Instant};
 use unsettled::Unsettled;
 use writers::Writers;
 
-/// The position in a pattern's file is forgotten this long after the file is gone. Its volume may be remounted.
+/// How long the position in a pattern's file is kept after the file is gone, in case its volume is mounted again.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
-/// How often a scan starts over because files were renamed or truncated during it, before it goes on without them.
+/// How often a scan starts over because files were renamed or truncated during it. The last attempt skips those files.
 const SCAN_ATTEMPTS: usize = 10;
-/// The least and the most time between scans.
+/// The shortest and the longest pause between scans.
 const REST_MIN: Duration = Duration::from_millis(200);
 const REST_MAX: Duration = Duration::from_secs(5);
-/// Within these bounds, scanning takes one part in this many of the time.
+/// Within `REST_MIN` and `REST_MAX`, the pause after a scan is this many times as long as the scan took.
 const REST_FACTOR: u32 = 10;
 
 /// What to read, and how.
@@ -73,7 +76,7 @@ pub struct Options {
     pub inputs: Vec<Input>,
     /// Files and directories that are never read, even if they are named.
     pub excluded: Vec<PathBuf>,
-    /// More lines are expected, so an unterminated last line is taken only once its file has been quiet.
+    /// Whether more lines are expected. If so, an unterminated last line is read only once its file has been quiet.
     pub follow: bool,
     /// How many files stay open between scans, so that they can be read to their end if they are deleted.
     pub open_max: usize,
@@ -85,24 +88,25 @@ pub struct Options {
 pub struct Lag {
     /// Where the file is, or was last seen.
     pub path: String,
-    /// Its size at the last scan.
+    /// The file's size at the last scan.
     pub bytes: u64,
-    /// How much of that is unread. For a compressed file, it is 0 only once that has been read to its end.
+    /// How many of those bytes are unread. For a compressed file, this is 0 only once the file has been read to its
+    /// end.
     pub lag_bytes: u64,
 }
 
 /// Reads the messages of a set of logs.
 pub struct Follower {
     options: Options,
-    /// One for each input.
+    /// One parser for each input.
     parsers: Vec<Parser>,
-    /// For each input, unless a container has its own.
+    /// The user's keys for each input. A container's own keys override them.
     keys: Vec<Keys>,
     /// For each input, the time before which the messages of its first scan are skipped.
     cutoffs: Vec<Option<i64>>,
     watched: Watched,
     tracked: Tracked,
-    /// The entries that were read since [`Changes::take`]; `None` if a scan may have changed any of them.
+    /// The indexes of the entries read since the last [`Changes::take`]. `None` if a scan may have changed any entry.
     touched: Option<BTreeSet<usize>>,
     cache: Cache,
     /// The entries still to be read before the next scan.
@@ -110,7 +114,7 @@ pub struct Follower {
     reading: Option<Reading>,
     describe: Option<Describe>,
     docker: docker::Containers,
-    /// What becomes of the messages of the file that is being read.
+    /// How the messages of the file that is being read are handled.
     treatment: Treatment,
     has_more: bool,
     skips_binary_files: bool,
@@ -147,7 +151,8 @@ impl Follower {
         }
     }
 
-    /// Replaces the inputs, as a restart would, except that open files stay open. The next [`Follower::scan`] uses them.
+    /// Replaces the inputs as a restart would, except that open files stay open. Takes effect at the next
+    /// [`Follower::scan`].
     pub fn set_inputs(&mut self, inputs: Vec<Input>) {
         self.parsers = inputs.iter().map(|input| Parser::new(input.parse.clone())).collect();
         self.options.inputs = inputs;
@@ -156,15 +161,19 @@ impl Follower {
         self.watched = Watched::default();
         self.queue.clear();
         self.reading = None;
-        self.tracked.files.iter_mut().for_each(|entry| entry.input = None);
+        for entry in &mut self.tracked.files {
+            entry.input = None;
+        }
     }
 
-    /// Names the service of each input, in their order: see [`Parser::set_service`].
+    /// Sets the service of each input, in the order of the inputs. See [`Parser::set_service`].
     pub fn set_services(&mut self, services: impl IntoIterator<Item = Option<String>>) {
-        self.parsers.iter_mut().zip(services).for_each(|(parser, service)| parser.set_service(service));
+        for (parser, service) in self.parsers.iter_mut().zip(services) {
+            parser.set_service(service);
+        }
     }
 
-    /// Names the keys of each input, in their order: see [`Parser::set_keys`].
+    /// Sets the keys of each input, in the order of the inputs. See [`Parser::set_keys`].
     pub fn set_keys(&mut self, keys: impl IntoIterator<Item = Keys>) {
         self.keys = keys.into_iter().collect();
     }
@@ -179,8 +188,8 @@ impl Follower {
         self.skips_binary_files = true;
     }
 
-    /// Sets where to learn about the containers whose logs the kubelet keeps. It is asked whenever a log has new lines,
-    /// so it must not block.
+    /// Sets the callback that describes a container whose log the kubelet keeps. The callback runs whenever a log has
+    /// new lines, so it must not block.
     pub fn set_containers(&mut self, describe: impl Fn(ContainerName<'_>) -> Option<Container> + Send + 'static) {
         self.describe = Some(Box::new(describe));
     }
@@ -190,7 +199,7 @@ impl Follower {
         &self.tracked
     }
 
-    /// Each input's parser, which has its counts.
+    /// The parser of each input, which holds that input's counts.
     pub fn parsers(&self) -> &[Parser] {
         &self.parsers
     }
@@ -205,24 +214,28 @@ impl Follower {
         &self.problems.all
     }
 
-    /// Those of the [`Follower::problems`] that need someone to act, unlike a file that is yet to be written.
+    /// The [`Follower::problems`] that need someone to act, unlike a file that has yet to be written.
     pub fn failures(&self) -> &BTreeSet<String> {
         &self.problems.failures
     }
 
-    /// Each file that is being read.
+    /// The lag of each file that is being read.
     pub fn lags(&self) -> Vec<Lag> {
-        let lag = |(at, entry): (usize, &Entry)| {
-            let bytes = entry.stamp.size;
-            let fetched = self.reading.as_ref().map_or(0, |reading| reading.fetched_bytes_of(at));
-            let read = if entry.is_compressed { fetched.min(bytes.saturating_sub(1)) } else { entry.position.offset };
-            let lag_bytes = if entry.has_unread() { bytes - read } else { 0 };
-            Lag { path: entry.path().to_string_lossy().into_owned(), bytes, lag_bytes }
-        };
-        self.tracked.files.iter().enumerate().filter(|(_, entry)| entry.input.is_some()).map(lag).collect()
+        let entries = self.tracked.files.iter().enumerate().filter(|(_, entry)| entry.input.is_some());
+        entries.map(|(at, entry)| self.lag(at, entry)).collect()
     }
 
-    /// Each log with messages that got the time of reading: its path, their number, and [`Parser::advice`].
+    /// The lag of the entry with the index `at`.
+    fn lag(&self, at: usize, entry: &Entry) -> Lag {
+        let bytes = entry.stamp.size;
+        let fetched = self.reading.as_ref().map_or(0, |reading| reading.fetched_bytes_of(at));
+        let read = if entry.is_compressed { fetched.min(bytes.saturating_sub(1)) } else { entry.position.offset };
+        let lag_bytes = if entry.has_unread() { bytes - read } else { 0 };
+        Lag { path: entry.path().to_string_lossy().into_owned(), bytes, lag_bytes }
+    }
+
+    /// For each log with messages that were given the time of reading: the log's path, the number of such messages, and
+    /// [`Parser::advice`].
     pub fn undated(&self) -> Vec<(&Path, u64, &'static str)> {
         let mut logs = BTreeMap::new();
         for entry in self.tracked.files.iter().filter(|entry| entry.tally.more.undated > 0) {
@@ -233,7 +246,8 @@ impl Follower {
         logs.into_iter().map(|(path, (lines, advice))| (path, lines, advice)).collect()
     }
 
-    /// True if another scan is needed to read the rest: a file was rotated after the last one, or its turn ended.
+    /// Whether another scan is needed to read the rest, because a file was rotated after the last scan or used up its
+    /// turn.
     pub fn has_more(&self) -> bool {
         self.has_more
     }
@@ -261,7 +275,7 @@ impl Follower {
             }
         }
         let new = self.docker.keep(self.watched.logs.iter().map(|log| log.name.as_path()));
-        // Without `follow`, a problem would mean that lines are missing.
+        // Without `follow`, any problem means that lines are missing, so a missing name is only a notice.
         match self.options.follow {
             true => self.problems.all.extend(self.docker.problems().cloned()),
             false => self.notices.extend(new),
@@ -278,8 +292,8 @@ impl Follower {
         self.list()
     }
 
-    /// Identifies the files that were listed `before`, and queues them. If some have moved since, it does nothing and
-    /// returns false, except in the last attempt: then only they are left for the next scan.
+    /// Identifies the files that were listed in `before`, and queues them. If some files have moved since the listing,
+    /// does nothing and returns false. On the last attempt, only the moved files are left for the next scan.
     fn conclude(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
         let logs = &self.watched.logs;
         let is_known = self.known_logs();
@@ -296,7 +310,7 @@ impl Follower {
             return Ok(false);
         };
         unsettled.revert(&self.tracked.files, &mut identified);
-        // Naming each short-lived file would flood the log.
+        // Report the directory, because naming each short-lived file would flood the log.
         for log in logs.iter().filter(|log| unsettled.has(&log.name)) {
             let directory = directory_of(&log.name).display();
             self.problems.note(format!("{directory}: some files are renamed or removed during every scan: they wait"));
@@ -314,7 +328,7 @@ impl Follower {
 
     fn list(&self) -> io::Result<Vec<Candidate>> {
         let scope = Scope::new(&self.watched.logs);
-        // A link may have led to another directory before.
+        // Also search the old targets' directories, because a link may have pointed elsewhere before.
         let ours = self.tracked.files.iter().filter(|entry| scope.log_of(entry).is_some());
         let directories: Vec<&Path> = ours.map(|entry| directory_of(&entry.log.target)).collect();
         let inodes = self.tracked.files.iter().map(|entry| entry.id.inode).collect();
@@ -331,7 +345,7 @@ impl Follower {
             .collect()
     }
 
-    /// Notes what has been scanned, and drops the entries of patterns' files that are gone for good.
+    /// Records the logs and patterns as scanned, and drops the entries of patterns' files that are gone for good.
     fn remember_and_forget(&mut self, unsettled: &Unsettled, now: Instant) {
         let Watched { logs, reasons, patterns, .. } = &self.watched;
         let named =

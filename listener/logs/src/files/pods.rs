@@ -7,39 +7,39 @@ use crate::relay::Relay;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// A container, as the path of its log names it.
+/// Identifies a container by the names in the path of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ContainerName<'n> {
-    /// Its pod's namespace.
+    /// The pod's namespace.
     pub namespace: &'n str,
-    /// Its pod's name, which a later pod may have too.
+    /// The pod's name, which a later pod may reuse.
     pub pod: &'n str,
-    /// Its pod's UID, if the path or its target has it.
+    /// The pod's UID, if the log's path or its link target contains it.
     pub uid: Option<&'n str>,
-    /// Its own name.
+    /// The container's name within the pod.
     pub container: &'n str,
 }
 
-/// What is known about a container.
+/// The fields and settings that Kubernetes supplies for a container's log.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Container {
-    /// For each of its messages.
+    /// The fields to add to each of the container's messages.
     pub fields: Fields,
-    /// Its lines are passed over.
+    /// Whether the container's lines are skipped.
     pub is_excluded: bool,
-    /// That of its lines, inside the runtime's; by default each line's is detected.
+    /// The format of the lines inside the runtime's envelope. By default, each line's format is detected.
     pub format: Option<Format>,
-    /// Those of its lines, instead of the input's.
+    /// The keys of the container's structured lines, which override the input's keys.
     pub keys: Option<Keys>,
-    /// The rest is not known yet, so its lines wait for a later scan.
+    /// Whether the container's details are still unknown, so that its lines must wait for a later scan.
     pub is_pending: bool,
 }
 
 pub(super) type Describe = Box<dyn Fn(ContainerName<'_>) -> Option<Container> + Send>;
 
-/// The container of a log, from its path and the fields that were found in that.
+/// Looks up a log's container. `fields` holds the names that were extracted from the log's path.
 pub(super) fn find(log: &Log, fields: &Fields, describe: &Describe) -> Option<Container> {
     let namespace = fields.get("namespace")?;
     let pod = fields.get("pod")?;
@@ -50,26 +50,26 @@ pub(super) fn find(log: &Log, fields: &Fields, describe: &Describe) -> Option<Co
     describe(ContainerName { namespace, pod, uid, container })
 }
 
-/// What becomes of the messages of a log.
+/// How the messages of a log are handled.
 #[derive(Debug, Default)]
 pub(super) enum Treatment {
     #[default]
     Pass,
     Exclude,
-    /// The input's parser only unwraps and joins the lines, and this reads them.
+    /// The input's parser only unwraps and joins the lines, and this relay parses them in the container's format.
     Read(Box<Relay>),
 }
 
 impl Treatment {
-    pub fn of(container: &Container, keys: &Keys) -> Treatment {
+    pub fn for_container(container: &Container, keys: &Keys) -> Treatment {
         match container.format {
             _ if container.is_excluded => Treatment::Exclude,
             None | Some(Format::Auto) => Treatment::Pass,
-            Some(format) => Treatment::Read(Box::new(Relay::of_payloads(format).with_keys(keys.clone()))),
+            Some(format) => Treatment::Read(Box::new(Relay::for_payloads(format).with_keys(keys.clone()))),
         }
     }
 
-    /// The pattern for the input's parser. One without groups makes each line its payload.
+    /// The pattern for the input's parser. A pattern without groups makes the parser keep each line as its payload.
     pub fn pattern(&self, input: &Input) -> Option<Regex> {
         static ANY: LazyLock<Regex> = LazyLock::new(|| Regex::new("^").expect("a constant pattern is valid"));
         if matches!(self, Treatment::Pass) { input.parse.pattern.clone() } else { Some(ANY.clone()) }
@@ -78,7 +78,7 @@ impl Treatment {
     pub fn apply(&mut self, parsed: Parsed<'_>, each: &mut dyn FnMut(Parsed<'_>)) {
         match (self, parsed) {
             (Treatment::Exclude, _) => (),
-            // Only Metlog JSON, which is recognised before any pattern, has a pid by now.
+            // Metlog JSON is recognised before any pattern and is already parsed. Only such records have a pid here.
             (Treatment::Read(relay), Parsed::Text(record)) if record.pid.is_none() => each(relay.inside(record)),
             _ => each(parsed),
         }

@@ -5,10 +5,10 @@ use super::identify::Scope;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-/// A record is complete once nothing has continued it for this long, and so is the last line of a rotated file.
+/// A record is complete once no line has continued it for this long. The same holds for a rotated file's last line.
 const QUIET: Duration = Duration::from_secs(1);
-/// A last line without a newline is complete after this long, and so is a container's partial line: a program may have
-/// died in the middle of it.
+/// A last line without a newline, or a container's partial line, counts as complete after this long. The program may
+/// have died in the middle of the line.
 pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 /// A rotated file stays open for this long after its last write.
 const KEEP_OPEN: Duration = Duration::from_secs(5);
@@ -18,12 +18,12 @@ const KEEP_OPEN: Duration = Duration::from_secs(5);
 pub(super) struct Turn {
     pub entry: usize,
     log: usize,
-    /// No more lines are expected after those that it has now.
+    /// Whether no more lines are expected beyond the file's current content.
     pub is_final: bool,
 }
 
 impl Follower {
-    /// Queues the files with unread lines: log by log, and those of a log in the order in which they were written.
+    /// Queues the files that have unread lines, log by log. A log's files are queued in the order of writing.
     pub(super) fn enqueue(&mut self, now: Instant) {
         let scope = Scope::new(&self.watched.logs);
         let mut turns = Vec::new();
@@ -47,10 +47,11 @@ impl Follower {
         self.keep_open(active);
     }
 
-    /// Keeps as many of these entries' files open as it may, and closes all others.
+    /// Keeps the files of the `active` entries open, up to `open_max`, and closes all other files.
     fn keep_open(&mut self, mut active: Vec<usize>) {
         let files = &mut self.tracked.files;
-        // Deleted files come first. Of the others, those written last are the likeliest to grow.
+        // Prefer files that cannot be reopened, such as deleted ones. Then prefer the newest, which are likeliest to
+        // grow.
         active.sort_by_key(|at| {
             let entry = &files[*at];
             let can_be_reopened = entry.found.is_some() && !entry.is_unsettled;
@@ -75,12 +76,13 @@ fn log_to_read(entry: &Entry, scope: &Scope<'_>) -> Option<usize> {
     if entry.role != Role::Read || entry.is_missing() {
         return None;
     }
-    // What an earlier scan found has that scan's indexes of logs.
+    // An unsettled entry's candidate is from an earlier scan, so its indexes of logs are stale.
     let found = entry.found.as_ref().filter(|_| !entry.is_unsettled);
     scope.log_of(entry).or(found.and_then(|found| found.named.or(found.rotation_of)))
 }
 
-/// Notes what has had time to be completed. Returns how long a rotated file has been idle; a current one never is.
+/// Updates the entry's timers for incomplete records and lines. Returns how long a rotated file has been idle, or zero
+/// for a current file.
 fn advance_clocks(entry: &mut Entry, now: Instant) -> Duration {
     let active_at = entry.active_at.filter(|_| !entry.is_current).unwrap_or(now);
     entry.active_at = Some(active_at);

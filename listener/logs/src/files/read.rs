@@ -1,4 +1,4 @@
-//! Reads the files that a scan has queued, a line or a run of lines at a time, and moves their positions.
+//! Reads the files that a scan has queued, one line or one run of lines at a time, and advances their positions.
 use super::Follower;
 use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
@@ -13,7 +13,7 @@ use std::io;
 
 /// How much of a live file is read before the others get their turn.
 const TURN_BYTES: u64 = 32 << 20;
-/// How far into the next file the end of a partial line is looked for.
+/// How much of the next file is searched for the end of a partial line.
 const CONTINUATION_BYTES: u64 = 4 * LINE_BYTES_MAX as u64;
 
 /// A file being read.
@@ -22,31 +22,31 @@ pub(super) struct Reading {
     input: usize,
     pub reader: Reader,
     pub joiner: Joiner<Position>,
-    /// No more lines are expected after those that it has now.
+    /// Whether no more lines are expected beyond the file's current content.
     is_final: bool,
-    /// The offset at which its turn ends.
+    /// The offset at which the file's turn ends.
     turn_end: u64,
     /// The offset of the last line that was read.
     last_start: u64,
 }
 
 impl Reading {
-    /// How much it has taken from the disk, if it reads this entry.
+    /// The offset reached on disk if `entry` is the file being read, and otherwise 0.
     pub(super) fn fetched_bytes_of(&self, entry: usize) -> u64 {
         if self.entry == entry { self.reader.fetched_bytes() } else { 0 }
     }
 }
 
 impl Follower {
-    /// Reads a line, and passes on the messages that are complete then. False once everything that the last scan found
-    /// has been read. `now` is in µs since 1970 UTC.
+    /// Reads one line, and passes on the messages that the line completes. Returns false once everything that the last
+    /// scan found has been read. `now` is in µs since 1970 UTC.
     pub fn step(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let mut now = now;
         self.step_over(0, &mut now, each)
     }
 
-    /// Like [`Follower::step`], but cheaper: it reads as many lines as it can within this many bytes, or else one.
-    /// `now` advances by 1 µs for each, so that lines without a time keep their order.
+    /// Like [`Follower::step`], but cheaper: reads as many whole lines as fit into `bytes`, or else one line. `now`
+    /// advances by 1 µs for each line, so that lines without a time keep their order.
     pub fn step_over(&mut self, bytes: usize, now: &mut i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         if self.reading.is_none() {
             let Some(turn) = self.queue.pop_front() else { return false };
@@ -68,14 +68,15 @@ impl Follower {
         self.reading.as_ref().map(|reading| reading.input).or_else(queued)
     }
 
-    /// Passes on the lines up to `end` of a file of a version 1 state. Returns false if its log is not among the paths.
+    /// Passes on the lines up to `end` of the file with this `index` in a version 1 state. Returns false if the file's
+    /// log is not among the configured paths.
     pub(crate) fn read_imported(&mut self, index: usize, end: u64, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let Some(at) = self.tracked.files.iter().position(|entry| entry.imported.contains(&index)) else { return true };
         if self.tracked.files[at].active_at.is_none() {
             return false;
         }
         self.open(at, end, true);
-        // The datagrams must have the same lines as those that were sent, which carried no path.
+        // The rebuilt datagrams must equal those that version 1 sent, whose messages carried no path.
         if let Some(reading) = &mut self.reading {
             reading.joiner = Joiner::new(&self.tracked.files[at].log.name);
         }
@@ -86,6 +87,7 @@ impl Follower {
         true
     }
 
+    /// Starts reading the entry `at` from its position, up to the offset `end`.
     pub(super) fn open(&mut self, at: usize, end: u64, is_final: bool) {
         let entry = &mut self.tracked.files[at];
         let (Some(input), Some(file)) = (entry.input, entry.open()) else { return };
@@ -105,9 +107,11 @@ impl Follower {
             if container.is_pending {
                 return;
             }
-            container.fields.iter().for_each(|(key, value)| joiner.source.fields.push(key, value));
+            for (key, value) in container.fields.iter() {
+                joiner.source.fields.push(key, value);
+            }
             keys = container.keys.clone().unwrap_or(keys);
-            self.treatment = Treatment::of(&container, &keys);
+            self.treatment = Treatment::for_container(&container, &keys);
             self.parsers[input].pattern = self.treatment.pattern(&self.options.inputs[input]);
         }
         self.parsers[input].set_keys(keys);
@@ -123,7 +127,7 @@ impl Follower {
             Ok(reader)
         });
         let is_final = is_final || entry.is_compressed;
-        // Other files are finite, and a compressed one would have to be decompressed again for each turn.
+        // Only live files take turns. Others are finite, and a compressed file would be decompressed again each turn.
         let takes_turns = self.options.follow && entry.is_current && !entry.is_compressed;
         let turn_end = if takes_turns { entry.position.offset + TURN_BYTES } else { u64::MAX };
         match opened {
@@ -135,7 +139,7 @@ impl Follower {
         }
     }
 
-    /// Reads a run of the open file's lines within this many bytes. False if there is none.
+    /// Reads a run of the open file's lines, of at most `bytes`. Returns false if no run is available.
     fn read_run(&mut self, bytes: usize, now: &mut i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let Some(Reading { entry, input, reader, joiner, last_start, .. }) = &mut self.reading else { return false };
         let entry = &mut self.tracked.files[*entry];
@@ -161,7 +165,7 @@ impl Follower {
         run.is_some()
     }
 
-    /// Reads a line of the open file, which is closed if there is none.
+    /// Reads one line of the open file. Closes the file if it has no more lines.
     fn read(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
         let Some(Reading { entry: at, input, reader, joiner, is_final, last_start, .. }) = &mut self.reading else {
             return;
@@ -172,7 +176,7 @@ impl Follower {
         let files = &mut self.tracked.files;
         let tally = parser.tally();
         std::mem::swap(&mut parser.seen, &mut files[at].seen);
-        // What was written after the scan waits for the next one, so that a file cannot keep the others waiting.
+        // Lines written after the scan wait for the next scan, so that a busy file cannot starve the others.
         let is_due = files[at].is_compressed || start.offset < files[at].stamp.size;
         let mut waits_because = None;
         let takes = |line: Unterminated| {
@@ -197,7 +201,7 @@ impl Follower {
                 Ok(true)
             }
             Ok(None) => {
-                // A rotation may have come between the parts of a line. Both positions are stored with its message.
+                // A rotation may have split a line's parts. Both files' positions are stored with the message.
                 for stream in joiner.unfinished() {
                     let Some(next) = successor(files, at).filter(|it| files[*it].previous.is_untouched(stream)) else {
                         continue;
@@ -206,18 +210,20 @@ impl Follower {
                     let encoding = self.options.inputs[*input].encoding;
                     let end = position.offset + CONTINUATION_BYTES;
                     let open = |file| Reader::open(&file, &position, end, encoding, false);
-                    // Reading that file in its own turn reports any error.
+                    // Errors are ignored here, because the next file reports them in its own turn.
                     let Some(Ok(mut rest)) = files[next].open().map(|file| file.and_then(open)) else { continue };
                     let line = || Some((rest.read(|_| false).ok()??, rest.position.offset));
                     let end = joiner.finish(stream, line, &mut parser.output(&mut files[at].previous, now, each));
                     if let Some(end) = end {
                         files[next].previous.skip(stream, end);
-                        self.touched.iter_mut().for_each(|touched| touched.extend([next]));
+                        if let Some(touched) = &mut self.touched {
+                            touched.insert(next);
+                        }
                     }
                 }
                 let entry = &mut files[at];
                 let may_go_on = self.options.follow && !entry.is_compressed && entry.found.is_some();
-                // A stack trace waits for as long as the line that may be its last.
+                // A held stack trace waits as long as the unterminated line that may belong to it.
                 let is_in_trace = joiner.held_from().is_some_and(|held| held.offset < *last_start);
                 let waited = if reader.has_left_a_line && is_in_trace { &entry.abandoned } else { &entry.settled };
                 let settled = Settled {
@@ -230,7 +236,7 @@ impl Follower {
                 entry.blank_rest = is_blank.then_some(entry.stamp);
                 Ok(false)
             }
-            // Nothing will continue the last message before the damage.
+            // The file is damaged, so no line will continue the last message.
             Err(error) if files[at].is_compressed && !self.options.follow => {
                 joiner.flush(Settled::ALL, &mut parser.output(&mut files[at].previous, now, each));
                 Err(error)
@@ -264,7 +270,7 @@ impl Follower {
             entry.header = joiner.header().map(str::to_owned);
         }
         entry.position = joiner.held_from().unwrap_or(reader.position);
-        // A shortcut leads into the middle of a line that is skipped.
+        // A jump by `start::shortcut` lands in the middle of a skipped line, which is not worth a notice.
         reader.has_split_a_line &= entry.previous.skipped.is_none_or(|skip| reader.start >= skip.until);
         if reader.has_split_a_line && entry.position.offset > reader.start {
             reader.has_split_a_line = false;
@@ -283,7 +289,7 @@ impl Follower {
         }
     }
 
-    /// Says why the last line of a file is not read yet.
+    /// Reports why the last line of a file has not been read yet.
     pub(super) fn note_waiting_line(&mut self, at: usize, reason: &str) {
         let entry = &mut self.tracked.files[at];
         let problem = format!("{}: the last line waits for its end, because {reason}", entry.path().display());
@@ -308,7 +314,7 @@ impl Follower {
     }
 }
 
-/// The file of the same log that was written after this one.
+/// The file of the same log that was written next after the entry `at`.
 fn successor(files: &[Entry], at: usize) -> Option<usize> {
     let own = &files[at];
     let order = Entry::place_in_log;

@@ -1,28 +1,28 @@
-//! Runs of ordinary lines, which are parsed without an allocation or a checksum for each.
+//! A *run* is a block of consecutive lines in one buffer. Parsing a run needs no allocation or checksum per line.
 use crate::parse::{Joiner, Parsed, Parser, Previous};
 
 /// Whole lines of valid text, each with its newline.
 #[derive(Debug)]
 pub struct Run {
     pub text: String,
-    /// Its offset in the file.
+    /// The offset in the file at which the run starts.
     pub start: u64,
 }
 
 impl Run {
-    /// How many of its lines end after this offset.
+    /// How many of the run's lines end after `offset`.
     pub fn lines_after(&self, offset: u64) -> u64 {
         let rest = self.text.as_bytes().get(offset.saturating_sub(self.start) as usize..);
         memchr::memchr_iter(b'\n', rest.unwrap_or_default()).count() as u64
     }
 
-    /// The offset of its last line.
+    /// The offset at which the run's last line starts.
     pub fn last_start(&self) -> u64 {
         self.start + memchr::memrchr_iter(b'\n', self.text.as_bytes()).nth(1).map_or(0, |at| at as u64 + 1)
     }
 
-    /// Gives its lines to a joiner, each with the `position` of its offset. `now` advances by 1 µs for each, so that
-    /// lines without a time keep their order.
+    /// Feeds the run's lines to a joiner. `position` converts each line's offset to the joiner's type of position.
+    /// `now` advances by 1 µs for each line, so that lines without a time keep their order.
     pub fn parse<P: Copy>(
         &self,
         joiner: &mut Joiner<P>,
@@ -43,7 +43,7 @@ impl Run {
     }
 }
 
-/// A line without what [`crate::lines::Lines::read`] leaves out.
+/// Strips what [`crate::lines::Lines::read`] strips: leading NULs, a byte order mark and a final carriage return.
 fn trimmed(line: &str) -> &str {
     let line = line.trim_start_matches('\0');
     let line = line.strip_prefix('\u{feff}').unwrap_or(line);

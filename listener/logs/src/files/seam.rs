@@ -1,4 +1,6 @@
-//! Tells whether a file can be read in two runs, by parsing the lines around the cut both with and without it.
+//! Checks whether reading a file in two parts gives the same messages as reading it at once. The check parses the lines
+//! around the cut both ways. For example, a cut between an error and its stack trace would give two messages instead of
+//! one.
 use super::content::read_at;
 use super::inputs::Input;
 use super::planning;
@@ -11,11 +13,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How much is parsed of the start of the file, which may have a header, and on each side of the cut.
+/// How many bytes are parsed on each side of the cut, and at the start of the file, which may have a header.
 const SAMPLE_BYTES: usize = 64 << 10;
 
-/// False if a line or a stack trace goes on after the offset `cut`, a line there takes its time from one before, or
-/// the lines there change the file's plan.
+/// Whether the file can be cut at the offset `cut`. It cannot if a line or a stack trace continues across the cut, if a
+/// later line takes its time from an earlier one, or if the later lines change the file's plan.
 pub(super) fn is_clean(file: &Arc<File>, path: &Path, cut: u64, input: &Input, keys: &Keys) -> io::Result<bool> {
     let mut before = read_at(file, 0, cut.min(SAMPLE_BYTES as u64) as usize)?;
     if is_compressed(&before)? {
@@ -39,7 +41,7 @@ pub(super) fn is_clean(file: &Arc<File>, path: &Path, cut: u64, input: &Input, k
     Ok(at_once == messages(vec![before, after], path, input, &mut parser, &plan, now)?)
 }
 
-/// A description of each message, if each part is read by a run of its own.
+/// Parses the `parts` as if each were read by a separate run of the program, and returns a description of each message.
 fn messages(
     parts: Vec<Vec<u8>>,
     path: &Path,

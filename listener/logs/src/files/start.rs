@@ -1,7 +1,7 @@
-//! Where reading starts in the files that a path or pattern has when it is first scanned.
+//! Decides where reading starts in the files that exist when a path or pattern is first scanned.
 //!
-//! What is skipped is read like any other line, and only its messages are left out. So a header is known
-//! afterwards, and reading goes on at the start of a message.
+//! Skipped lines are still parsed, and only their messages are dropped. That way a table's header is known afterwards,
+//! and the first yielded message is complete.
 use super::Follower;
 use super::content::{Position, Sample};
 use super::entry::{Entry, Role};
@@ -9,24 +9,24 @@ use super::identify::Scope;
 use crate::parse::Skip;
 use std::time::Duration;
 
-/// Of a file that is skipped whole, only this much is read at its start and at its end.
+/// If all of a file's content is skipped, only this many bytes are read at its start and at its end.
 const MARGIN_BYTES: u64 = 256 << 10;
 
-/// Which of the messages that are there before the first scan are read. Later ones always are.
+/// Which of the messages that exist before the first scan are read. Messages written later are always read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {
-    /// All.
+    /// All existing messages.
     #[default]
     Beginning,
-    /// None.
+    /// No existing messages.
     End,
-    /// Those that are at most this old.
+    /// The existing messages that are at most this old.
     Age(Duration),
 }
 
 impl Start {
-    /// The time of the oldest message to read, unless all are. Both times are in µs since 1970 UTC.
+    /// The time of the oldest message to read, or `None` to read all. Times are in µs since 1970 UTC.
     pub(crate) fn cutoff(self, now: i64) -> Option<i64> {
         match self {
             Start::Beginning => None,
@@ -37,12 +37,12 @@ impl Start {
 }
 
 impl Follower {
-    /// Sets where each input starts, in their order. `now` is in µs since 1970 UTC.
+    /// Sets where each input starts, in the order of the inputs. `now` is in µs since 1970 UTC.
     pub fn set_starts(&mut self, starts: impl IntoIterator<Item = Start>, now: i64) {
         self.cutoffs = starts.into_iter().map(|start| start.cutoff(now)).collect();
     }
 
-    /// Marks what is to be skipped in the files of the logs that have not been scanned before.
+    /// Marks the messages to skip in the files of logs that have not been scanned before.
     pub(super) fn mark_skipped(&mut self, is_known: &[bool]) {
         if self.cutoffs.iter().all(Option::is_none) {
             return;
@@ -51,7 +51,7 @@ impl Follower {
         for entry in self.tracked.files.iter_mut().filter(|it| it.role == Role::Read && it.position.offset == 0) {
             let Some(log) = scope.log_of(entry).filter(|log| !is_known[*log]) else { continue };
             let Some(&Some(cutoff)) = self.cutoffs.get(self.watched.reasons[log].input) else { continue };
-            // Even the lines without a time are known to be old if the whole file is.
+            // If the file was last written before the cutoff, all its lines are old, even those without a time.
             let (modified_seconds, _) = entry.stamp.modified;
             let before = if modified_seconds < cutoff / 1_000_000 { i64::MAX } else { cutoff };
             let until = if entry.is_compressed { u64::MAX } else { entry.stamp.size };
@@ -60,12 +60,15 @@ impl Follower {
     }
 }
 
-/// A position near the end of what is skipped whole, once its start has been read.
+/// If all of a file's existing content is skipped and its start has been read, returns a position near the end of that
+/// content to jump to.
 pub(super) fn shortcut(entry: &Entry) -> Option<Position> {
     let skip = entry.previous.skipped.filter(|skip| skip.before == i64::MAX && !entry.is_compressed)?;
     // An even offset does not split a unit of UTF-16.
     let offset = skip.until.checked_sub(MARGIN_BYTES)? & !1;
-    (MARGIN_BYTES..offset).contains(&entry.position.offset).then_some(())?;
+    if !(MARGIN_BYTES..offset).contains(&entry.position.offset) {
+        return None;
+    }
     let sample = Sample::take(&entry.open()?.ok()?, offset).ok()?;
     (sample.offset == offset && sample.starts_like(&entry.position)).then(|| sample.position())
 }

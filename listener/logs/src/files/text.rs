@@ -1,4 +1,4 @@
-//! Tells logs from the other files that a directory such as `/var/log` has.
+//! Distinguishes text logs from the other files in a directory such as `/var/log`.
 use super::content::{Sample, read_at};
 use crate::lines::{is_binary, refuse_archive};
 use std::fs::File;
@@ -8,10 +8,11 @@ use std::sync::Arc;
 /// How much is examined, after any NULs at the start.
 const EXAMINED_BYTES: usize = 8 << 10;
 
-/// Checks that a file has lines of text, perhaps compressed. One that is damaged passes, so that reading reports it.
+/// Checks that a file holds lines of text, which may be compressed. A damaged file passes, so that reading it reports
+/// the damage.
 ///
 /// # Errors
-/// Why it is no log, or cannot be read.
+/// If the file is not a text log, or cannot be read.
 pub fn require_text(file: &Arc<File>) -> io::Result<()> {
     match Sample::take(file, 0) {
         Ok(sample) => refuse_archive(sample.head())?,
@@ -21,7 +22,7 @@ pub fn require_text(file: &Arc<File>) -> io::Result<()> {
     if !is_binary(&read_at(file, 0, EXAMINED_BYTES)?) {
         return Ok(());
     }
-    // A truncation or a crash leaves NULs in a log too, but only lines around them.
+    // A truncation or a crash can leave NULs in a text log too, but then the rest of the file is lines of text.
     let bytes = read_at(file, end_of_hole(file)?, EXAMINED_BYTES)?;
     let has_lines = bytes.contains(&b'\n') || !bytes.contains(&0);
     let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace() && !b"\0\x1b".contains(byte);
@@ -35,7 +36,7 @@ pub fn require_text(file: &Arc<File>) -> io::Result<()> {
 fn end_of_hole(file: &File) -> io::Result<u64> {
     let mut offset = 0;
     loop {
-        // A sparse file such as `lastlog` can have terabytes of them.
+        // Seek past holes, because a sparse file such as `lastlog` can have terabytes of NULs.
         offset = match rustix::fs::seek(file, rustix::fs::SeekFrom::Data(offset)) {
             Err(rustix::io::Errno::NXIO) => return Ok(file.metadata()?.len()),
             data => data.unwrap_or(offset),

@@ -1,24 +1,25 @@
-//! Finds the files that a scan cannot judge, because they or their relatives moved during it.
+//! Finds the *unsettled* files: those that a scan cannot identify, because they or related files moved during the scan.
 //!
-//! A file that was missed would count as lost, and later as new. So what a scan concluded is discarded for each file that
-//! moved, and for all files that could be mistaken for it. It stands for the others.
+//! Suppose that `app.log.1` is renamed to `app.log.2` while the directory is listed, so that the listing has neither.
+//! The file would count as lost, and in the next scan as new. So the scan's results are discarded for each file that
+//! moved, and for all files that could be mistaken for it. The results for other files are kept.
 //!
-//! Files and entries can be mistaken for each other if they share a [`Key`], directly or through others. So each
-//! links its keys in a graph, and all that can be reached from a file that moved has to wait.
+//! Files and entries can be mistaken for each other if they share a [`Key`], directly or indirectly. So each file and
+//! entry links its keys in a graph, and everything reachable from a moved file waits for the next scan.
 use super::entry::Entry;
 use super::identify::Identified;
 use super::listing::{Candidate, FileId, Log, family_of};
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
-/// What files and entries can have in common.
+/// An inode or a name that files and entries can have in common.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Key {
     Inode(FileId),
     Name(PathBuf),
 }
 
-/// For each key, those that are linked to it.
+/// An undirected graph, as the list of neighbours of each key.
 #[derive(Default)]
 struct Graph(HashMap<Key, Vec<Key>>);
 
@@ -28,7 +29,7 @@ impl Graph {
         self.0.entry(other).or_default().push(one);
     }
 
-    /// These keys, and all that links lead to from them.
+    /// The keys in `unvisited`, and all keys that are connected to them.
     fn reachable_from(mut self, mut unvisited: Vec<Key>) -> HashSet<Key> {
         let mut reached = HashSet::new();
         while let Some(key) = unvisited.pop() {
@@ -43,12 +44,13 @@ impl Graph {
 #[derive(Debug, Default)]
 pub struct Unsettled {
     keys: HashSet<Key>,
-    /// The families with rotations or compressed files, in which content can pass from one name to any other.
+    /// The families of names that include rotations or compressed files. Within such a family, content can move from
+    /// any name to any other.
     families: HashSet<PathBuf>,
 }
 
 impl Unsettled {
-    /// Compares the listings from before and after the `old` entries were identified.
+    /// Finds the unsettled files by comparing the listings from before and after the `old` entries were identified.
     pub fn find(logs: &[Log], listings: [&[Candidate]; 2], old: &[Entry], new: &Identified) -> Unsettled {
         let [before, after] = listings;
         let files = Vec::from_iter(before.iter().chain(after).chain(&new.truncated));
@@ -76,7 +78,7 @@ impl Unsettled {
         !self.keys.is_empty() && self.keys.contains(&self.name(path))
     }
 
-    /// Puts back the `old` entries of the files that have to wait.
+    /// Restores the `old` entries of the unsettled files, and drops the scan's notices about them.
     pub fn revert(&self, old: &[Entry], new: &mut Identified) {
         new.notices.retain(|(path, _)| !self.has(path));
         new.tracked.files.retain(|entry| !self.has(&entry.log.name));
@@ -90,7 +92,7 @@ impl Unsettled {
     }
 }
 
-/// The files that are at some path in only one of the listings.
+/// The files whose path differs between the listings, or that appear in only one listing.
 fn moved(before: &[Candidate], after: &[Candidate]) -> Vec<FileId> {
     places(before).symmetric_difference(&places(after)).map(|(id, _)| *id).collect()
 }

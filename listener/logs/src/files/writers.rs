@@ -1,6 +1,6 @@
-//! Tells whether a last line without a newline may still be completed, however long its file has been quiet.
+//! Decides whether a last line without a newline may still be completed, however long its file has been quiet.
 //!
-//! A program that buffers its output leaves half a line in the file until its buffer is full again, which can take hours.
+//! A program that buffers its output leaves half a line in the file until its buffer fills again, which can take hours.
 use super::entry::Entry;
 use std::collections::HashSet;
 use std::fs::DirEntry;
@@ -10,14 +10,14 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The usual buffers are multiples of this size.
 pub const BUFFER_BYTES: u64 = 4_096;
-/// A file that ends where a buffer would is taken for abandoned after this long.
+/// A file whose size suggests buffered output counts as abandoned after this long without a write.
 const BUFFER_WAIT: Duration = Duration::from_secs(3_600);
-/// How long the list of open files is used.
+/// How long the list of open files is cached.
 const LIST_AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// In the mode of a descriptor's link.
+/// The owner's write bit in the mode of a `/proc/PID/fd` link, which is set if the descriptor is open for writing.
 const WRITABLE: u32 = 0o200;
 
-/// The files that are open for writing, as far as this user may see.
+/// A cached list of the files that are open for writing, in the processes that this user may inspect.
 #[derive(Debug, Default)]
 pub struct Writers {
     paths: Option<HashSet<PathBuf>>,
@@ -25,19 +25,19 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// Forgets the list if it is old.
+    /// Discards the cached list if it is too old.
     pub fn expire(&mut self, now: Instant) {
         if self.expired_at.is_none_or(|at| now.duration_since(at) >= LIST_AGAIN_AFTER) {
             *self = Writers { paths: None, expired_at: Some(now) };
         }
     }
 
-    /// Why more is expected in this file, if it is.
+    /// The reason to expect more output in the entry's file, or `None` if no more is expected.
     pub fn reason_to_wait(&mut self, entry: &Entry) -> Option<&'static str> {
         if self.paths.get_or_insert_with(open_for_writing).contains(entry.path()) {
             return Some("a program still has the file open");
         }
-        // Other users' programs are hidden, unless this is root.
+        // Only root sees other users' processes, so also look for signs of buffered output.
         let modified = UNIX_EPOCH + Duration::from_secs(entry.stamp.modified.0.max(0).unsigned_abs());
         let is_recent = SystemTime::now().duration_since(modified).unwrap_or_default() < BUFFER_WAIT;
         let is_buffered = entry.grew_by_buffers || entry.stamp.size.is_multiple_of(BUFFER_BYTES);

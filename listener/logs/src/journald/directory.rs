@@ -1,26 +1,27 @@
-//! Lists the files of a journal, and reads from their headers what they are and how many entries they have.
+//! Lists the files of a journal, and reads each file's identity and entry counts from its header.
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// The journal until the next boot. journald copies it to the other once that can be written.
+/// The journal that lasts until the next boot. journald copies it to [`PERSISTENT`] once that directory is writable.
 pub const VOLATILE: &str = "/run/log/journal";
 const PERSISTENT: &str = "/var/log/journal";
 const SIGNATURE: &[u8] = b"LPKSHHRH";
-/// The part of a header that all versions have.
+/// The size of the part of the header that all versions have.
 const HEADER_BYTES: usize = 208;
-/// Three kinds of compression, keyed hashes and compact offsets. Another feature might leave the header's counts behind.
+/// The known feature flags: three kinds of compression, keyed hashes and compact offsets. With an unknown feature, the
+/// header's counts might not be up to date.
 const KNOWN_FEATURES: u8 = 0x1f;
 const ARCHIVED: u8 = 2;
 
 /// A file's header, as systemd's `JOURNAL_FILE_FORMAT.md` describes it.
 #[derive(Debug, Clone, Copy)]
 pub struct Header {
-    /// Half of its random ID, which stays when it is renamed or copied.
+    /// Half of the file's random ID, which survives renaming and copying.
     pub id: u64,
     pub is_archived: bool,
-    /// The ID of the series that its entries' numbers belong to.
+    /// The ID of the sequence in which the file's entries are numbered.
     pub sequence: u128,
     pub entries: u64,
     pub first_number: u64,
@@ -32,7 +33,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// `None` while the file is being created.
+    /// Reads a file's header. Returns `None` while the file is still being created.
     pub fn read(file: &File) -> io::Result<Option<Header>> {
         let mut bytes = [0; HEADER_BYTES];
         match file.read_exact_at(&mut bytes, 0) {
@@ -67,20 +68,21 @@ impl Header {
 pub struct JournalFile {
     pub path: PathBuf,
     pub header: Header,
-    /// Set unless it is archived. If it is deleted, its header still tells whether it had unread entries.
+    /// The open file, unless it is archived. If the file is deleted, its header still shows whether it had unread
+    /// entries.
     pub open: Option<File>,
 }
 
 impl JournalFile {
-    pub fn of(path: PathBuf, file: File) -> io::Result<Option<JournalFile>> {
+    pub fn from_file(path: PathBuf, file: File) -> io::Result<Option<JournalFile>> {
         let Some(mut header) = Header::read(&file)? else { return Ok(None) };
-        // After a crash, journald only renames the file, to `system@….journal~`.
+        // After a crash, journald does not mark the header, and only renames the file to `system@….journal~`.
         header.is_archived |= path.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b'@'));
         Ok(Some(JournalFile { path, header, open: (!header.is_archived).then_some(file) }))
     }
 }
 
-/// The files in a directory, or else those of this host, and the paths that cannot be read.
+/// Lists the journal files in `directory`, or else in this host's journal. Also returns the paths that cannot be read.
 pub fn list(directory: Option<&Path>) -> (Vec<JournalFile>, Vec<(PathBuf, io::Error)>) {
     let mut directories = directory.map_or_else(|| vec![VOLATILE.into(), PERSISTENT.into()], |it| vec![it.to_owned()]);
     let roots = directories.len();
@@ -94,7 +96,7 @@ pub fn list(directory: Option<&Path>) -> (Vec<JournalFile>, Vec<(PathBuf, io::Er
         }) {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if name.ends_with(".journal") || name.ends_with(".journal~") {
-                match File::open(&path).and_then(|file| JournalFile::of(path.clone(), file)) {
+                match File::open(&path).and_then(|file| JournalFile::from_file(path.clone(), file)) {
                     Ok(found) => files.extend(found),
                     Err(error) => errors.push((path, error)),
                 }
@@ -116,7 +118,7 @@ fn children(directory: &Path) -> io::Result<Vec<PathBuf>> {
     directory.read_dir()?.map(|child| child.map(|child| child.path())).collect()
 }
 
-/// True for `remote`, and for a machine's ID with or without a namespace.
+/// Whether a subdirectory holds journal files: `remote`, or a machine's ID with or without a namespace.
 fn holds_journals(name: &str) -> bool {
     let machine = name.split('.').next().unwrap_or(name);
     name == "remote" || (machine.len() == 32 && machine.bytes().all(|byte| byte.is_ascii_hexdigit()))

@@ -1,26 +1,26 @@
-//! Reads a single output of `journalctl` with a single cursor, and joins no lines. That suits one file; for a directory,
-//! whose files a clock cannot put in order, there is [`Journal`](super::Journal).
+//! Reads the output of `journalctl` with a single cursor, and joins no lines. One cursor is enough for one file. For a
+//! directory, whose files cannot be ordered by their clocks, use [`Journal`](super::Journal).
 use super::export::Export;
 use super::messages::{Kind, Messages, Selection, fill};
 use super::position::identity;
 use crate::parse::Parsed;
 use crate::record::Record;
 
-/// Reads the output of one `journalctl` after another.
+/// Reads the outputs of successive runs of `journalctl`.
 #[derive(Debug)]
 pub struct Entries {
     messages: Messages,
     export: Export,
     record: Record,
     cursor: Option<String>,
-    /// The next entry should be the one at the cursor.
+    /// Whether the next entry should be the one at the cursor, which has already been read.
     is_resuming: bool,
     has_gap: bool,
     truncated: u64,
 }
 
 impl Entries {
-    /// `cursor` is that of the last entry that was read before.
+    /// Creates a reader. `cursor` identifies the last entry that was read earlier.
     pub fn new(selection: Selection, cursor: Option<String>) -> Entries {
         let export = Export::default();
         let messages = Messages::new(selection);
@@ -28,24 +28,24 @@ impl Entries {
         Entries { messages, export, record, cursor, is_resuming: false, has_gap: false, truncated: 0 }
     }
 
-    /// Begins with another output, which starts at [`Entries::cursor`]. `--after-cursor` will not do: it skips an entry
-    /// even if the cursor's own is gone.
+    /// Prepares for a new run of `journalctl`, which must start at [`Entries::cursor`]. `--after-cursor` is not
+    /// suitable, because it skips one entry even if the cursor's own entry is gone.
     pub fn restart(&mut self) {
         self.export = Export::default();
         self.is_resuming = self.cursor.is_some();
     }
 
-    /// That of the last whole entry, whether it was selected or not.
+    /// The cursor of the last complete entry, whether or not that entry was selected.
     pub fn cursor(&self) -> Option<&str> {
         self.cursor.as_deref()
     }
 
-    /// True if an output did not start with the entry at the cursor, so that others may be gone too.
+    /// Whether some run did not start with the entry at the cursor, in which case unread entries may be gone too.
     pub fn has_gap(&self) -> bool {
         self.has_gap
     }
 
-    /// How many messages were too long, and were cut.
+    /// How many messages were truncated because they were too long.
     pub fn truncated(&self) -> u64 {
         self.truncated
     }
@@ -63,7 +63,7 @@ impl Entries {
                 return;
             }
             fill(record, entry, now);
-            let is_passed = messages.pass(record, Kind::of(entry), each);
+            let is_passed = messages.pass(record, Kind::from_entry(entry), each);
             *truncated += u64::from(is_passed && is_truncated);
         });
     }

@@ -1,22 +1,23 @@
-//! Decodes systemd's journal export format as it arrives, in bounded memory: an entry can hold a whole core dump.
+//! Decodes systemd's journal export format incrementally and in bounded memory, because an entry can hold a whole core
+//! dump.
 //!
-//! An entry is a list of fields that an empty line ends. A field is the line `NAME=value`, or else the line `NAME`, a
-//! length of eight bytes, the value and a newline.
+//! An entry is a list of fields, followed by an empty line. A field is either the line `NAME=value`, or the line `NAME`
+//! followed by an eight-byte length, the value and a newline.
 use crate::lines::LINE_BYTES_MAX;
 use crate::record::Fields;
 
-/// journald itself allows half as many.
+/// The most fields that are kept of an entry. journald itself allows half as many.
 const FIELDS_MAX: usize = 2_048;
-/// Once an entry has [`LINE_BYTES_MAX`], further fields other than its message are cut at this size.
+/// Once an entry has reached [`LINE_BYTES_MAX`], further fields other than its message are truncated to this size.
 const LATE_FIELD_BYTES_MAX: usize = 512;
 
 #[derive(Debug, Clone, Copy, Default)]
 enum State {
     #[default]
     Line,
-    /// This many bytes of the length have been read.
+    /// In a binary field's length. Holds the number of bytes read, and their value so far.
     Length(u32, u64),
-    /// This many bytes of the value are left.
+    /// In a binary field's value. Holds the number of bytes left.
     Value(u64),
 }
 
@@ -31,7 +32,7 @@ pub struct Export {
 }
 
 impl Export {
-    /// Passes on each entry that these bytes complete, and whether any of it was cut off.
+    /// Calls `each` with every entry that these bytes complete, and with whether the entry was truncated.
     pub fn feed(&mut self, mut bytes: &[u8], mut each: impl FnMut(&Fields, bool)) {
         while let Some((first, rest)) = bytes.split_first() {
             (self.state, bytes) = match self.state {

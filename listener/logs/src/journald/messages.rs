@@ -1,5 +1,5 @@
-//! Makes messages of entries, and selects them. `journalctl` cannot: it expands a pattern of units only once, when it
-//! starts, and does not know the severity that a line states.
+//! Turns journal entries into messages, and filters them by unit and priority. `journalctl` cannot do the filtering: it
+//! expands a pattern of units only once, at its start, and does not know the severity in a line's text.
 use crate::parse::{Format, Parsed, short, without_colours};
 use crate::record::{Fields, Record};
 use crate::relay::Relay;
@@ -7,41 +7,41 @@ use glob::Pattern;
 use metlog_model::wire::Severity;
 use std::borrow::Cow;
 
-/// The fields that name an entry's unit: that of its process, or the one that systemd writes about.
+/// The fields that name an entry's unit: the unit of the logging process, or the unit that systemd writes about.
 const UNIT_FIELDS: [&str; 6] =
     ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT", "UNIT", "USER_UNIT", "COREDUMP_UNIT", "OBJECT_SYSTEMD_UNIT"];
-/// The fields that can name its logger, best first.
+/// The fields that can name an entry's logger, best first.
 const LOGGER_FIELDS: [&str; 3] = ["SYSLOG_IDENTIFIER", "_COMM", "_SYSTEMD_UNIT"];
 /// The fields with which Docker and Podman name the container of a line.
 pub const CONTAINER_FIELDS: [&str; 3] = ["CONTAINER_ID", "CONTAINER_ID_FULL", "CONTAINER_NAME"];
-/// How the frames of Python, Java, .NET and Go begin.
+/// The texts that show a stack trace of Python, Java, .NET or Go.
 const FRAMES: [&str; 4] = ["\nTraceback (most recent call last)", "\n\tat ", "\n   at ", "\ngoroutine "];
 
 /// Which entries become messages; by default all.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Selection {
-    /// Unless this is empty, only those of these units. `.service` may be left out.
+    /// If not empty, only the entries of these units are selected. The suffix `.service` may be left out.
     pub units: Vec<Pattern>,
-    /// None of these units.
+    /// The entries of these units are left out.
     pub exclude_units: Vec<Pattern>,
-    /// None that is less urgent.
+    /// Entries that are less urgent than this are left out.
     pub priority: Option<Severity>,
 }
 
 /// Where an entry's text comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// A call of a logging function, which has chosen its priority.
+    /// A call of a logging function, whose caller chose the priority.
     Call,
-    /// A line that a service has printed. All of them have one priority, unless they have a prefix.
+    /// A line that a service has printed. All such lines have the same priority, unless they have a priority prefix.
     Output,
-    /// A line that a container has printed. Its priority only tells stdout from stderr.
+    /// A line that a container has printed. The priority only distinguishes stdout from stderr.
     Container,
 }
 
 impl Kind {
-    pub fn of(entry: &Fields) -> Kind {
+    pub fn from_entry(entry: &Fields) -> Kind {
         if CONTAINER_FIELDS.iter().any(|name| entry.get(name).is_some()) {
             Kind::Container
         } else if entry.get("_TRANSPORT") == Some("stdout") {
@@ -52,7 +52,7 @@ impl Kind {
     }
 }
 
-/// Parses and selects.
+/// Parses the text of entries, and applies a [`Selection`].
 #[derive(Debug)]
 pub struct Messages {
     selection: Selection,
@@ -61,7 +61,7 @@ pub struct Messages {
 
 impl Messages {
     pub fn new(selection: Selection) -> Messages {
-        Messages { selection, relay: Relay::of_payloads(Format::Auto) }
+        Messages { selection, relay: Relay::for_payloads(Format::Auto) }
     }
 
     pub fn has_unit_of(&self, entry: &Fields) -> bool {
@@ -71,7 +71,8 @@ impl Messages {
         (self.selection.units.is_empty() || is_among(&self.selection.units)) && !is_among(&self.selection.exclude_units)
     }
 
-    /// Passes on the message of a record from [`fill`]; false if it is not urgent enough.
+    /// Parses a record that [`fill`] has made, and passes its message on. Returns false, and drops the message, if it
+    /// is not urgent enough.
     pub fn pass(&mut self, record: &mut Record, kind: Kind, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let is_default = record.severity == Severity::default().number();
         let parsed = if kind == Kind::Call && !record.payload.starts_with('{') {
@@ -97,7 +98,7 @@ impl Messages {
     }
 }
 
-/// The same fields become columns as in a file of `journalctl --output=json`.
+/// Fills a record from an entry. The same fields become columns as for a file from `journalctl --output=json`.
 pub fn fill(record: &mut Record, entry: &Fields, now: i64) {
     let logger = LOGGER_FIELDS.iter().find_map(|name| entry.get(name).filter(|value| !value.is_empty()));
     short(logger.unwrap_or("journal")).clone_into(&mut record.logger);
@@ -112,7 +113,7 @@ pub fn fill(record: &mut Record, entry: &Fields, now: i64) {
     for (name, value) in entry.iter() {
         match name {
             "__REALTIME_TIMESTAMP" => time = value.parse().ok(),
-            // The others only say where the entry is in the journal.
+            // The other fields with two underscores only give the entry's position in the journal.
             _ if name.starts_with("__") => (),
             "SYSLOG_IDENTIFIER" if value == record.logger => (),
             "MESSAGE" if !has_message => {

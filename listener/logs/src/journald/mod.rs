@@ -1,8 +1,8 @@
-//! Reads systemd's journal, each entry once.
+//! Reads systemd's journal, and yields each entry once.
 //!
-//! Clocks cannot order the entries of several hosts or boots, but a file numbers its own. So `reader` keeps a `position`
-//! in each file that `directory` lists, and has `journalctl` `export` one file at a time. `writers` joins the lines
-//! that a program has printed, and `messages` parses and selects them.
+//! Clocks cannot order the entries of several hosts or boots, but each file numbers its own entries. So `reader` keeps
+//! a `position` in each file that `directory` lists, and reads one file at a time from `journalctl`, whose output
+//! `export` decodes. `writers` joins the lines that a program has printed, and `messages` parses and filters them.
 mod directory;
 mod entries;
 mod export;

@@ -1,5 +1,12 @@
-//! How far one file of the journal has been read, and which of its entries were read elsewhere: in a file that it is a
-//! copy of, or by a release that kept one cursor for all files.
+//! How far one journal file has been read, and which of its entries were already read elsewhere: in the file that it
+//! was copied from, or by an earlier release that kept one cursor for all files.
+//!
+//! For example, journald copies a boot's entries from `/run` to the disk, and gives them new numbers:
+//!
+//! ```text
+//! /run/log/journal   a b c          read up to c
+//! /var/log/journal   a b c d e      also starts with a, so a to c are skipped
+//! ```
 use super::directory::Header;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -30,7 +37,7 @@ impl Cursor {
         })
     }
 
-    /// True unless `journalctl --merge` puts that entry after this one.
+    /// Whether `entry` is at or before this cursor, in the order of `journalctl --merge`.
     fn covers(&self, entry: &Cursor) -> bool {
         if entry.sequence == self.sequence {
             entry.number <= self.number
@@ -41,7 +48,7 @@ impl Cursor {
         }
     }
 
-    /// True if the file's last entry comes before this one.
+    /// Whether this cursor comes after the file's last entry.
     fn follows(&self, file: &Header) -> bool {
         match file.sequence == self.sequence {
             true => file.last_number < self.number,
@@ -50,65 +57,67 @@ impl Cursor {
     }
 }
 
-/// The boot, times and hash in a cursor. The numbers before them change when journald moves entries from `/run` to disk.
+/// The part of a cursor that identifies its entry: the boot, times and hash. The sequence and number are left out,
+/// because they change when journald moves entries from `/run` to the disk.
 pub fn identity(cursor: &str) -> &str {
     cursor.split_once(";b=").map_or(cursor, |(_, rest)| rest)
 }
 
-/// An entry's place in its boot: its uptime, and how many entries so far have had that.
+/// An entry's position within its boot: the entry's uptime, and how many entries so far have had that same uptime.
 pub type Place = (u64, u64);
 
-/// For the [`Run::first`] of other files, the furthest place that was read.
+/// How far other files have been read: maps each [`Run::first`] to the furthest place that was read.
 pub type Elsewhere = HashMap<String, Place>;
 
-/// The entries of one boot that were read in a file. Files whose runs start with the same entry are copies.
+/// The entries of one boot that were read in a file. Two runs that start with the same entry are copies of each other.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Run {
-    /// An [`identity`].
+    /// The [`identity`] of the run's first entry.
     pub first: String,
     pub last: Place,
 }
 
 impl Run {
-    /// True if another file has a copy that was read at least as far.
+    /// Whether another file has a copy of this run that was read at least as far.
     pub fn is_within(&self, elsewhere: &Elsewhere) -> bool {
         elsewhere.get(&self.first).is_some_and(|furthest| self.last <= *furthest)
     }
 
-    /// True if another file has a copy that was read further.
+    /// Whether another file has a copy of this run that was read further.
     pub fn is_behind(&self, elsewhere: &Elsewhere) -> bool {
         elsewhere.get(&self.first).is_some_and(|furthest| self.last < *furthest)
     }
 }
 
-/// All that must be stored to resume in a file.
+/// Everything that must be stored to resume reading a file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Position {
     /// Where the file was last seen.
     pub path: String,
-    /// [`Header::sequence`].
+    /// The file's [`Header::sequence`].
     pub sequence: u128,
-    /// The number after that of the last entry that was read, and how many were read.
+    /// The number of the last entry that was read, plus one.
     pub next: u64,
+    /// How many of the file's entries were read.
     pub count: u64,
-    /// The [`identity`] of the last one.
+    /// The [`identity`] of the last entry that was read.
     pub last_entry: String,
     /// The numbers of earlier entries that have not become messages, because more lines might have followed.
     pub held: BTreeSet<u64>,
-    /// By boot.
+    /// The run of each boot, keyed by the boot's ID.
     pub runs: BTreeMap<u128, Run>,
-    /// The cursor of an earlier release, until the entries that it covers have been passed.
+    /// The single cursor of an earlier release, kept until the entries that it covers have been skipped.
     pub covered_by: Option<String>,
     /// Entries are skipped until one has at least this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cutoff: Option<u64>,
-    /// Deleting the file loses nothing, or that loss has been reported.
+    /// Whether deleting the file would lose nothing, or the loss has already been reported.
     pub is_finished: bool,
 }
 
 impl Position {
-    /// That in a file which an earlier release has read up to its `cursor`.
+    /// The initial position in a file that an earlier release has read up to `cursor`.
     pub fn after(cursor: &str, file: &Header) -> Position {
         match Cursor::parse(cursor).is_some_and(|cursor| cursor.follows(file)) {
             true => Position { next: file.last_number + 1, count: file.entries, ..Position::default() },
@@ -116,7 +125,7 @@ impl Position {
         }
     }
 
-    /// That in a file whose entries before a time are not wanted.
+    /// The initial position in a file whose entries before `cutoff` are not wanted.
     pub fn from_time(cutoff: u64, file: &Header) -> Position {
         match file.last_time < cutoff {
             true => Position { next: file.last_number + 1, count: file.entries, ..Position::default() },
@@ -124,12 +133,13 @@ impl Position {
         }
     }
 
-    /// Orders the positions in one file.
+    /// A key that orders the positions in one file by how far they have come.
     pub fn progress(&self) -> (u64, Reverse<usize>) {
         (self.next, Reverse(self.held.len()))
     }
 
-    /// Moves past the entry with this cursor. Returns its number, unless it has become a message before.
+    /// Moves past the entry whose cursor is `text`. Returns the entry's number, or `None` if the entry is to be skipped
+    /// because it was already read or is too old.
     pub fn advance(&mut self, text: &str, elsewhere: &Elsewhere) -> Option<u64> {
         let entry = Cursor::parse(text)?;
         if entry.number < self.next {

@@ -1,4 +1,4 @@
-//! Decides which files of the journal to read from where, takes their entries, and notices those that were lost.
+//! Decides which journal files to read and from where, consumes their entries, and detects lost entries.
 use super::directory::{self, Header, JournalFile, VOLATILE};
 use super::export::Export;
 use super::messages::{Messages, Selection, fill};
@@ -14,20 +14,21 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// The wait before a file is tried again. For an archived one, which may be damaged for good, it doubles.
+/// The delay before a failed file is tried again. The delay doubles for an archived file, whose damage may be
+/// permanent.
 const RETRY: Duration = Duration::from_secs(3);
 const RETRY_MAX: Duration = Duration::from_secs(600);
-/// A position is forgotten this long after its file is gone. A volume may be remounted.
+/// How long a position is kept after its file is gone, in case the volume is mounted again.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Default)]
 struct Tracked {
     position: Position,
-    /// The position as it was last stored.
+    /// The position as it was last stored, in JSON.
     stored: String,
     found: Option<JournalFile>,
     gone_since: Option<Instant>,
-    /// It was open when it was deleted, and all that it had was read.
+    /// Whether the file was open when it was deleted, and had no unread entries.
     was_read: bool,
     failure: Option<Failure>,
 }
@@ -49,9 +50,9 @@ impl Tracked {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Unread {
-    /// It may have another name by now.
+    /// The open file. Its path may have changed by now.
     pub file: File,
-    /// Where `journalctl` is to start.
+    /// The cursor at which `journalctl` is to start.
     pub cursor: String,
 }
 
@@ -62,40 +63,41 @@ struct Reading {
     header: Header,
     export: Export,
     elsewhere: Elsewhere,
-    /// If set, only the last entry of this position is read, to see whether the file has it.
+    /// A position that a copy of this reader has reached. If set, only that position's last entry is read, to verify
+    /// that the file has the entry.
     claimed: Option<Position>,
 }
 
-/// Reads a directory of journal files. After each [`Journal::scan`], the caller passes what `journalctl --output=export`
-/// writes about each [`Journal::next_file`] to [`Journal::feed`].
+/// Reads a directory of journal files. After each [`Journal::scan`], the caller runs `journalctl --output=export` on
+/// each [`Journal::next_file`], and passes the output to [`Journal::feed`].
 #[derive(Debug)]
 pub struct Journal {
     directory: Option<PathBuf>,
     messages: Messages,
     writers: Writers,
     files: BTreeMap<u64, Tracked>,
-    /// That of an earlier release, until the files have positions.
+    /// The single cursor of an earlier release, kept until each file has its own position.
     old_cursor: Option<String>,
     /// The time before which the entries of the very first scan are skipped.
     cutoff: Option<u64>,
     scanned_at: Instant,
-    /// The keys of the files to read, the next one last.
+    /// The keys of the files to read. The next file is at the end.
     queue: Vec<u64>,
     reading: Option<Reading>,
     unreadable: Vec<(PathBuf, io::Error)>,
-    /// The latest loss of each kind.
+    /// A description of the latest loss of each kind.
     losses: BTreeMap<&'static str, String>,
     forgotten: Vec<u64>,
-    /// By key, the positions that copies of this reader have reached, the furthest last.
+    /// For each file's key, the positions that copies of this reader have reached. The furthest position comes last.
     later: HashMap<u64, Vec<Position>>,
 }
 
 impl Journal {
-    /// The keys of its [`Change`]s are at least this.
+    /// The lowest key that the journal's [`Change`]s use.
     pub const FIRST_KEY: u64 = 1 << 63;
 
-    /// Resumes from the `stored` keys and values, or if there are none from the one cursor of an earlier release.
-    /// Without a directory, it reads this host's journal.
+    /// Resumes from the `stored` keys and values or, if there are none, from the single cursor of an earlier release.
+    /// Without a `directory`, reads this host's journal.
     pub fn new<'s>(
         directory: Option<PathBuf>,
         selection: Selection,
@@ -134,8 +136,8 @@ impl Journal {
         self.cutoff = start.cutoff(now).filter(|_| is_first).and_then(|cutoff| u64::try_from(cutoff).ok());
     }
 
-    /// Skips what a copy of this reader has read, as after a restore. That copy may have run on a cloned machine, so each
-    /// of its positions counts only if the file has the same entry there.
+    /// Skips the entries that a copy of this reader has read, as is needed after restoring a backup. The copy may have
+    /// run on a cloned machine, so a position is adopted only if the local file has the same entry there.
     pub fn catch_up<'s>(&mut self, stored: impl Iterator<Item = (u64, &'s str)>) {
         for (key, value) in stored {
             let Ok(position) = serde_json::from_str::<Position>(value) else { continue };
@@ -148,7 +150,7 @@ impl Journal {
         }
     }
 
-    /// The furthest position of a copy that is still to be checked against a file.
+    /// Takes the furthest position from [`Journal::catch_up`] that has not been verified against the file yet.
     fn next_claimed(&mut self, key: u64, header: &Header) -> Option<Position> {
         let own = self.files.get(&key)?.position.progress();
         let later = self.later.get_mut(&key)?;
@@ -168,19 +170,19 @@ impl Journal {
             let loss = "the last entry that was read is gone: systemd may have deleted unread ones";
             self.losses.insert("deleted", loss.to_owned());
         }
-        // A listing can miss a file that is renamed meanwhile.
+        // Also keep the files that are already open, because a listing can miss a file that is being renamed.
         let mut moved = Vec::new();
         for tracked in self.files.values_mut() {
             let Some(JournalFile { path, open: Some(file), .. }) = tracked.found.take() else { continue };
             if file.metadata().is_ok_and(|metadata| metadata.nlink() > 0) {
-                moved.extend(JournalFile::of(path, file).ok().flatten());
+                moved.extend(JournalFile::from_file(path, file).ok().flatten());
             } else {
                 tracked.was_read = Header::read(&file).ok().flatten().is_some_and(|it| !tracked.has_unread(&it));
             }
         }
-        // Of the copies of a file, the longest comes last and wins.
+        // Sort so that the longest of several copies of a file comes last, and wins.
         listed.sort_by_key(|found| found.header.entries);
-        // Files that could not be listed may be found by a later scan.
+        // Keep the cutoff if nothing could be listed, because a later scan may find the files.
         let cutoff = self.cutoff.take_if(|_| !listed.is_empty() || self.unreadable.is_empty());
         for found in moved.into_iter().chain(listed) {
             let header = found.header;
@@ -203,7 +205,7 @@ impl Journal {
                 && is_due
                 && tracked.has_unread(header)
             {
-                // Originals come before their copies.
+                // Volatile files sort first, so that originals are read before their copies.
                 queue.push((!path.starts_with(VOLATILE), header.sequence, header.first_number, *key));
             }
         }
@@ -211,19 +213,19 @@ impl Journal {
         self.queue = queue.into_iter().rev().map(|(.., key)| key).collect();
     }
 
-    /// The next file that the scan found new entries in.
+    /// The next file in which the last scan found new entries.
     pub fn next_file(&mut self) -> Option<Unread> {
         loop {
             let key = self.queue.pop()?;
             let JournalFile { path, header, open } = self.files.get(&key)?.found.as_ref()?;
             let header = *header;
-            // The next scan reports why it cannot be opened.
+            // Skip a file that cannot be opened. The next scan reports the reason.
             let Ok(file) = open.as_ref().map_or_else(|| File::open(path), File::try_clone) else { continue };
             if Header::read(&file).ok().flatten().is_none_or(|now| now.id != header.id) {
                 continue;
             }
             let elsewhere = self.elsewhere(key);
-            // journald may have begun this file in the middle of a copy.
+            // A new file inherits its predecessor's unfinished runs, because journald may have rotated while copying.
             let positions = self.files.values().map(|tracked| &tracked.position);
             let before = positions.filter(|it| it.sequence == header.sequence && it.next == header.first_number);
             let copies = before.flat_map(|it| &it.runs).filter(|(_, run)| run.is_behind(&elsewhere));
@@ -240,6 +242,7 @@ impl Journal {
         }
     }
 
+    /// How far the runs of all files except `key` have been read.
     fn elsewhere(&self, key: u64) -> Elsewhere {
         let mut elsewhere = Elsewhere::new();
         let others = self.files.iter().filter(|(other, _)| **other != key);
@@ -250,8 +253,8 @@ impl Journal {
         elsewhere
     }
 
-    /// Passes on the messages that these bytes complete. False once all that the scan found in the file has been read.
-    /// `now` is in µs since 1970 UTC.
+    /// Passes on the messages that these bytes complete. Returns false once all entries that the scan found in the file
+    /// have been read. `now` is in µs since 1970 UTC.
     pub fn feed(&mut self, bytes: &[u8], now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let Journal { messages, writers, files, scanned_at, reading, losses, .. } = self;
         let Some(Reading { key, header, export, elsewhere, claimed }) = reading else { return false };
@@ -289,7 +292,9 @@ impl Journal {
             match outcome {
                 Ok(()) => {
                     tracked.failure = None;
-                    self.queue.extend(tracked.has_unread(&header).then_some(key));
+                    if tracked.has_unread(&header) {
+                        self.queue.push(key);
+                    }
                 }
                 Err(error) => {
                     tracked.failure = Some(Failure { cause: error.to_string(), at: self.scanned_at, wait: RETRY });
@@ -313,14 +318,14 @@ impl Journal {
         }
     }
 
-    /// After the last file of a scan: passes on the messages that no line has continued for a while, and notes which
-    /// files are gone.
+    /// Must be called after the last file of a scan. Passes on the messages that no line has continued for a while, and
+    /// records which files are gone.
     pub fn conclude(&mut self, each: &mut dyn FnMut(Parsed<'_>)) {
         let now = self.scanned_at;
         self.writers.pass_quiet(now, &mut |record, kind| {
             self.messages.pass(record, kind, each);
         });
-        // While files cannot be listed, none is known to be gone.
+        // While the listing is incomplete, no file is known to be gone.
         let is_listed = self.unreadable.iter().all(|(_, error)| error.kind() == ErrorKind::InvalidData);
         let is_missing = |tracked: &Tracked| is_listed && tracked.found.is_none() && !tracked.position.is_finished;
         let lost = self.files.iter().find(|(key, tracked)| is_missing(tracked) && !self.is_continued(**key, tracked));
@@ -337,12 +342,14 @@ impl Journal {
             tracked.position.is_finished |= is_listed;
             let is_kept =
                 !is_listed || !has_files || now.duration_since(*tracked.gone_since.get_or_insert(now)) < FORGET_AFTER;
-            self.forgotten.extend((!is_kept).then_some(*key));
+            if !is_kept {
+                self.forgotten.push(*key);
+            }
             is_kept
         });
     }
 
-    /// True if a file that is gone is known to have had nothing unread that another file lacks.
+    /// Whether a vanished file is known to have lost nothing: it was read to its end, or another file has the rest.
     fn is_continued(&self, key: u64, gone: &Tracked) -> bool {
         let Position { sequence, next, held, runs, .. } = &gone.position;
         let mut headers = self.files.values().filter_map(|tracked| Some(tracked.found.as_ref()?.header));
@@ -354,17 +361,19 @@ impl Journal {
         gone.was_read || (held.is_empty() && (has_successor || has_copy()))
     }
 
-    /// Passes on the messages that wait for more lines, since a volatile journal may not be there for the next run.
+    /// Passes on the messages that are waiting for more lines, because a volatile journal may be gone by the next run.
     pub fn finish(&mut self, each: &mut dyn FnMut(Parsed<'_>)) {
         self.writers.pass_all(&mut |record, kind| {
             self.messages.pass(record, kind, each);
         });
     }
 
-    /// What has changed since the last call. It must be stored together with the messages that were passed on meanwhile.
+    /// The changes since the last call. The caller must store them together with the messages passed on meanwhile.
     pub fn take_changes(&mut self) -> Vec<Change> {
         let mut held = HashMap::<u64, Vec<u64>>::new();
-        self.writers.origins().for_each(|(key, number)| held.entry(key).or_default().push(number));
+        for (key, number) in self.writers.origins() {
+            held.entry(key).or_default().push(number);
+        }
         let mut changes = Vec::from_iter(self.forgotten.drain(..).map(|key| (key, String::new())));
         for (key, tracked) in &mut self.files {
             let mut position = tracked.position.clone();
@@ -389,7 +398,7 @@ impl Journal {
         unreadable.map(describe).chain(self.failed_files(false)).collect()
     }
 
-    /// What was lost since the start, and the old files that cannot be read.
+    /// Describes the losses since the start, and the old files that cannot be read.
     pub fn warnings(&self) -> Vec<String> {
         let damaged = self.unreadable.iter().filter(|(_, error)| error.kind() == ErrorKind::InvalidData);
         let damaged = damaged.map(|(path, error)| format!("{}: {error}", path.display()));

@@ -1,7 +1,8 @@
 //! Joins the lines that each process or container has printed: a message with its stack trace, and the parts of a long
-//! line.
+//! line. The journal interleaves all programs, so each *writer* has its own joiner.
 //!
-//! What is held back is never stored, since privacy rules have not seen it. A position lists its entries instead.
+//! Held lines are never persisted, because privacy rules have not been applied to them yet. A file's position lists the
+//! numbers of the held entries instead, so that they are read again after a restart.
 use super::messages::{CONTAINER_FIELDS, Kind};
 use crate::lines::{LINE_BYTES_MAX, Line};
 use crate::parse::{Format, Joiner, Multiline, Options, Output, Parsed, Parser, Previous, Settled};
@@ -10,16 +11,16 @@ use std::collections::{HashMap, VecDeque};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// A message is complete once nothing has continued it for this long.
+/// A message is complete once no line has continued it for this long.
 const QUIET: Duration = Duration::from_secs(1);
-/// Beyond this much in all, the writers that were continued longest ago are complete.
+/// The limit on the memory of all held lines. Above it, the least recently active writers are flushed.
 const HELD_BYTES_MAX: usize = 8 << 20;
-/// What an entry takes besides its text, at the least.
+/// The estimated minimum memory of an entry, apart from its text.
 const ENTRY_BYTES: usize = 512;
 /// The fields that tell the processes of services apart.
 const PROCESS_FIELDS: [&str; 5] = ["_BOOT_ID", "_MACHINE_ID", "_STREAM_ID", "_PID", "SYSLOG_IDENTIFIER"];
 
-/// The key of an entry's file, and its number there.
+/// The key of an entry's file, and the entry's number in that file.
 pub type Origin = (u64, u64);
 type Each<'e> = &'e mut dyn FnMut(&mut Record, Kind);
 
@@ -28,12 +29,12 @@ type Each<'e> = &'e mut dyn FnMut(&mut Record, Kind);
 struct Held {
     record: Record,
     origins: Vec<Origin>,
-    /// Its position for the joiner.
+    /// The line's position, as given to the joiner.
     index: u64,
     bytes: usize,
 }
 
-/// One process, or the standard output or error of one container, with its lines that are held back.
+/// One process, or one container's stdout or stderr, together with its held lines.
 #[derive(Debug)]
 struct Writer {
     kind: Kind,
@@ -41,18 +42,19 @@ struct Writer {
     lines: VecDeque<Held>,
     /// A line whose last part is still to come.
     partial: Option<Held>,
-    /// The index of its last entry, and when that was read.
+    /// The index of the writer's last entry, and when that entry was read.
     last: (u64, Instant),
 }
 
-/// The writers that hold something.
+/// The writers that may have held lines.
 #[derive(Debug)]
 pub struct Writers {
-    /// It leaves the joined lines as they are.
+    /// A parser that keeps the joined lines verbatim.
     parser: Parser,
     writers: HashMap<String, Writer>,
-    /// How many entries were taken, and their size since the last check of [`HELD_BYTES_MAX`].
+    /// How many entries have been pushed.
     count: u64,
+    /// The size of the entries pushed since the last check against [`HELD_BYTES_MAX`].
     new_bytes: usize,
 }
 
@@ -62,9 +64,9 @@ impl Writers {
         Writers { parser: Parser::new(options), writers: HashMap::new(), count: 0, new_bytes: 0 }
     }
 
-    /// Takes an entry and its record, and passes on what is complete then.
+    /// Adds an entry and its record, and passes on the messages that are complete as a result.
     pub fn push(&mut self, entry: &Fields, mut record: Record, origin: Origin, now: Instant, each: Each<'_>) {
-        let kind = Kind::of(entry);
+        let kind = Kind::from_entry(entry);
         let names: &[&str] = match kind {
             Kind::Call => return each(&mut record, kind),
             Kind::Output => &PROCESS_FIELDS,
@@ -91,7 +93,7 @@ impl Writers {
         };
         let is_partial =
             entry.get("CONTAINER_PARTIAL_MESSAGE") == Some("true") || entry.get("_LINE_BREAK") == Some("line-max");
-        // The last part must fit too.
+        // Wait for more parts only up to half the limit, so that the last part still fits.
         if is_partial && line.record.payload.len() < LINE_BYTES_MAX / 2 {
             writer.partial = Some(line);
         } else {
@@ -102,7 +104,7 @@ impl Writers {
         }
     }
 
-    /// Passes on the messages that nothing has continued for a while.
+    /// Passes on the messages that no line has continued for a while.
     pub fn pass_quiet(&mut self, now: Instant, each: Each<'_>) {
         self.pass(|writer| now.duration_since(writer.last.1) >= QUIET, each);
     }
@@ -116,6 +118,7 @@ impl Writers {
         self.writers.values().flat_map(Writer::held).flat_map(|line| line.origins.iter().copied())
     }
 
+    /// Flushes the least recently active writers until the held lines fit into [`HELD_BYTES_MAX`].
     fn make_room(&mut self, each: Each<'_>) {
         self.new_bytes = 0;
         let size = |writer: &Writer| (writer.last.0, writer.held().map(|line| line.bytes).sum::<usize>() + ENTRY_BYTES);
@@ -149,7 +152,7 @@ impl Writer {
     }
 
     fn push(&mut self, mut line: Held, parser: &mut Parser, each: Each<'_>) {
-        // Podman keeps the newline.
+        // Podman keeps the newline at the end of a message.
         let payload = &mut line.record.payload;
         payload.truncate(payload.trim_end_matches(['\r', '\n']).len());
         let text = payload.clone();
@@ -158,37 +161,45 @@ impl Writer {
         self.lines.push_back(line);
         self.join(parser, each, |joiner, output| {
             joiner.push(Line { text, ..Line::default() }, index, index, output);
-            // No stack trace follows JSON.
+            // No stack trace follows a line of JSON, so pass the line on at once.
             if is_json && joiner.held_from() == Some(index) {
                 joiner.flush(Settled::ALL, output);
             }
         });
     }
 
-    /// Lets the joiner act, and passes on each text that it yields in the record of that text's first line.
+    /// Runs `act` on the joiner. Each text that the joiner yields is passed on in the record of that text's first line.
     fn join(&mut self, parser: &mut Parser, each: Each<'_>, act: impl FnOnce(&mut Joiner<u64>, &mut Output<'_>)) {
         let Writer { kind, joiner, lines, .. } = self;
         let mut pass = |parsed: Parsed<'_>| {
-            let text = match parsed {
-                Parsed::Text(record) => record.payload.as_str(),
-                Parsed::Json(_, text) | Parsed::Statistic(text) => text,
-            };
-            // The joiner drops the blank lines after a message.
-            let is_dropped = |line: &str| line.trim_ascii().is_empty() && line.lines().next() != text.lines().next();
-            let mut records = std::iter::from_fn(|| lines.pop_front()).map(|line| line.record);
-            let Some(mut first) = records.find(|record| !is_dropped(&record.payload)) else { return };
-            let mut length = first.payload.len();
-            while length < text.len()
-                && let Some(next) = records.next()
-            {
-                length += 1 + next.payload.len();
-                first.severity = first.severity.min(next.severity);
+            if let Some(mut record) = take_record(lines, parsed) {
+                each(&mut record, *kind);
             }
-            text.clone_into(&mut first.payload);
-            each(&mut first, *kind);
         };
         act(joiner, &mut parser.output(&mut Previous::default(), 0, &mut pass));
         let held_from = joiner.held_from();
         while lines.pop_front_if(|line| held_from.is_none_or(|index| line.index < index)).is_some() {}
     }
+}
+
+/// Removes the held lines that make up a joined text. Returns the first line's record, with the joined text as its
+/// payload and the most urgent severity of all the lines.
+fn take_record(lines: &mut VecDeque<Held>, joined: Parsed<'_>) -> Option<Record> {
+    let text = match joined {
+        Parsed::Text(record) => record.payload.as_str(),
+        Parsed::Json(_, text) | Parsed::Statistic(text) => text,
+    };
+    // The joiner drops the blank lines after a message.
+    let is_dropped = |line: &str| line.trim_ascii().is_empty() && line.lines().next() != text.lines().next();
+    let mut records = std::iter::from_fn(|| lines.pop_front()).map(|line| line.record);
+    let mut first = records.find(|record| !is_dropped(&record.payload))?;
+    let mut length = first.payload.len();
+    while length < text.len()
+        && let Some(next) = records.next()
+    {
+        length += 1 + next.payload.len();
+        first.severity = first.severity.min(next.severity);
+    }
+    text.clone_into(&mut first.payload);
+    Some(first)
 }

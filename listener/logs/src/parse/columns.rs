@@ -1,4 +1,12 @@
-//! Finds the columns of a message among the fields of a structured logger.
+//! Decides which fields of a structured line become the columns of the message: time, severity, payload and so on.
+//!
+//! Each known key has a *rank* for its column. Of the keys with a readable value, the lowest rank wins, and the others
+//! stay fields. Here `msg` (rank 0) beats `message` (rank 1):
+//!
+//! ```text
+//! {"ts":"2025-03-04T05:06:07Z","level":"warn","msg":"slow","message":"hi","user":"ann"}
+//!     => time 2025-03-04T05:06:07Z, severity warning, payload "slow", fields {message, user}
+//! ```
 use super::counts::Counts;
 use super::severity::Scale;
 use super::time::Stamp;
@@ -11,6 +19,7 @@ use metlog_model::wire::Severity;
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
+/// A column of a message that a field can supply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Column {
     Time,
@@ -24,53 +33,54 @@ pub enum Column {
 }
 
 pub const COLUMNS: usize = Column::SpanId as usize + 1;
-/// The rank of keys that applications use for other things too, so that an unreadable value is no mistake.
+/// The rank of keys that applications also use for other things. An unreadable value there is not counted as an error.
 const AMBIGUOUS: u8 = 9;
 const SEVERITY_NUMBERS: [&str; 3] = ["severity_number", "severityNumber", "SeverityNumber"];
-/// When a line can have been written, from the time at which another program passed it on. Anything else is the time of
-/// a booking, or a duration. A day allows for any time zone.
+/// The plausible times of a line, relative to when a shipper or runtime passed the line on. A value outside the range
+/// is something else, such as the time of a booking or a duration. The day ahead allows for any time zone.
 const PLAUSIBLE: RangeInclusive<i64> = -20 * 365 * 24 * HOUR..=24 * HOUR;
-/// The columns that have a severity in some tables, and something else in others.
+/// Column names that hold a severity in some tables, and something else in others.
 const SEVERITY_OR_OTHER: [&str; 6] = ["status", "type", "entrytype", "eventtype", "logtype", "messagetype"];
 
-/// What is known about a structured line as a whole.
+/// Facts about a structured line as a whole, which affect how its keys are interpreted.
 #[derive(Debug, Clone, Copy)]
 pub struct Line {
-    /// Nothing has named the logger better than the line itself can.
+    /// Whether a key may set the logger. False if the user or the container has already named the logger.
     pub takes_logger: bool,
-    /// The time that a shipper or runtime gives it. A doubtful time of its own then stays a field.
+    /// The time that a shipper or container runtime gave the line. If set, a doubtful time in the line stays a field.
     pub passed_at: Option<i64>,
-    /// It is a row of a table.
+    /// Whether the line is a row of a table.
     pub is_row: bool,
-    /// What [`is_of_pino`] says of its fields.
-    pub is_of_pino: bool,
-    /// The scale of levels that the user has named …
+    /// Whether pino wrote the line, according to [`is_pino`].
+    pub is_pino: bool,
+    /// The scale of numeric levels that the user configured.
     pub named_scale: Option<Scale>,
-    /// … and that of the file's plan.
+    /// The scale of numeric levels that the file's plan chose.
     pub planned_scale: Option<Scale>,
 }
 
-/// A level that is a number.
+/// A numeric level, and the scale on which it was read.
 #[derive(Debug, Clone, Copy)]
 pub struct Numbered {
     pub value: i32,
-    /// `None` if it is on no scale that is known for the line.
+    /// `None` if the value fits no scale that is known for the line.
     pub scale: Option<Scale>,
-    /// Neither the user nor the line's keys say what its scale is.
-    pub is_open: bool,
+    /// Whether the scale is left to the plan, because neither the user nor the line's keys determine it.
+    pub scale_is_undecided: bool,
 }
 
 impl Line {
     pub fn new(fields: &Fields, named_scale: Option<Scale>, planned_scale: Option<Scale>) -> Line {
-        let is_of_pino = is_of_pino(fields);
-        Line { takes_logger: false, passed_at: None, is_row: false, is_of_pino, named_scale, planned_scale }
+        let is_pino = is_pino(fields);
+        Line { takes_logger: false, passed_at: None, is_row: false, is_pino, named_scale, planned_scale }
     }
 
+    /// Reads the value of a severity key. If the value is a number, also returns how the number was interpreted.
     fn severity(self, key: &str, value: &str, fields: &Fields) -> (Option<Severity>, Option<Numbered>) {
         if matches!(key, "priority" | "pri" | "log.syslog.priority") && self.named_scale.is_none() {
-            return (severity::of_priority(value), None);
+            return (severity::from_priority(value), None);
         }
-        let Ok(number) = value.trim_ascii().parse() else { return (severity::of_field(value), None) };
+        let Ok(number) = value.trim_ascii().parse() else { return (severity::from_field(value), None) };
         let known = self.named_scale.or_else(|| self.own_scale(key, number, fields));
         if known.is_none()
             && let Some(named) = name_beside(key, fields)
@@ -79,21 +89,21 @@ impl Line {
         }
         let scale = known.or(self.planned_scale).filter(|scale| scale.read(number).is_some());
         let usual = || match number {
-            60..100 if self.is_of_pino => Scale::Pino.read(number),
+            60..100 if self.is_pino => Scale::Pino.read(number),
             -8 | -4 | 0 | 8 if is_like_slog(fields) => Scale::Slog.read(number),
             _ => severity::read(value),
         };
         let severity = known.or(scale).map_or_else(usual, |scale| scale.read(number));
-        (severity, Some(Numbered { value: number, scale, is_open: known.is_none() }))
+        (severity, Some(Numbered { value: number, scale, scale_is_undecided: known.is_none() }))
     }
 
-    /// The scale that the keys of the line show.
+    /// Infers the scale of a numeric level from the line's other keys, which reveal the logging library.
     fn own_scale(self, key: &str, number: i32, fields: &Fields) -> Option<Scale> {
         let has = |key: &str| fields.get(key).is_some();
         Some(match key {
             "levelno" => Scale::Python,
-            // Other loggers count in hundreds.
-            "level" if self.is_of_pino && number >= 10 && ((number < 100 && has("msg")) || has("pid")) => Scale::Pino,
+            // Levels of 100 and above usually come from other loggers, which count in hundreds.
+            "level" if self.is_pino && number >= 10 && ((number < 100 && has("msg")) || has("pid")) => Scale::Pino,
             "level" if (10..=60).contains(&number) && (has("v") || ["pid", "hostname", "msg"].into_iter().all(has)) => {
                 Scale::Pino
             }
@@ -103,49 +113,51 @@ impl Line {
             _ if number >= 10 && ["lineno", "funcName", "asctime", "pathname"].into_iter().any(has) => Scale::Python,
             _ if number > 7 => return None,
             "PRIORITY" | "LEVEL_NUM" => Scale::Syslog,
-            _ if key.contains("syslog") || has("short_message") || is_of_syslog(fields) => Scale::Syslog,
+            _ if key.contains("syslog") || has("short_message") || is_syslog(fields) => Scale::Syslog,
             _ => return None,
         })
     }
 
-    /// True for the keys beside which [`column_of`] looks at values. Otherwise, lines with the same keys agree.
+    /// Whether this key makes [`column_of`] depend on the line's values. Lines without such a key have the same columns
+    /// whenever they have the same keys.
     pub fn makes_values_matter(key: &str) -> bool {
         matches!(key, "record.message" | "v" | "facility")
     }
 
-    /// Like the function [`column_of`], but also by the key's place in the line.
+    /// Like the function [`column_of`], but also considers the key's position in a line that pino wrote.
     pub fn column_of(self, key: &str, fields: &Fields) -> Option<(Column, u8)> {
         let (column, rank) = column_of(key, fields)?;
-        if !self.is_of_pino || !matches!(column, Column::Time | Column::Severity) {
+        if !self.is_pino || !matches!(column, Column::Time | Column::Severity) {
             return Some((column, rank));
         }
         // pino writes its level and its time before the application's fields, which may have any name.
         match leading_keys(fields) {
             [first, second, _] if key == first || key == second => Some((column, 0)),
-            // The logger is set to write no time.
+            // pino is configured to write no time, so a time key belongs to the application.
             [_, "pid", "hostname"] if column == Column::Time && key != "time" => None,
             _ => Some((column, rank)),
         }
     }
 }
 
-/// The name that a line gives for the number under a key, such as `levelName` beside `level`. It needs no scale.
+/// Reads the level's name from a sibling of `key`, such as `levelName` beside `level`. A name needs no scale.
 fn name_beside(key: &str, fields: &Fields) -> Option<Severity> {
     fields.iter().find_map(|(other, value)| {
         let ending = other.strip_prefix(key)?.trim_start_matches(['_', '-']);
         let is_name = ["name", "text", "label", "str", "string"].iter().any(|it| it.eq_ignore_ascii_case(ending));
-        is_name.then(|| severity::from_word(value))?
+        if is_name { severity::from_word(value) } else { None }
     })
 }
 
-/// The first three keys. Those that a line lacks are empty.
+/// The first three keys of a line, padded with empty strings.
 fn leading_keys(fields: &Fields) -> [&str; 3] {
     let mut keys = fields.iter().map(|(key, _)| key);
     std::array::from_fn(|_| keys.next().unwrap_or_default())
 }
 
-/// True for a line that begins as pino's do. Many loggers begin with a level's name, so that needs more evidence.
-pub fn is_of_pino(fields: &Fields) -> bool {
+/// Whether a line begins with pino's keys. Many loggers begin with `level`, so a level that is a name must be followed
+/// by `time` and `pid`.
+pub fn is_pino(fields: &Fields) -> bool {
     let Some(("level", level)) = fields.iter().next() else { return false };
     match leading_keys(fields) {
         [_, "time", "pid"] => true,
@@ -158,10 +170,11 @@ fn is_like_slog(fields: &Fields) -> bool {
     matches!(leading_keys(fields), ["time", "level", _]) && fields.get("msg").is_some()
 }
 
-/// The column that a key may stand for, and its rank: the lowest with a readable value wins, and then the first.
+/// The column that a key may supply, and the key's rank. The lowest rank with a readable value wins; among equal ranks,
+/// the first key wins.
 pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
     let has = |key: &str| fields.get(key).is_some();
-    // zap's settings for development have keys of one letter.
+    // zap's development configuration has one-letter keys.
     let is_zap = || ["L", "T", "M"].into_iter().all(has);
     let is_opentelemetry =
         || ["severity_text", "severityText", "SeverityText"].into_iter().chain(SEVERITY_NUMBERS).any(has);
@@ -177,7 +190,7 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "s" if has("t.$date") => (Column::Severity, 1),
         "error_severity" | "@level" | "@fields.level" | "record.level.name" => (Column::Severity, 1),
         "@message" | "record.message" => (Column::Message, 1),
-        // CloudNativePG wraps PostgreSQL's messages in its own.
+        // CloudNativePG wraps each PostgreSQL message in a message of its own.
         "record.error_severity" => (Column::Severity, 0),
         "msg" if fields.get(key) == Some("record") && has("record.message") => return None,
         // CloudTrail, Cloudflare, nginx, Envoy and OpenTelemetry.
@@ -189,7 +202,8 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "created" if has("levelno") || has("levelname") => (Column::Time, 2),
         "severity_text" | "severityText" | "SeverityText" => (Column::Severity, 1),
         "Severity" | "LEVEL" | "loglevel" | "logLevel" | "levelName" => (Column::Severity, AMBIGUOUS),
-        // These numbers have scales of their own, which a shipper's label of that name would be read without.
+        // These keys imply a scale, so they count only within a line. A shipper's label would be read without the
+        // scale.
         _ if (key == "levelno" || SEVERITY_NUMBERS.contains(&key)) && has(key) => (Column::Severity, AMBIGUOUS),
         "body" | "Body" | "body.stringValue" if is_opentelemetry() => (Column::Message, 2),
         // GELF, Google Cloud and VictoriaLogs.
@@ -203,28 +217,28 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "timegenerated" => (Column::Time, 2),
         "t" | "date" | "DATE" | "datetime" | "timeMillis" => (Column::Time, AMBIGUOUS),
         "log.level" | "@l" | "level_name" | "levelname" | "PRIORITY" => (Column::Severity, 0),
-        // Beside it, Windows has a `Level` on a scale of its own.
+        // Windows also writes a numeric `Level` on its own scale, which this key must outrank.
         "LevelDisplayName" => (Column::Severity, 0),
         "level" | "lvl" | "severity" | "Level" | "LogLevel" | "log_level" => (Column::Severity, 1),
         "level.name" | "level.label" | "level.levelStr" => (Column::Severity, 2),
         "log.syslog.severity.code" | "syslogseverity" | "LEVEL_NUM" => (Column::Severity, 2),
         "log.syslog.severity.name" | "syslogseverity-text" | "syslog.severity_label" => (Column::Severity, 2),
         "log.syslog.priority" => (Column::Severity, 3),
-        "priority" | "pri" if is_of_syslog(fields) => (Column::Severity, 3),
+        "priority" | "pri" if is_syslog(fields) => (Column::Severity, 3),
         "msg" | "@m" | "RenderedMessage" | "MESSAGE" => (Column::Message, 0),
         "message" => (Column::Message, 1),
         "Message" | "event" | "fields.message" | "log" => (Column::Message, AMBIGUOUS),
         "payload" => (Column::Message, AMBIGUOUS + 1),
         "service.name" | "SYSLOG_IDENTIFIER" => (Column::Logger, 0),
         "logger" | "log.logger" => (Column::Logger, 1),
-        // Only bunyan, which also writes `v`, reserves the name.
+        // `name` is the logger only in bunyan's lines, which also have `v`.
         "name" if fields.get("v") == Some("0") => (Column::Logger, 1),
-        // Beside this one, the others name the host that has received the message.
+        // If these keys are present, the other host keys name the host that received the message.
         "log.syslog.hostname" | "sysloghost" => (Column::Hostname, 0),
         "hostname" | "host.hostname" | "_HOSTNAME" => (Column::Hostname, 1),
         "host.name" => (Column::Hostname, 2),
-        // Except in the documents of Vector and syslog daemons, it is often the host of a request.
-        "host" if has("source_type") || is_of_syslog(fields) => (Column::Hostname, 2),
+        // `host` is often the host of a request, except in the documents of Vector and syslog daemons.
+        "host" if has("source_type") || is_syslog(fields) => (Column::Hostname, 2),
         "HOST" if has("MESSAGE") => (Column::Hostname, 2),
         "fromhost" => (Column::Hostname, 3),
         "pid" | "process.pid" | "_PID" => (Column::Pid, 0),
@@ -238,13 +252,13 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
     })
 }
 
-/// True for a result of [`column_of`] whose key means nothing else.
+/// Whether a result of [`column_of`] comes from a key that has no other meaning.
 pub fn is_unambiguous((_, rank): &(Column, u8)) -> bool {
     *rank < AMBIGUOUS
 }
 
-/// True for what rsyslog, or a shipper's parser, has made of a syslog message.
-fn is_of_syslog(fields: &Fields) -> bool {
+/// Whether the fields are a syslog message, as parsed by rsyslog or a shipper.
+fn is_syslog(fields: &Fields) -> bool {
     const FACILITIES: [&str; 12] =
         ["kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp"];
     let is_telling = |(key, value): (&str, &str)| match key {
@@ -252,30 +266,30 @@ fn is_of_syslog(fields: &Fields) -> bool {
         "facility" => FACILITIES.contains(&value.trim()) || value.strip_prefix("local").is_some_and(|n| n.len() == 1),
         _ => false,
     };
-    // The latter are Fluent Bit's.
+    // Fluent Bit's syslog parser writes `pri` and `ident`.
     fields.iter().any(is_telling) || (fields.get("pri").is_some() && fields.get("ident").is_some())
 }
 
-/// True for a key with which other loggers state a time, severity or message, and Metlog JSON does not.
+/// Whether other loggers use this key for a time, severity or message, while Metlog JSON does not use it.
 pub fn is_foreign(key: &str) -> bool {
     let found = column_of(key, &Fields::default()).filter(is_unambiguous);
     matches!(found, Some((Column::Time | Column::Severity | Column::Message, _)))
         && !matches!(key, "timestamp" | "severity")
 }
 
-/// What was found, apart from the columns that are set in the record.
+/// The results of [`extract`] that are not stored in the record.
 #[derive(Debug, Default)]
 pub struct ColumnValues {
     pub time: Option<Stamp>,
     pub severity: Option<u8>,
     pub has_message: bool,
     pub number: Option<Numbered>,
-    /// For each column, the index that its field had.
+    /// For each column, the original index of the field that supplied it, or `usize::MAX`.
     pub taken: [usize; COLUMNS],
 }
 
-/// Moves fields of the record into its columns. A value that cannot be read stays a field.
-/// `column_of` is like [`Line::column_of`], for the field at an index.
+/// Moves fields of the record into its columns. A value that cannot be read stays a field. `column_of` returns the
+/// column and rank of the field at an index, as [`Line::column_of`] does for a key.
 pub fn extract(
     record: &mut Record,
     line: Line,
@@ -294,7 +308,7 @@ pub fn extract(
         let (key, value) = record.fields.at(at);
         // pino writes its text last, after any field of the application that has the same key.
         let is_later_text =
-            || line.is_of_pino && column == Column::Message && record.fields.at(taken[column as usize]).0 == key;
+            || line.is_pino && column == Column::Message && record.fields.at(taken[column as usize]).0 == key;
         if rank >= ranks[column as usize] && !is_later_text() {
             continue;
         }
@@ -314,7 +328,7 @@ pub fn extract(
                 }
                 severity.map(|severity| found.severity = Some(severity.number()))
             }
-            // Traefik's access log has such a message.
+            // Traefik's access log has an empty `msg`.
             Column::Message if key == "msg" && value.is_empty() => continue,
             Column::Message => {
                 value.clone_into(&mut record.payload);
@@ -352,7 +366,7 @@ pub fn extract(
     ColumnValues { taken, ..found }
 }
 
-/// Reads a time together with the parts of it that are in other fields.
+/// Reads a time, together with a date or zone that the line has in other fields.
 #[inline]
 fn time_among(
     time: &str,
@@ -361,19 +375,21 @@ fn time_among(
     scratch: &mut String,
 ) -> Option<Stamp> {
     let stamp = read_time(with_date(time, fields, scratch))?;
-    // Beside a whole time, the name of a zone may be a customer's setting.
-    let offset = stamp.is_local.then(|| fields.get("tz")).flatten().filter(|zone| zone.starts_with(['+', '-']));
+    // Only a numeric offset is applied: beside a full timestamp, a zone's name may be a customer's setting.
+    let offset = if stamp.is_local { fields.get("tz").filter(|zone| zone.starts_with(['+', '-'])) } else { None };
     let Some(offset) = offset else { return Some(stamp) };
     scratch.clear();
     scratch.extend([time, " ", offset]);
     read_time(scratch).or(Some(stamp))
 }
 
-/// Completes a time of day with the date in another field, and with the zone that firewalls have in a third.
+/// Completes a time of day with the `date` field, and with the `tz` or `timezone` field that firewalls write.
 fn with_date<'v>(time: &'v str, fields: &Fields, scratch: &'v mut String) -> &'v str {
     let is_time_of_day = time.bytes().take(3).any(|byte| byte == b':');
-    let date = is_time_of_day.then(|| fields.iter().find(|(key, _)| key.eq_ignore_ascii_case("date"))).flatten();
-    let Some((_, date)) = date else { return time };
+    if !is_time_of_day {
+        return time;
+    }
+    let Some((_, date)) = fields.iter().find(|(key, _)| key.eq_ignore_ascii_case("date")) else { return time };
     let is_zone = |zone: &&str| zone.starts_with(['+', '-']) || zones::abbreviations().any(|known| known == *zone);
     let zone = fields.get("tz").or_else(|| fields.get("timezone")).filter(is_zone);
     scratch.clear();
@@ -381,20 +397,22 @@ fn with_date<'v>(time: &'v str, fields: &Fields, scratch: &'v mut String) -> &'v
     scratch
 }
 
-/// The severity of a line that has no key for one. The keys that show it mean more than that, so they stay fields.
+/// Infers the severity of a line that has no severity key. The keys used here carry other information too, so they stay
+/// fields.
 fn implied_severity(fields: &Fields, is_row: bool) -> Option<Severity> {
     let has = |key: &str| fields.get(key).is_some();
     // Kubernetes gives every line a verbosity, except an error.
     if has("caller") && has("ts") && has("err") && !has("v") {
         return Some(Severity::ERROR);
     }
-    // Any other value is an outcome, such as `failed` or `ok`. Here that includes a number, and `fine`.
+    // Only a severity's name counts. Any other value, including a number or `fine`, is an outcome like `failed` or
+    // `ok`.
     let named = |value: &str| {
         let is_word = value.starts_with(char::is_alphabetic) && !value.eq_ignore_ascii_case("fine");
-        is_word.then(|| Severity::find(value))?
+        if is_word { Severity::find(value) } else { None }
     };
     if !is_row {
-        // This is Datadog's key for the severity.
+        // Datadog has the severity in `status`.
         return named(fields.get("status")?);
     }
     let may_have_one = |name: &str| {
@@ -404,10 +422,13 @@ fn implied_severity(fields: &Fields, is_row: bool) -> Option<Severity> {
     fields.iter().find_map(|(name, value)| named(value).filter(|_| may_have_one(name)))
 }
 
-/// The µs of a time that log4j2 splits into two keys.
+/// The microseconds to add to the time under `key`: log4j2 writes seconds and nanoseconds under separate keys.
 fn fraction_beside(key: &str, fields: &Fields) -> i64 {
-    let nanoseconds = (key == "instant.epochSecond").then(|| fields.get("instant.nanoOfSecond")?.parse::<u32>().ok());
-    i64::from(nanoseconds.flatten().unwrap_or(0) / 1_000)
+    if key != "instant.epochSecond" {
+        return 0;
+    }
+    let nanoseconds = fields.get("instant.nanoOfSecond").and_then(|text| text.parse::<u32>().ok());
+    i64::from(nanoseconds.unwrap_or(0) / 1_000)
 }
 
 /// True if the fields have a key that only a logger would write.
@@ -417,20 +438,21 @@ pub fn has_any(fields: &Fields) -> bool {
     fields.iter().any(|(key, _)| column_of(key, fields).is_some_and(is_telling))
 }
 
-/// A trace or span ID as the table `spans` has it.
+/// Normalises a trace or span ID to the lower-case hex of the table `spans`. Returns `None` if the text is no ID.
 pub fn id(text: &str) -> Option<String> {
     is_id(text).then(|| text.to_ascii_lowercase())
 }
 
 fn is_id(text: &str) -> bool {
-    // Without branches: digits and letters come at random, so every other one would be mispredicted.
+    // Branch-free, because digits and letters alternate at random and half of the branches would be mispredicted.
     let is_hex = |byte: u8| (byte.wrapping_sub(b'0') < 10) | ((byte | 0x20).wrapping_sub(b'a') < 6);
     matches!(text.len(), 16 | 32) && text.bytes().fold(true, |all, byte| all & is_hex(byte))
 }
 
-/// Sets the payload from Serilog's message template, in which `{Name}` stands for a property. False if there is none.
+/// Renders Serilog's message template into the payload; `{Name}` stands for a property. Returns false if the record has
+/// no template.
 fn render_template(record: &mut Record) -> bool {
-    /// Each needs a search of the fields.
+    /// Limits the placeholders that are filled, because each one needs a search of the fields.
     const HOLES_MAX: usize = 100;
     let Record { fields, payload, .. } = record;
     let compact = fields.get("@mt").map(|template| (template, ""));
@@ -456,7 +478,7 @@ fn render_template(record: &mut Record) -> bool {
     true
 }
 
-/// The value of a property. An object or a list is put together from the fields that it was flattened into.
+/// The value of a template's property. An object or a list is reassembled from its flattened fields.
 fn property<'f>(fields: &'f Fields, prefix: &str, name: &str) -> Option<Cow<'f, str>> {
     let parts = fields.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.strip_prefix(name)?, value)));
     if let Some((_, value)) = parts.clone().find(|(path, _)| path.is_empty()) {

@@ -1,16 +1,21 @@
-//! What `docker compose logs` puts before each line: `web-1  | `, and with `--timestamps` a time.
+//! Strips the prefix that `docker compose logs` puts before each line: the container's name and, with `--timestamps`, a
+//! time.
+//!
+//! ```text
+//! web-1  | 2025-03-04T05:06:07.123456789Z listening on port 80
+//! ```
 use super::head::{has_clock, without_colours};
 use super::{severity, time};
 use chrono::DateTime;
 
-/// How far into a line the bar is looked for.
+/// How many bytes of a line are searched for the `|` that ends the prefix.
 const PREFIX_BYTES_MAX: usize = 160;
-/// The code that ends the colour of a prefix.
+/// The ANSI code that ends the colour of a prefix.
 const RESET: &str = "\x1b[0m";
-/// Docker writes all nine digits of a fraction, unlike most programs.
+/// The length of Docker's timestamps. Unlike most programs, Docker writes all nine digits of the fraction.
 const TIME_BYTES: usize = "2025-03-04T05:06:07.123456789Z".len();
 
-/// What the prefix says about a line.
+/// The contents of a line's prefix.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Prefix {
     pub container: String,
@@ -18,14 +23,14 @@ pub struct Prefix {
     pub time: Option<i64>,
 }
 
-/// What the lines before say about this one.
+/// How strongly the earlier lines of a file suggest that the current line has a prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Evidence {
-    /// One of them had a prefix, or announced them.
+    /// An earlier line had a prefix, or was Compose's `Attaching to` announcement.
     Shown,
-    /// There are none, or the last has its bar in the same column.
+    /// This is the first line, or the previous line has a `|` in the same column.
     Likely,
-    /// They had none, like the progress of `docker compose up`.
+    /// The earlier lines had no prefix. They may be the progress output of `docker compose up`.
     None,
 }
 
@@ -45,7 +50,8 @@ impl Prefix {
         }
         let rest = after_reset(&line[bar + 1..]);
         let rest = if rest.is_empty() { rest } else { after_reset(rest.strip_prefix(' ')?) };
-        // A container with a name of its own may have capitals and no number, like the first column of any log.
+        // A custom container name may have capitals and no replica number, so it looks like the first column of any
+        // log.
         let is_lower_case = name.starts_with(|c: char| c.is_ascii_lowercase());
         let has_number = without_number(name).is_some();
         let is_likely = match evidence {
@@ -57,9 +63,12 @@ impl Prefix {
             Evidence::Likely => has_number || has_clock(rest) || (is_lower_case && padded.ends_with("  ")),
             Evidence::None => has_clock(rest) && (has_number || padded.ends_with("  ")),
         };
-        let container = is_likely.then(|| name.to_owned())?;
+        if !is_likely {
+            return None;
+        }
+        let container = name.to_owned();
         let (word, after_word) = rest.split_once(' ').unwrap_or((rest, ""));
-        let time = (word.len() == TIME_BYTES).then(|| DateTime::parse_from_rfc3339(word).ok()).flatten();
+        let time = if word.len() == TIME_BYTES { DateTime::parse_from_rfc3339(word).ok() } else { None };
         let time = time.and_then(|time| time::storable(time.timestamp_micros()));
         let kept = if time.is_some() { after_word.len() } else { rest.len() };
         line.drain(..line.len() - kept);
@@ -72,7 +81,7 @@ pub fn is_announcement(line: &str) -> bool {
     line.strip_prefix("Attaching to ").is_some_and(|names| names.trim_end().split(", ").all(is_name))
 }
 
-/// True if two lines have a bar in the same column. Compose pads all names to the longest.
+/// Whether two lines have a `|` in the same column. Compose pads all container names to the same width.
 pub fn are_aligned(line: &str, other: &str) -> bool {
     bar_in(line).is_some_and(|bar| bar_in(other) == Some(bar))
 }

@@ -1,4 +1,9 @@
-//! What container runtimes put around the lines of a program, and what the path of a Kubernetes log says.
+//! Removes the *envelope* that a container runtime puts around each line, and reads the path of a Kubernetes log.
+//!
+//! ```text
+//! Docker   {"log":"ready\n","stream":"stdout","time":"2025-03-04T05:06:07.1Z"}
+//! CRI      2025-03-04T05:06:07.1Z stdout F ready
+//! ```
 use super::json;
 use super::options::Format;
 use crate::lines::Line;
@@ -9,39 +14,40 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
-/// How each line of Docker's own files begins.
+/// The start of each line in Docker's `json-file` logs.
 pub const DOCKER_START: &str = r#"{"log":""#;
-/// Docker splits a longer line.
+/// Docker splits longer lines into parts of this size.
 const DOCKER_PART_BYTES: usize = 16 << 10;
-/// Docker gives all parts of a line one time. Before version 18.06, each had the time at which it was written.
+/// The longest delay between a full-sized part and the next part of its line. Docker gives all parts the same time, but
+/// before version 18.06 each part had the time at which it was written.
 const AFTER_FULL_PART_MICROSECONDS: u64 = 1_000_000;
-/// No container restarts this quickly.
+/// The longest delay between a shorter part and the next part of its line. No container restarts this quickly.
 const AFTER_SHORT_PART_MICROSECONDS: u64 = 10_000;
 
-/// What the runtime says about a line.
+/// The metadata that a container runtime adds to a line.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Envelope {
     /// µs since 1970 UTC.
     pub time: i64,
-    /// An index of [`STREAMS`].
+    /// An index into [`STREAMS`].
     pub stream: usize,
-    /// The line goes on in the next one of its stream.
+    /// Whether the line continues in the next line of the same stream.
     pub is_partial: bool,
-    /// How far from `time` that of the next part may be. All runs of a Docker container share a file, and a run may
-    /// end in the middle of a line.
+    /// The largest difference between `time` and the time of the next part, in µs. The limit is needed because all runs
+    /// of a Docker container share a file, and a run may end in the middle of a line.
     pub gap_max: Option<u64>,
     /// Docker's labels and tags.
     pub attributes: Fields,
 }
 
 impl Envelope {
-    /// True if the `next` line of its stream is more of this partial one.
+    /// Whether `next`, the following line of the same stream, continues this partial line.
     pub fn goes_on_in(&self, next: &Envelope) -> bool {
         self.gap_max.is_none_or(|gap| self.time.abs_diff(next.time) <= gap)
     }
 }
 
-/// Leaves only the program's text in the line, if it has an envelope that the format allows. `fields` is scratch space.
+/// Removes and returns the line's envelope, if it has one that `format` allows. `path` and `fields` are scratch space.
 pub fn unwrap(line: &mut Line, format: Format, path: &mut String, fields: &mut Fields) -> Option<Envelope> {
     match line.text.as_bytes().first()? {
         b'{' if format == Format::Docker || (format == Format::Auto && line.text.starts_with(DOCKER_START)) => {
@@ -57,7 +63,7 @@ fn docker(line: &mut Line, fields: &Fields) -> Option<Envelope> {
     let mut envelope = envelope(fields.get("time")?, fields.get("stream")?)?;
     let log = fields.get("log")?;
     for (key, value) in fields.iter().filter(|(key, _)| !matches!(*key, "log" | "stream" | "time")) {
-        // With any other key it is what a log forwarder has made of the line.
+        // Any other key shows that a log forwarder wrote the line, not Docker.
         envelope.attributes.push(key.starts_with("attrs").then_some(key)?, value);
     }
     let whole = log.strip_suffix('\n').map(|text| text.strip_suffix('\r').unwrap_or(text));
@@ -69,7 +75,7 @@ fn docker(line: &mut Line, fields: &Fields) -> Option<Envelope> {
     Some(envelope)
 }
 
-/// `2025-03-04T05:06:07.123456789Z stdout F text`, with `P` for a partial line.
+/// Unwraps a line such as `2025-03-04T05:06:07.123456789Z stdout F text`. A partial line has `P` in place of `F`.
 fn cri(line: &mut Line) -> Option<Envelope> {
     let mut words = line.text.splitn(4, ' ');
     let time = words.next()?;
@@ -83,7 +89,9 @@ fn cri(line: &mut Line) -> Option<Envelope> {
     let envelope = envelope(time, stream)?;
     let start = line.text.len() - words.next().map_or(0, str::len);
     line.text.drain(..start);
-    line.invalid.iter_mut().for_each(|bytes| drop(bytes.drain(..start.min(bytes.len()))));
+    if let Some(bytes) = &mut line.invalid {
+        bytes.drain(..start.min(bytes.len()));
+    }
     Some(Envelope { is_partial, ..envelope })
 }
 
@@ -105,7 +113,9 @@ pub fn kubernetes_fields(path: &Path) -> Fields {
     let mut fields = Fields::default();
     let path = path.to_string_lossy();
     if let Some(groups) = LAYOUTS.iter().find_map(|layout| layout.captures(&path)) {
-        ["namespace", "pod", "container"].into_iter().for_each(|key| fields.push(key, &groups[key]));
+        for key in ["namespace", "pod", "container"] {
+            fields.push(key, &groups[key]);
+        }
     }
     fields
 }

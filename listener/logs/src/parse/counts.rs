@@ -1,4 +1,4 @@
-//! Counts what became of the lines, and describes what a user should know about.
+//! Counts how lines were parsed, and turns the counts of problems into remarks for the user.
 use crate::lines::LINE_BYTES_MAX;
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -12,7 +12,7 @@ const HAS: (&str, &str) = ("has", "have");
 const IS: (&str, &str) = ("is", "are");
 const DOES: (&str, &str) = ("does", "do");
 
-/// What became of the lines. Lines that were joined count as one.
+/// How many lines were parsed in each way, or had each problem. Lines that were joined count as one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Metlog JSON, including counters and timers.
@@ -23,7 +23,7 @@ pub struct Counts {
     pub invalid_json: u64,
     /// Lines with bytes that are invalid in their encoding.
     pub lossy: u64,
-    /// Lines with a carriage return inside.
+    /// Lines that contain a carriage return.
     pub carriage_returns: u64,
     /// Lines that the pattern does not match.
     pub unmatched: u64,
@@ -33,49 +33,49 @@ pub struct Counts {
     pub without_time: u64,
     /// Lines with an unknown severity.
     pub without_severity: u64,
-    /// Lines whose end was cut off.
+    /// Lines that were truncated.
     pub truncated: u64,
 }
 
-/// What a parser counts beside the public [`Counts`].
+/// The parser's internal counters, in addition to the public [`Counts`].
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct MoreCounts {
-    /// Messages that got the time of reading.
+    /// Messages that were given the time at which they were read.
     pub undated: u64,
-    /// Messages that got the time of an earlier one, because they state none …
+    /// Messages without a time, which were given the time of an earlier message.
     pub inherited: u64,
-    /// … or an invalid one.
+    /// Messages with an invalid time, which were given the time of an earlier message.
     pub misdated: u64,
-    /// Messages whose time would be another if the number after it were taken for its offset.
+    /// Messages with a number after the time, such as `+07`, that would change the time if it were read as an offset.
     pub doubtful_offsets: u64,
-    /// Messages whose date could be meant in another order.
+    /// Messages whose order of day, month and year was guessed.
     pub doubtful_orders: u64,
-    /// Messages whose level is a number that could be on another scale.
+    /// Messages with a numeric level whose scale was guessed.
     pub doubtful_scales: u64,
-    /// Messages whose time is that of a key, or a whole number, which could mean something else.
+    /// Messages whose time came from a key or an integer that could mean something else.
     pub doubtful_times: u64,
-    /// Messages that got the time of a later one, because none before them has one.
+    /// Messages before the file's first timestamp, which were given that timestamp.
     pub banners: u64,
-    /// Lines that begin like OTLP's JSON, but cannot be read as that.
+    /// Lines that begin like OTLP's JSON, but are not valid OTLP.
     pub invalid_otlp: u64,
     /// Structured lines that lack a key which the user has named.
     pub keyless: u64,
-    /// Lines of a table that are no rows.
+    /// Lines of a table that do not fit its columns.
     pub misfits: u64,
     /// Lines above the header of a table.
     pub titles: u64,
-    /// Lines that belong to a message which has no room for them.
+    /// Continuation lines that began a new message, because their own had reached the size limit.
     pub overflows: u64,
 }
 
-/// All that a parser counts.
+/// All the counters of a parser.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Tally {
     pub counts: Counts,
     pub more: MoreCounts,
 }
 
-/// The formats and times of the messages so far.
+/// The formats and the time range of the messages parsed so far.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Seen {
     /// The name of each format, and its number of messages.
@@ -83,19 +83,19 @@ pub(crate) struct Seen {
     pub times: Option<RangeInclusive<i64>>,
 }
 
-/// A number of lines, and what is to be said about them.
+/// A sentence about a number of lines, such as "3 lines have an invalid time".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Remark {
-    /// At least 1.
+    /// The number of lines; at least 1.
     pub lines: u64,
-    /// For one line, and for several.
+    /// The verb in the singular and in the plural.
     pub verb: (&'static str, &'static str),
-    /// The rest of the sentence. It names options as the command line does.
+    /// The rest of the sentence. Options appear in their command-line spelling.
     pub rest: &'static str,
 }
 
 impl Counts {
-    /// One remark for each reason why lines could not be taken as expected.
+    /// One remark for each kind of problem that has occurred.
     pub fn remarks(&self) -> Vec<Remark> {
         remarks([
             (self.lossy, HAS, "bytes that are not UTF-8, sent as U+FFFD: see --encoding"),
@@ -128,7 +128,7 @@ impl MoreCounts {
 }
 
 impl Tally {
-    /// All that is to be said. No time is expected of lines that are kept `verbatim`.
+    /// The remarks for all counters. With `is_verbatim`, lines are not parsed, so a missing time is not reported.
     pub fn remarks(&self, is_verbatim: bool) -> Vec<Remark> {
         let Tally { counts, more } = *self;
         let undated = if is_verbatim { 0 } else { more.undated.saturating_sub(counts.without_time) };
@@ -144,7 +144,7 @@ impl Tally {
         [Counts { without_time: 0, without_severity: 0, ..counts }.remarks(), more.warnings(), with_advice].concat()
     }
 
-    /// Adds what a parser has counted between two of its tallies.
+    /// Adds the difference between two tallies of one parser.
     pub fn add_between(&mut self, mut before: Tally, mut after: Tally) {
         for ((own, before), after) in self.numbers().into_iter().zip(before.numbers()).zip(after.numbers()) {
             *own += *after - *before;
@@ -208,7 +208,7 @@ impl Tally {
 }
 
 impl Seen {
-    /// Adds a message, with its time unless that is the time of reading.
+    /// Counts a message. `time` is `None` if the message only has the time at which it was read.
     pub fn add(&mut self, format: &'static str, time: Option<i64>) {
         match self.formats.iter_mut().find(|(name, _)| std::ptr::eq(*name, format) || *name == format) {
             Some((_, messages)) => *messages += 1,
@@ -221,7 +221,7 @@ impl Seen {
     }
 }
 
-/// Those of the numbers of lines, verbs and texts that are about any line.
+/// Makes a remark of each (count, verb, text) whose count is above zero.
 fn remarks<const N: usize>(all: [(u64, (&'static str, &'static str), &'static str); N]) -> Vec<Remark> {
     all.into_iter().filter(|(lines, ..)| *lines > 0).map(|(lines, verb, rest)| Remark { lines, verb, rest }).collect()
 }
@@ -235,12 +235,13 @@ impl std::fmt::Display for Remark {
     }
 }
 
-/// Keeps remarks from flooding a log: each kind's count when it was last reported, and when that was.
+/// Keeps remarks from flooding a log. Maps a remark's text to the count that was last reported, and the time of that
+/// report.
 #[derive(Debug, Default)]
 pub struct Throttle(HashMap<&'static str, (u64, Instant)>);
 
 impl Throttle {
-    /// True if the remark is to be reported now.
+    /// Whether to report the remark now: it is new, or its count has changed and the last report is a minute old.
     pub fn admits(&mut self, remark: &Remark, now: Instant) -> bool {
         let is_due = |(lines, at): &(u64, Instant)| *lines != remark.lines && now.duration_since(*at) >= REPORT_EVERY;
         let admits = self.0.get(remark.rest).is_none_or(is_due);

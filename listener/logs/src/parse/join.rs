@@ -1,8 +1,14 @@
 //! Joins the lines of one file into records: the parts of a container's long line, and a message with its stack trace.
 //!
-//! What is held back is never stored. A reader resumes at the first line that is held, and [`Previous`] says which of
-//! the lines after it were passed on already: a container's stdout and stderr are joined separately, and so may
-//! overlap.
+//! ```text
+//! 05:06:07 ERROR payment failed     held back, because more lines may follow
+//!     at shop.Cart.pay(Cart.java)   joined to the held record
+//! 05:06:08 INFO retrying            completes the record, which is passed on; this line is held in turn
+//! ```
+//!
+//! Held lines are never persisted. After a restart, a reader resumes at the first line that was held. A container's
+//! stdout and stderr are joined separately, so some later lines may already have been passed on; [`Previous`] records
+//! which.
 mod tables;
 
 use super::compose::{self, Evidence, Prefix};
@@ -16,23 +22,24 @@ use crate::lines::{Encoding, LINE_BYTES_MAX, Line};
 use crate::record::Record;
 use std::path::Path;
 
-/// What is held is passed on once this much of the other channel has followed it, to bound what is read again.
+/// A channel's held lines are passed on once the other channel has produced this many bytes. This bounds how much is
+/// read again after a restart.
 const OVERTAKEN_BYTES_MAX: usize = 2 * LINE_BYTES_MAX;
-/// How many buffers of lines are kept for reuse, and how large they may be.
+/// How many line buffers are kept for reuse, and the largest capacity that is kept.
 const SPARE_BUFFERS_MAX: usize = 4;
 const SPARE_BYTES_MAX: usize = 64 << 10;
 
-/// The offsets up to which nothing is waited for any longer.
+/// The file offsets up to which the joiner stops waiting for more lines.
 #[derive(Debug, Clone, Copy)]
 pub struct Settled {
-    /// More lines of a record.
+    /// A record that ends at or before this offset is complete.
     pub records: u64,
-    /// The rest of a partial line.
+    /// A partial line that ends at or before this offset is complete.
     pub partials: u64,
 }
 
 impl Settled {
-    /// No line will follow.
+    /// Settles everything, for when no more lines will follow.
     pub const ALL: Settled = Settled { records: u64::MAX, partials: u64::MAX };
 }
 
@@ -41,43 +48,45 @@ impl Settled {
 pub struct Joiner<P> {
     pub source: Source,
     channels: [Channel<P>; 2],
-    /// The first lines of the file, while they may be above the header of a table.
+    /// The first lines of the file, held while they could still be titles above a table's header.
     titles: Vec<Held<P>>,
 }
 
-/// What is held back of a container's standard output or standard error. Other files use only the first channel.
+/// The held lines of a container's stdout or stderr. Other files use only the first channel.
 #[derive(Debug, Clone, PartialEq)]
 struct Channel<P> {
     /// A record that more lines may belong to.
     record: Option<(Held<P>, Trace)>,
-    /// The parts of the next line, as bytes: a runtime may split a character.
+    /// The parts of an unfinished line. They are kept as bytes, because a runtime may split a character.
     partial: Option<(Held<P>, Vec<u8>)>,
-    /// The bytes of the other channel since the last line of this one, while this one holds anything.
+    /// How many bytes the other channel has produced since this channel's last line, while this channel holds lines.
     overtaken: usize,
 }
 
+/// One or more lines that have been read but not yet passed on.
 #[derive(Debug, Clone, PartialEq)]
 struct Held<P> {
     text: Text,
-    /// The position before its first line.
+    /// The position before the first line.
     start: P,
-    /// Where its first and its last line end.
+    /// The offsets at which the first line and the last line end.
     first_end: u64,
     end: u64,
-    /// Where in the text a traceback follows a harmless message, and its envelope: it may turn out to be uncaught.
+    /// Where a traceback follows a message below warning level. If the traceback turns out to be from an uncaught
+    /// exception, the text is split there.
     traceback: Option<Box<Cut>>,
-    /// Where in the text each line begins that is a message of its own unless stack frames follow it.
+    /// The starts of lines that become separate messages unless stack frames follow them.
     doubtful: Vec<Cut>,
 }
 
-/// The line break before a line, and that line's envelope.
+/// A point at which held text may be split: the offset of a line break, and the envelope of the line after it.
 type Cut = (usize, Option<Envelope>);
 
 impl<P: Copy> Joiner<P> {
-    /// For the log at this path.
+    /// Creates a joiner for the log at `path`.
     pub fn new(path: &Path) -> Joiner<P> {
         let channels = [(); 2].map(|()| Channel { record: None, partial: None, overtaken: 0 });
-        Joiner { source: Source::of(path), channels, titles: Vec::new() }
+        Joiner { source: Source::new(path), channels, titles: Vec::new() }
     }
 
     /// Makes each message carry this path.
@@ -90,14 +99,14 @@ impl<P: Copy> Joiner<P> {
         self.source.plan.clone_from(plan);
     }
 
-    /// The position before the first line that is held, if any is.
+    /// The position before the first held line, or `None` if no line is held.
     pub fn held_from(&self) -> Option<P> {
         let records = self.channels.iter().filter_map(|channel| channel.record.as_ref().map(|(held, _)| held));
         let partials = self.channels.iter().filter_map(|channel| channel.partial.as_ref().map(|(held, _)| held));
         records.chain(partials).chain(self.titles.first()).min_by_key(|held| held.first_end).map(|held| held.start)
     }
 
-    /// Like [`Joiner::push`], for a whole and valid line. It is copied into the buffer of an earlier one.
+    /// Like [`Joiner::push`], for a complete line of valid UTF-8. The line is copied into a reused buffer.
     pub fn push_str(&mut self, line: &str, start: P, end: u64, output: &mut Output<'_>) {
         let mut text = output.spare();
         text.push_str(line);
@@ -118,7 +127,7 @@ impl<P: Copy> Joiner<P> {
         self.push(Line { text, ..Line::default() }, start, end, output);
     }
 
-    /// True once the lines have shown that they are neither a table's nor those of containers.
+    /// Whether earlier lines have shown that the file is neither a table nor a container's log.
     #[inline]
     fn is_in_plain_log(&self, output: &Output<'_>) -> bool {
         let [first, second] = &self.channels;
@@ -143,9 +152,9 @@ impl<P: Copy> Joiner<P> {
             return;
         }
         let is_bare = envelope.is_none() && !self.source.is_single && output.parser.reads_tables();
-        // A pattern is written for the line as it is in the file.
+        // A user's pattern is written for the line as it is in the file, so the prefix stays.
         let may_have_prefix = is_bare && output.parser.pattern.is_none();
-        let prefix = may_have_prefix.then(|| self.strip_prefix(&mut line.text, output)).flatten();
+        let prefix = if may_have_prefix { self.strip_prefix(&mut line.text, output) } else { None };
         let is_tabular = is_bare && !output.previous.has_prefixes;
         if !is_tabular {
             self.release_titles(output);
@@ -171,21 +180,26 @@ impl<P: Copy> Joiner<P> {
         let gap_max = held.text.envelope.as_ref().and_then(|envelope| envelope.gap_max);
         let (first, _) = channel.partial.get_or_insert((held, Vec::new()));
         first.end = end;
-        first.text.envelope.iter_mut().for_each(|envelope| envelope.gap_max = gap_max);
+        if let Some(envelope) = &mut first.text.envelope {
+            envelope.gap_max = gap_max;
+        }
         channel.extend_partial(&part, is_truncated);
         if !is_partial {
             channel.end_partial(&self.source, output);
         }
     }
 
-    /// Removes the prefix of `docker compose logs`, unless the file has shown that it is another log.
+    /// Removes the prefix of `docker compose logs`, unless earlier lines have shown that the file is another kind of
+    /// log.
     fn strip_prefix(&self, line: &mut String, output: &mut Output<'_>) -> Option<Prefix> {
         let previous = &mut *output.previous;
         let held = self.channels[0].record.as_ref();
         let is_dated = previous.dated.is_some() || held.is_some_and(|(held, _)| held.text.head.is_some());
         let evidence = match previous.has_prefixes {
             true => Evidence::Shown,
-            false if is_dated || self.source.table.is_some() || table::is_named_so(&self.source.name) => return None,
+            false if is_dated || self.source.table.is_some() || table::has_table_extension(&self.source.name) => {
+                return None;
+            }
             false if previous.passed == [0, 0] && held.is_none() => Evidence::Likely,
             false if held.is_some_and(|(held, _)| compose::are_aligned(held.text.first_line(), line)) => {
                 Evidence::Likely
@@ -196,7 +210,7 @@ impl<P: Copy> Joiner<P> {
         Prefix::strip(line, evidence).inspect(|_| previous.has_prefixes = true)
     }
 
-    /// The position before each line that can still become [`Joiner::held_from`].
+    /// The start positions of all held lines, any of which [`Joiner::held_from`] may later return.
     pub fn starts_mut(&mut self) -> impl Iterator<Item = &mut P> {
         let in_channels = self.channels.iter_mut().flat_map(|Channel { record, partial, .. }| {
             record.iter_mut().map(|(held, _)| held).chain(partial.iter_mut().map(|(held, _)| held))
@@ -209,8 +223,11 @@ impl<P: Copy> Joiner<P> {
         (0..self.channels.len()).filter(|at| self.channels[*at].partial.is_some()).collect()
     }
 
-    /// Ends a channel's partial line with the lines of the next file, each with its end, and passes it on. Returns
-    /// where its last part ends in that file; `None` if it has none there, or, with nothing changed, not yet.
+    /// Completes the partial line of channel `at` from the file that follows a rotation, and passes the line on. `next`
+    /// yields that file's lines with their end offsets.
+    ///
+    /// Returns the offset at which the line's last part ends in the next file. Returns `None` if the next file does not
+    /// continue the line, or if the last part is not there yet; in the second case nothing is changed.
     pub fn finish(
         &mut self,
         at: usize,
@@ -240,7 +257,7 @@ impl<P: Copy> Joiner<P> {
         Some(end)
     }
 
-    /// Passes on what is settled.
+    /// Passes on the held lines that end within the `settled` offsets.
     pub fn flush(&mut self, settled: Settled, output: &mut Output<'_>) {
         if self.titles.last().is_some_and(|line| line.end <= settled.records) {
             self.release_titles(output);
@@ -254,11 +271,12 @@ impl<P: Copy> Joiner<P> {
 }
 
 impl<P> Channel<P> {
+    /// Appends a complete line to the held record, or else passes that record on and starts the next.
     fn push(&mut self, mut line: Held<P>, source: &Source, output: &mut Output<'_>) {
         let text = line.text.lines.as_str();
         let parser = &*output.parser;
         let multiline = &parser.multiline;
-        // A request has no layout, and neither continues a message nor begins a stack trace.
+        // An access log's line has no layout, and neither continues a message nor begins a stack trace.
         if matches!(multiline, Multiline::Auto) && is_usual_request(text) {
             self.pass_record(source, output);
             self.record = Some((line, Trace::default()));
@@ -327,7 +345,7 @@ impl<P> Channel<P> {
         }
     }
 
-    /// False if a partial line is held that does not go on in this one.
+    /// Whether `next` can follow the held partial line as its next part. Also true if no partial line is held.
     fn takes_part(&self, next: &Envelope) -> bool {
         let first = self.partial.as_ref().and_then(|(held, _)| held.text.envelope.as_ref());
         first.is_none_or(|first| first.goes_on_in(next))
@@ -357,6 +375,7 @@ impl<P> Channel<P> {
         }
     }
 
+    /// Passes on the held record, split into several messages at an uncaught traceback or at its doubtful lines.
     fn pass_record(&mut self, source: &Source, output: &mut Output<'_>) {
         let Some((held, _)) = &mut self.record else { return };
         let uncaught = held.traceback.take().filter(|cut| trace::is_uncaught(&held.text.lines[cut.0..]));
@@ -377,7 +396,7 @@ impl<P> Channel<P> {
 }
 
 impl Output<'_> {
-    /// An empty buffer for a line, with the room of an earlier one.
+    /// An empty buffer for a line, which reuses an earlier allocation if possible.
     pub(crate) fn spare(&mut self) -> String {
         self.parser.spare.pop().unwrap_or_default()
     }
@@ -420,14 +439,18 @@ impl<P> Held<P> {
         if is_otlp(self.text.lines.as_bytes()) && output.parser.reads_json() && !source.is_single {
             if let Some(records) = otlp::records(&self.text.lines, self.text.runtime_time().unwrap_or(output.now)) {
                 output.parser.counts.lossy += u64::from(self.text.is_lossy);
-                return records.into_iter().for_each(|record| self.pass_one(Some(record), source, output));
+                for record in records {
+                    self.pass_one(Some(record), source, output);
+                }
+                return;
             }
             output.parser.more.invalid_otlp += 1;
         }
         self.pass_one(None, source, output);
     }
 
-    /// Passes on its message, or one `record` of those in it, unless that is to be skipped.
+    /// Passes on the held text as a message, or else `record`, one of the OTLP records in that text. Drops a message
+    /// that [`Previous::skipped`] covers.
     #[inline]
     fn pass_one(&self, record: Option<Record>, source: &Source, output: &mut Output<'_>) {
         let Output { parser, previous, now, each } = output;
@@ -445,7 +468,7 @@ impl<P> Held<P> {
     }
 }
 
-/// The bytes of a part of a line, from [`Line::text`] and [`Line::invalid`].
+/// The original bytes of a part of a line, given its [`Line::text`] and [`Line::invalid`].
 fn bytes_of(text: &str, invalid: Option<Vec<u8>>) -> Vec<u8> {
     invalid.filter(|bytes| !bytes.is_empty()).unwrap_or_else(|| text.into())
 }

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use std::ops::Range;
 
 thread_local! {
-    /// Where strings with escapes are decoded.
+    /// A reusable buffer in which jiter decodes strings with escapes.
     static TAPE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
@@ -19,8 +19,8 @@ pub fn flatten(text: &str, path: &mut String, fields: &mut Fields) -> Option<()>
         .or_else(|| flatten_valid(&without_lone_surrogates(text)?, path, fields))
 }
 
-/// Most lines have only strings without escapes, decimal numbers and booleans, which need no more than slicing.
-/// `None` for any other text.
+/// The fast path, for a flat object of strings without escapes, decimal numbers and booleans. Most lines are like that,
+/// and only need slicing. Returns `None` for any other text.
 fn read_simple(text: &str, fields: &mut Fields) -> Option<()> {
     let line = text.as_bytes();
     if !line.starts_with(b"{") || has_escape_or_control(line) {
@@ -46,7 +46,7 @@ fn read_simple(text: &str, fields: &mut Fields) -> Option<()> {
     })
 }
 
-/// It has no branch for a byte, so that the compiler checks many at once.
+/// Whether the line has a backslash or a control character. Branch-free per byte, so that the compiler vectorises it.
 fn has_escape_or_control(line: &[u8]) -> bool {
     const STEP: usize = 32;
     #[inline(always)]
@@ -64,7 +64,7 @@ fn after_space(line: &[u8], at: usize) -> usize {
     if line.get(at) == Some(&b' ') { at + 1 } else { at }
 }
 
-/// The content of the string at an offset of a line without escapes.
+/// The range inside the quotes of the string at offset `at`. The line must have no escapes.
 #[inline(always)]
 fn simple_string(line: &[u8], at: usize) -> Option<Range<usize>> {
     let [b'"', rest @ ..] = line.get(at..)? else { return None };
@@ -72,7 +72,7 @@ fn simple_string(line: &[u8], at: usize) -> Option<Range<usize>> {
     Some(at + 1..at + 1 + length)
 }
 
-/// The number or boolean at an offset of a line.
+/// The range of the number or boolean at offset `at`.
 #[inline(always)]
 fn simple_word(line: &[u8], at: usize) -> Option<Range<usize>> {
     let rest = line.get(at..)?;
@@ -86,22 +86,26 @@ fn simple_word(line: &[u8], at: usize) -> Option<Range<usize>> {
     Some(at..at + length)
 }
 
+/// The general path, for any valid JSON object.
 fn flatten_valid(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
-    let mut attempt = |depth| {
-        path.clear();
-        fields.clear();
-        let jiter = Jiter::with_tape(text.as_bytes(), TAPE.take()).with_allow_inf_nan();
-        let mut reading = Reading { text, jiter, path, fields };
-        let first = reading.jiter.next_object().ok()?.map(|key| reading.path.push_str(key));
-        let read = reading.members(first.is_some(), 0, depth).and_then(|()| reading.jiter.finish().ok());
-        TAPE.set(reading.jiter.into_tape());
-        Some((read, reading.fields.len() > FIELDS_MAX))
-    };
-    match attempt(DEPTH_MAX)? {
-        // Nested values stay JSON text, so that a short line cannot become a huge row.
-        (_, true) => attempt(0)?.0,
-        (read, false) => read,
+    let result = flatten_to_depth(text, DEPTH_MAX, path, fields);
+    if fields.len() > FIELDS_MAX {
+        // Too many fields: keep nested values as JSON text, so that a short line cannot become a huge row.
+        return flatten_to_depth(text, 0, path, fields);
     }
+    result
+}
+
+/// Flattens `depth` levels of nesting. Deeper values stay JSON text.
+fn flatten_to_depth(text: &str, depth: usize, path: &mut String, fields: &mut Fields) -> Option<()> {
+    path.clear();
+    fields.clear();
+    let jiter = Jiter::with_tape(text.as_bytes(), TAPE.take()).with_allow_inf_nan();
+    let mut reading = Reading { text, jiter, path, fields };
+    let first = reading.jiter.next_object().ok()?.map(|key| reading.path.push_str(key));
+    let result = reading.members(first.is_some(), 0, depth).and_then(|()| reading.jiter.finish().ok());
+    TAPE.set(reading.jiter.into_tape());
+    result
 }
 
 struct Reading<'t, 'b> {
@@ -113,7 +117,8 @@ struct Reading<'t, 'b> {
 }
 
 impl Reading<'_, '_> {
-    /// The members of an object whose first key, if it has one, is in the path from `key_at`.
+    /// Adds the members of an object. If `has_more`, the first member's key is already in the path, from offset
+    /// `key_at`.
     fn members(&mut self, mut has_more: bool, key_at: usize, depth: usize) -> Option<()> {
         while has_more {
             let peek = self.jiter.peek().ok()?;
@@ -130,7 +135,7 @@ impl Reading<'_, '_> {
         let opens = depth > 0 && self.path.len() <= PATH_BYTES_MAX;
         match peek {
             Peek::String => self.fields.push(self.path, self.jiter.known_str().ok()?),
-            // Like an empty cell of a table, it gives no field, so that SQL sees null and not the text `null`.
+            // A null gives no field, like an empty cell of a table, so that SQL sees null and not the text `null`.
             Peek::Null => self.jiter.known_null().ok()?,
             Peek::Object if opens => match self.jiter.known_object().ok()? {
                 None => self.fields.push(self.path, "{}"),
@@ -139,7 +144,7 @@ impl Reading<'_, '_> {
                     self.members(true, length + 1, depth - 1)?;
                 }
             },
-            // journald writes a message as its bytes if it has control characters, such as colours.
+            // journald writes a message as an array of bytes if it has control characters, such as colour codes.
             Peek::Array if self.path == "MESSAGE" => {
                 let start = self.jiter.current_index();
                 self.jiter.known_skip(peek).ok()?;
@@ -175,12 +180,12 @@ impl Reading<'_, '_> {
 pub fn write_object(fields: &Fields, text: &mut String) {
     let mut bytes = std::mem::take(text).into_bytes();
     bytes.clear();
-    // Strings always serialize, to UTF-8.
+    // Serializing strings cannot fail, and always gives UTF-8.
     let _ = serde::Serializer::collect_map(&mut serde_json::Serializer::new(&mut bytes), fields.iter());
     *text = String::from_utf8(bytes).unwrap_or_default();
 }
 
-/// Where an object seems to begin after other text.
+/// The offset at which a JSON object seems to begin, after a text header.
 pub fn start_in(line: &str) -> Option<usize> {
     line.find("{\"").filter(|at| line[..*at].ends_with([' ', '\t', '|', ':']))
 }

@@ -3,34 +3,34 @@ use super::columns::Column;
 use super::severity::Scale;
 use crate::record::Fields;
 
-/// Where a structured line has its columns: keys of JSON or logfmt, with dots for nested ones, or names in a table's
-/// header. A line that lacks one is read by the usual keys, and counted.
+/// The user's names for the parts of a structured line: keys of JSON or logfmt, with dots for nested keys, or names in
+/// a table's header. A line that lacks a named key is read by the usual keys, and counted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Keys {
-    /// That of the time.
+    /// The key of the time.
     pub time: Option<String>,
-    /// That of the severity.
+    /// The key of the severity.
     pub severity: Option<String>,
-    /// That of the text, which becomes the payload.
+    /// The key of the text, which becomes the payload.
     pub message: Option<String>,
-    /// What the severity means if it is a number.
+    /// The scale on which a numeric severity is read.
     pub severity_scale: Option<Scale>,
 }
 
 impl Keys {
-    /// Takes them from settings, by the names `time_key`, `severity_key` and `message_key`.
+    /// Reads the keys from the settings `time_key`, `severity_key` and `message_key`.
     pub fn from_settings(mut get: impl FnMut(&'static str) -> Option<String>) -> Keys {
         Keys { time: get("time_key"), severity: get("severity_key"), message: get("message_key"), severity_scale: None }
     }
 
-    /// False if only the usual keys count.
+    /// Whether the user has named any key.
     #[inline(always)]
     pub(super) fn names_any(&self) -> bool {
         self.time.is_some() || self.severity.is_some() || self.message.is_some()
     }
 
-    /// Those that are named, each with its column.
+    /// The keys that the user has named, each with its column.
     pub(super) fn named(&self) -> impl Iterator<Item = (&str, Column)> {
         let all = [(&self.time, Column::Time), (&self.severity, Column::Severity), (&self.message, Column::Message)];
         all.into_iter().filter_map(|(key, column)| Some((key.as_deref()?, column)))
@@ -40,7 +40,8 @@ impl Keys {
         self.named().find(|(named, _)| *named == key).map(|(_, column)| column)
     }
 
-    /// The column of a key, and its rank. A line that has a named key has no `usual` one for that column.
+    /// The column and rank of `key`. If the line has the user's key for a column, the `usual` keys for that column are
+    /// ignored.
     pub(super) fn choose(&self, key: &str, fields: &Fields, usual: Option<(Column, u8)>) -> Option<(Column, u8)> {
         if !self.names_any() {
             return usual;
@@ -49,7 +50,7 @@ impl Keys {
         self.column_of(key).map(|column| (column, 0)).or(usual.filter(|(column, _)| !is_taken(*column)))
     }
 
-    /// True if a text may be JSON that has one of them.
+    /// A quick check of whether the text may be JSON that has one of the named keys.
     pub(super) fn may_be_in(&self, text: &str) -> bool {
         let has = |name: &str| text.match_indices(name).any(|(at, _)| text[at + name.len()..].starts_with('"'));
         self.named().any(|(key, _)| has(key.rsplit('.').next().unwrap_or(key)))

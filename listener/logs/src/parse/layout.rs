@@ -1,11 +1,15 @@
-//! The table of layouts: how the lines of known loggers start. `head` matches lines with it.
+//! The table of *layouts*: how the lines of known loggers start. `head` matches lines against the table.
 //!
-//! A plan cannot replace these rows: a line from the network has no plan, and no plan says which lines go on from the
-//! one before in a container's mixed output. A format that only files have needs no row.
+//! ```text
+//! [2025-03-04 05:06:07] shop.ERROR: failed     Monolog: Time, "] ", NameBefore('.'), Capitals, ":"
+//! ```
+//!
+//! A file's plan cannot replace these rows: a line from the network has no plan, and a plan does not say which lines
+//! continue a message in a container's mixed output. A format that only occurs in files needs no row.
 use Part::*;
 use metlog_model::wire::Severity;
 
-/// A way to start a line.
+/// The sequence of parts with which a logger starts each message.
 #[derive(Debug, PartialEq)]
 pub struct Layout {
     pub name: &'static str,
@@ -13,25 +17,25 @@ pub struct Layout {
     pub sequel: Sequel,
 }
 
-/// What the lines after such a line are, if they have no layout and are no stack trace.
+/// How to treat a following line that has no layout and is not part of a stack trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sequel {
-    /// They may be more of the message, or another program's output.
+    /// The line may continue the message, or be another program's output.
     Unknown,
-    /// More of the message: the program starts every message this way.
+    /// The line continues the message, because the program starts every message with this layout.
     Joined,
-    /// Other messages.
+    /// The line is a separate message.
     Apart,
 }
 
-/// A part of a layout. It takes what it can, and gives nothing back.
+/// One element of a layout. Matching is greedy, and never backtracks.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Part {
-    /// Exactly this.
+    /// Exactly this text.
     Text(&'static str),
     /// One or more spaces or tabs.
     Space,
-    /// Any spaces and punctuation between columns, and any groups in brackets that are no time.
+    /// Any spaces and punctuation between columns, and any groups in brackets that do not contain a time.
     Gap,
     /// The end of the line.
     End,
@@ -39,9 +43,9 @@ pub enum Part {
     Number,
     /// Anything up to white space.
     Word,
-    /// Letters, digits, `_`, `-` and `.`, up to the last place where this follows.
+    /// Letters, digits, `_`, `-` and `.`, up to and including the last occurrence of this character.
     NameBefore(char),
-    /// A word with a capital in it, and `:` at its end.
+    /// A word that contains a capital and ends with `:`.
     ClassName,
     /// A time, with or without a date, perhaps after `[`.
     Time,
@@ -49,16 +53,16 @@ pub enum Part {
     TimeLike(&'static str),
     /// A severity in capitals.
     Capitals,
-    /// The first of these that is there.
+    /// The first of these texts that matches, which gives its severity.
     OneOf(&'static [(&'static str, Severity)]),
-    /// A severity that looks like one (`WARN`, `[warn]`, `warn:`), after nothing but groups in brackets.
+    /// A clearly marked severity (`WARN`, `[warn]`, `warn:`), preceded only by groups in brackets.
     Level,
-    /// A severity that follows other columns, such as a thread or a logger. This many of those columns may look like
-    /// words of a sentence.
+    /// A severity that follows other columns, such as a thread or a logger. At most this many of the columns may look
+    /// like words of a sentence.
     LevelAfterColumns(u8),
     /// A severity that may also be the first word of a sentence, such as `error`.
     LevelAsWord,
-    /// Any prefix, and the severity with which PostgreSQL ends it.
+    /// Any prefix, followed by a PostgreSQL label such as `ERROR:  `.
     PostgresLevel,
     /// The columns of PostgreSQL's CSV, one of which is the severity.
     CsvLevel,
@@ -75,7 +79,7 @@ const INFO: Severity = Severity::INFORMATIONAL;
 const DEBUG: Severity = Severity::DEBUG;
 
 const LETTER: Part = OneOf(&[("D", DEBUG), ("I", INFO), ("W", WARNING), ("E", ERROR), ("F", CRITICAL), ("A", INFO)]);
-/// As Redis itself maps them to syslog.
+/// Redis's level marks, with the severities that Redis itself uses for syslog.
 const REDIS: Part = OneOf(&[(". ", DEBUG), ("- ", INFO), ("* ", NOTICE), ("# ", WARNING)]);
 const MYSQL: Part = OneOf(&[("[Note]", INFO), ("[System]", INFO), ("[Warning]", WARNING), ("[ERROR]", ERROR)]);
 const PHP: Part = OneOf(&[
@@ -94,10 +98,10 @@ const fn layout(name: &'static str, sequel: Sequel, parts: &'static [Part]) -> L
     Layout { name, parts, sequel }
 }
 
-/// That of a line whose time or level is where its file's plan says.
+/// The layout of a line whose time or level was found through its file's plan.
 pub static PLACED: Layout = layout("planned", Sequel::Unknown, &[]);
 
-/// The first that matches wins.
+/// The known layouts. The first layout that matches a line is used.
 #[rustfmt::skip]
 pub static LAYOUTS: [Layout; 30] = [
     layout("Spark",             Sequel::Unknown, &[TimeLike(SPARK_TIME), Space, Capitals, Space, ClassName]),

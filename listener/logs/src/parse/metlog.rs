@@ -1,4 +1,4 @@
-//! Tells Metlog JSON from the JSON of other loggers, and reads it as a listener would.
+//! Distinguishes Metlog JSON from the JSON of other loggers, and decodes it by the same rules as a listener.
 use super::columns;
 use crate::record::Record;
 use jiter::{Jiter, JiterError, Peek};
@@ -8,13 +8,13 @@ use metlog_model::rows::MessageRows;
 use metlog_model::wire::limits::{DATAGRAM_BYTES_MAX, NAME_BYTES_MAX};
 use metlog_model::wire::message::ENV_VERSION_WIRE;
 
-/// What a line of Metlog JSON is.
+/// The result of decoding a line of Metlog JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Message,
     /// A counter or timer.
     Statistic,
-    /// A listener would reject it.
+    /// A line that a listener would reject.
     Invalid,
 }
 
@@ -23,9 +23,12 @@ pub enum Kind {
 pub struct Reader {
     decoder: Decoder,
     rows: MessageRows,
-    r#type: Finder<'static>,
-    ours: [Finder<'static>; 3],
-    theirs: [Finder<'static>; 3],
+    type_key: Finder<'static>,
+    version_key: Finder<'static>,
+    /// `payload` and `fields`.
+    content_keys: [Finder<'static>; 2],
+    /// Keys that are typical of other loggers.
+    foreign_keys: [Finder<'static>; 3],
 }
 
 impl Reader {
@@ -33,26 +36,35 @@ impl Reader {
         Reader {
             decoder: Decoder::default(),
             rows: MessageRows::default(),
-            r#type: Finder::new(r#""type""#),
-            ours: [r#""payload""#, r#""fields""#, r#""env_version""#].map(Finder::new),
-            theirs: [r#""msg""#, r#""message""#, r#""level""#].map(Finder::new),
+            type_key: Finder::new(r#""type""#),
+            version_key: Finder::new(r#""env_version""#),
+            content_keys: [r#""payload""#, r#""fields""#].map(Finder::new),
+            foreign_keys: [r#""msg""#, r#""message""#, r#""level""#].map(Finder::new),
         }
     }
 
-    /// `None` unless it is an object with a string `type` and one of `payload`, `fields` and `env_version`. If
-    /// `expects_others`, it must not have the keys of other loggers either. A message replaces the record.
+    /// Decodes the text if it is Metlog JSON: an object with a string `type` and one of `payload`, `fields` and
+    /// `env_version`. With `expects_others`, an object without `env_version` must also lack the keys of other loggers.
+    /// For [`Kind::Message`], the message replaces `record`.
     pub fn read(&mut self, text: &str, expects_others: bool, now: i64, record: &mut Record) -> Option<Kind> {
-        let has_any = |keys: &[Finder<'_>]| keys.iter().any(|key| key.find(text.as_bytes()).is_some());
-        if !text.starts_with('{') || self.r#type.find(text.as_bytes()).is_none() || !has_any(&self.ours) {
+        let has = |key: &Finder<'_>| key.find(text.as_bytes()).is_some();
+        if !text.starts_with('{') || !has(&self.type_key) {
             return None;
         }
-        // Looking for the keys anywhere usually saves parsing the line twice.
-        let is_clear = expects_others && has_any(&self.ours[2..]) && !has_any(&self.theirs);
-        if !is_clear && !has_envelope(text, expects_others) {
+        if !self.content_keys.iter().any(has) && !has(&self.version_key) {
+            return None;
+        }
+        // A substring search for the keys usually saves parsing the line twice.
+        let is_likely_metlog = expects_others && has(&self.version_key) && !self.foreign_keys.iter().any(has);
+        if !is_likely_metlog && !has_envelope(text, expects_others) {
             return None;
         }
         let kind = self.decode(text, now, record);
-        kind.or_else(|| (!is_clear || has_envelope(text, true)).then_some(Kind::Invalid))
+        if kind.is_some() {
+            return kind;
+        }
+        // The substring search may have matched nested keys, so check the top level before reporting an invalid line.
+        if is_likely_metlog && !has_envelope(text, true) { None } else { Some(Kind::Invalid) }
     }
 
     fn decode(&mut self, text: &str, now: i64, record: &mut Record) -> Option<Kind> {
@@ -67,7 +79,9 @@ impl Reader {
         }
         let mut fields = std::mem::take(&mut record.fields);
         fields.clear();
-        message.fields.iter().for_each(|(key, value)| fields.push(key, value));
+        for (key, value) in message.fields.iter() {
+            fields.push(key, value);
+        }
         *record = Record {
             timestamp: message.timestamp,
             r#type: message.r#type,
@@ -84,27 +98,40 @@ impl Reader {
     }
 }
 
+/// Parses the top level of an object, and checks that it has the keys that [`Reader::read`] requires.
 fn has_envelope(text: &str, expects_others: bool) -> bool {
+    let Ok(keys) = top_level_keys(text) else { return false };
+    keys.has_type && (keys.has_version || (keys.has_content && !(expects_others && keys.has_foreign_key)))
+}
+
+/// Which kinds of key an object has at its top level. A key whose value is null does not count.
+#[derive(Default)]
+struct TopLevelKeys {
+    has_type: bool,
+    has_content: bool,
+    has_version: bool,
+    has_foreign_key: bool,
+}
+
+fn top_level_keys(text: &str) -> Result<TopLevelKeys, JiterError> {
     let mut json = Jiter::new(text.as_bytes());
-    let [mut has_type, mut has_ours, mut has_version, mut is_other] = [false; 4];
-    let mut read = || -> Result<(), JiterError> {
-        let mut next = json.next_object()?;
-        while let Some(key) = next {
-            let is_type = key == "type";
-            let is_version = key == "env_version";
-            let is_ours = matches!(key, "payload" | "fields");
-            let is_foreign = columns::is_foreign(key);
-            let value = json.peek()?;
-            has_type |= is_type && value == Peek::String;
-            if value != Peek::Null {
-                has_ours |= is_ours;
-                has_version |= is_version;
-                is_other |= is_foreign;
-            }
-            json.known_skip(value)?;
-            next = json.next_key()?;
+    let mut keys = TopLevelKeys::default();
+    let mut next = json.next_object()?;
+    while let Some(key) = next {
+        let is_type = key == "type";
+        let is_version = key == "env_version";
+        let is_content = matches!(key, "payload" | "fields");
+        let is_foreign = columns::is_foreign(key);
+        let value = json.peek()?;
+        keys.has_type |= is_type && value == Peek::String;
+        if value != Peek::Null {
+            keys.has_content |= is_content;
+            keys.has_version |= is_version;
+            keys.has_foreign_key |= is_foreign;
         }
-        json.finish()
-    };
-    read().is_ok() && has_type && (has_version || (has_ours && !(expects_others && is_other)))
+        json.known_skip(value)?;
+        next = json.next_key()?;
+    }
+    json.finish()?;
+    Ok(keys)
 }

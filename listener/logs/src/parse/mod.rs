@@ -1,6 +1,8 @@
-//! Makes messages of lines. A [`Joiner`] decides which lines belong together, and a [`Parser`] reads the first of them:
-//! as Metlog JSON, by a pattern, as a row of a table, or in one of the [`Format`]s. No line is rejected: what cannot
-//! be read is counted. What no line can say by itself comes from its file's `plan`.
+//! Turns log lines into messages.
+//!
+//! A [`Joiner`] decides which lines belong together. A [`Parser`] then reads the first line of each group: as Metlog
+//! JSON, by the user's pattern, as a row of a table, or in one of the [`Format`]s. No line is rejected; what cannot be
+//! read is counted. Facts that no single line shows, such as the order of day and month, come from the file's `plan`.
 mod access;
 pub(crate) mod columns;
 mod compose;
@@ -41,27 +43,25 @@ pub use time::{Time, TimeReader, UnknownZone, Zone, since_1970};
 
 use crate::docker;
 use crate::framing::ListKey;
-use crate::lines::LINE_BYTES_MAX;
-use crate::record::{Fields, RECORD_BYTES_MAX, Record};
+use crate::record::{Fields, Record};
 use compose::Prefix;
 use container::Envelope;
 use counts::MoreCounts;
 use head::{Head, Shown};
-use metlog::Kind;
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
-use shared::{Given, Shared};
+use shared::Shared;
 use std::path::Path;
 use time::{Moment, Stamp};
 
-/// What a line inherits from those before it in its file.
+/// The state that a line inherits from the earlier lines of its file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Previous {
     timestamp: Option<i64>,
     pub(crate) severity: Option<u8>,
     in_stack_trace: bool,
-    /// For each stream, where the last record that was passed on ends.
+    /// For each stream, the end offset of the last record that was passed on.
     #[serde(default)]
     passed: [u64; 2],
     #[serde(default)]
@@ -70,24 +70,24 @@ pub struct Previous {
     pub(crate) skipped: Option<Skip>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     dated: Option<Dated>,
-    /// A line has had the prefix of `docker compose logs`.
+    /// Whether any line has had the prefix of `docker compose logs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_prefixes: bool,
 }
 
-/// The last time that a line has stated.
+/// The last timestamp found in a line, and when that line was read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Dated {
     time: i64,
     read_at: i64,
 }
 
-/// The messages of a file that are not wanted, because they were old when it was first seen.
+/// Describes the messages of a file to drop, because they were already old when the file was first seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Skip {
-    /// Their first line ends within this many bytes …
+    /// Only messages whose first line ends within this many bytes are dropped.
     pub until: u64,
-    /// … and their time is before this one.
+    /// Only messages with a time before this one are dropped.
     pub before: i64,
 }
 
@@ -103,18 +103,18 @@ impl Previous {
     }
 }
 
-/// The meaning of a line, or of several.
+/// The result of parsing a line, or several joined lines.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Parsed<'p> {
     /// A message.
     Text(&'p Record),
-    /// A message in Metlog JSON, and that text.
+    /// A message in Metlog JSON, and its original text.
     Json(&'p Record, &'p str),
-    /// A counter or timer in Metlog JSON, which a listener accepts only as it is.
+    /// A counter or timer in Metlog JSON, which must be sent to a listener unchanged.
     Statistic(&'p str),
 }
 
-/// Where the records of a [`Joiner`] go.
+/// The parser and the callback to which a [`Joiner`] passes its records.
 pub(crate) struct Output<'o> {
     parser: &'o mut Parser,
     previous: &'o mut Previous,
@@ -122,22 +122,22 @@ pub(crate) struct Output<'o> {
     each: &'o mut dyn FnMut(Parsed<'_>),
 }
 
-/// What a log's path says about its lines.
+/// What is known about the log that lines come from.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Source {
     name: String,
-    /// Set if messages are to carry it.
+    /// The log's path, if messages are to carry it as a field.
     path: Option<String>,
-    /// Those of a container.
+    /// The fields that describe the log's container.
     pub fields: Fields,
-    /// Its service in Docker Compose.
+    /// The container's service in Docker Compose.
     service: Option<String>,
-    /// What its latest header says.
+    /// The table that the log's latest header describes.
     table: Option<table::Table>,
     plan: Plan,
-    /// The key of the list whose items its lines are.
+    /// The key of the JSON list whose items are the log's lines.
     pub list: Option<ListKey>,
-    /// Each line comes by itself, so that none is a header, shows the layout of others, or has several messages.
+    /// Whether each line arrives alone. It is then never a header, a guide to other lines, or a batch of messages.
     pub is_single: bool,
 }
 
@@ -150,7 +150,7 @@ impl Source {
         }
     }
 
-    fn of(path: &Path) -> Source {
+    fn new(path: &Path) -> Source {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         Source {
             name,
@@ -169,7 +169,7 @@ impl Source {
 #[derive(Debug, Clone, PartialEq)]
 struct Text {
     lines: String,
-    /// That of the first line, if a joiner has looked for it and found one.
+    /// The head of the first line, if a joiner has looked for a head and found one.
     head: Option<Head>,
     envelope: Option<Envelope>,
     prefix: Option<Prefix>,
@@ -183,12 +183,12 @@ impl Text {
         Text { lines, head: None, envelope: None, prefix: None, is_truncated: false, is_lossy: false }
     }
 
-    /// When a container's runtime got it.
+    /// When the container's runtime received the text.
     fn runtime_time(&self) -> Option<i64> {
         self.envelope.as_ref().map(|envelope| envelope.time).or_else(|| self.prefix.as_ref()?.time)
     }
 
-    /// The name of the container that wrote it.
+    /// The name of the container that wrote the text.
     fn container<'t>(&'t self, source: &'t Source) -> Option<&'t str> {
         self.prefix.as_ref().map(|prefix| prefix.container.as_str()).or_else(|| source.fields.get("container"))
     }
@@ -203,20 +203,20 @@ impl Text {
 /// The time and severity that a line states.
 type Stated = (Option<Stamp>, Option<u8>);
 
-/// The circumstances of a line.
+/// Everything apart from a line's text that affects how the line is parsed.
 #[derive(Clone, Copy)]
 struct Context<'p> {
     now: i64,
     /// The time of the line before.
     before: Option<i64>,
     is_in_container: bool,
-    /// `now` is the time that a runtime or shipper gives for this line.
+    /// Whether `now` is the time that a runtime or shipper gave this line.
     is_dated: bool,
     /// The layout of the lines before.
     shown: Shown,
-    /// The line has the layout of a text log, so it is not that of an access log.
+    /// Whether the line has the layout of a text log, which rules out an access log.
     has_layout: bool,
-    /// Nothing has named the logger better than the line itself can.
+    /// Whether the line may set the logger. False if the user or the container has already named the logger.
     takes_logger: bool,
     plan: &'p Plan,
 }
@@ -245,35 +245,35 @@ pub struct Parser {
     last_time: read::LastTime,
     metlog: metlog::Reader,
     pub(crate) record: Record,
-    /// The last line that was not Metlog JSON stated a time without a zone.
+    /// Whether the last line that was not Metlog JSON had a time without a zone.
     pub(crate) is_local: bool,
     shared: Shared,
     scratch: String,
     groups: access::patterns::Groups,
-    /// The buffers of lines that were passed on, for the next ones.
+    /// The buffers of lines that were passed on, kept for reuse.
     spare: Vec<String>,
     /// The level of the last line, if it was a number.
     number: Option<columns::Numbered>,
-    /// Set while a sample is read.
+    /// How each message was read. Only set while a sample is surveyed.
     observed: Option<Vec<read::Observed>>,
     more: MoreCounts,
-    /// What users call the format of the last message.
+    /// The user-facing name of the last message's format.
     format_name: &'static str,
-    /// Colour codes are still to be removed from the record. Rows and logfmt lose them earlier, before their columns
-    /// are read. JSON is data, not a terminal's output, and keeps them.
+    /// Whether colour codes must still be removed from the record. Rows and logfmt lose the codes earlier, before their
+    /// columns are read. JSON keeps them, because it is data and not a terminal's output.
     needs_colours_removed: bool,
-    /// A reader of several files swaps in that of each.
+    /// The formats and times so far. A reader of several files swaps in the value for the current file.
     pub(crate) seen: Seen,
-    /// The time that comes with a line is its shipper's, and not just that of reading.
+    /// Whether the time passed with a line comes from its shipper, and is not just the time of reading.
     pub(crate) is_dated: bool,
-    /// Totals so far.
+    /// The counts of all lines so far.
     pub counts: Counts,
-    /// The format that the first lines seem to have, if they were taken as mere text.
+    /// The format that the first lines appear to have, if they were read as plain text.
     pub suggestion: Option<Format>,
 }
 
 impl Parser {
-    /// A parser that has counted nothing yet.
+    /// Creates a parser whose counts are zero.
     pub fn new(options: Options) -> Parser {
         let Options { format, multiline, r#type, logger, pattern, time_format, zone } = options;
         Parser {
@@ -307,19 +307,19 @@ impl Parser {
         }
     }
 
-    /// One that reads lines in the same way, and has counted nothing.
+    /// Creates a parser that reads lines in the same way, and whose counts are zero.
     fn with_same_settings(&self) -> Parser {
         let multiline = Some(self.multiline.clone());
         let options = Options { format: self.format, multiline, pattern: self.pattern.clone(), ..Options::default() };
         Parser { keys: self.keys.clone(), times: self.times.clone(), ..Parser::new(options) }
     }
 
-    /// Gives its messages the field `service.name`, unless they have it or are Metlog JSON that names its logger.
+    /// Adds the field `service.name` to messages, unless they have it or are Metlog JSON that names its logger.
     pub fn set_service(&mut self, service: Option<String>) {
         self.service = service;
     }
 
-    /// Names the keys that have the columns of structured lines.
+    /// Sets the keys under which structured lines have their time, severity and text.
     pub fn set_keys(&mut self, keys: Keys) {
         self.keys = keys;
     }
@@ -329,7 +329,7 @@ impl Parser {
         self.more.undated
     }
 
-    /// What would give those messages their own time. It names options as the command line does.
+    /// Advice on giving undated messages their own time. Options appear in their command-line spelling.
     pub fn advice(&self) -> &'static str {
         if self.is_verbatim() {
             "set --format to auto"
@@ -339,22 +339,22 @@ impl Parser {
         }
     }
 
-    /// [`Parser::warnings`], and those about lines that state no time, unless none was looked for.
+    /// [`Parser::warnings`], plus remarks about lines without a time, unless lines are kept verbatim.
     pub fn remarks(&self) -> Vec<Remark> {
         self.tally().remarks(self.is_verbatim())
     }
 
-    /// The [`Parser::remarks`] about lines that are not as expected. A line that states no time is.
+    /// The [`Parser::remarks`] about unexpected lines. A line that simply has no time is not unexpected.
     pub fn warnings(&self) -> Vec<Remark> {
         self.counts.remarks().into_iter().chain(self.more.warnings()).collect()
     }
 
-    /// All that has been counted.
+    /// A snapshot of all counters.
     pub(crate) fn tally(&self) -> Tally {
         Tally { counts: self.counts, more: self.more }
     }
 
-    /// Forgets what was counted since.
+    /// Resets the counters to an earlier snapshot.
     fn reset_to(&mut self, tally: Tally) {
         self.counts = tally.counts;
         self.more = tally.more;
@@ -384,107 +384,14 @@ impl Parser {
     ) -> Output<'o> {
         Output { parser: self, previous, now, each }
     }
-
-    fn parse<'p>(&'p mut self, text: &'p Text, source: &Source, previous: &mut Previous, now: i64) -> Parsed<'p> {
-        self.counts.lossy += u64::from(text.is_lossy);
-        self.counts.truncated += u64::from(text.is_truncated);
-        self.counts.carriage_returns += u64::from(memchr::memchr(b'\r', text.lines.as_bytes()).is_some());
-        let trimmed = text.lines.trim_ascii_end();
-        let written_at = text.runtime_time().unwrap_or(now);
-        let kind = match self.keys.names_any() && trimmed.starts_with('{') && self.keys.may_be_in(trimmed) {
-            true => None,
-            false => self.metlog.read(trimmed, self.format != Format::Lines, written_at, &mut self.record),
-        };
-        self.format_name = "Metlog JSON";
-        match kind {
-            Some(Kind::Message | Kind::Statistic) => self.counts.json += 1,
-            Some(Kind::Invalid) | None => {
-                self.counts.invalid_json += u64::from(kind.is_some());
-                self.counts.texts += 1;
-                self.read(text, source, previous, written_at);
-            }
-        }
-        if let Some(list) = source.list {
-            self.name_item(list, text, source);
-        }
-        self.complete(kind, text, source, now)
-    }
-
-    /// Passes on one of the records in a line of OTLP.
-    fn adopt<'p>(&'p mut self, record: Record, text: &'p Text, source: &Source, now: i64) -> Parsed<'p> {
-        self.record = record;
-        self.counts.texts += 1;
-        self.format_name = "OTLP";
-        let named = self.logger.as_deref().or(Some(source.name.as_str()).filter(|_| self.record.logger.is_empty()));
-        if let Some(logger) = named {
-            short(logger).clone_into(&mut self.record.logger);
-        }
-        self.assign_to(text.container(source));
-        self.name_otlp_item(text, source);
-        self.complete(None, text, source, now)
-    }
-
-    /// Counts the record, and adds what its source says. `kind` is set for Metlog JSON.
-    fn complete<'p>(&'p mut self, kind: Option<Kind>, text: &'p Text, source: &Source, now: i64) -> Parsed<'p> {
-        let trimmed = text.lines.trim_ascii_end();
-        let envelope = text.envelope.as_ref();
-        let record = &mut self.record;
-        if kind == Some(Kind::Statistic) {
-            self.seen.add(self.format_name, None);
-            return Parsed::Statistic(trimmed);
-        }
-        let is_undated = text.runtime_time().is_none() && record.timestamp == now;
-        self.more.undated += u64::from(is_undated);
-        self.seen.add(self.format_name, (!is_undated).then_some(record.timestamp));
-        if record.bytes(NAME_BYTES_MAX) > RECORD_BYTES_MAX - (64 << 10) {
-            // The line has all that its fields have.
-            record.fields.clear();
-            record.tokens.clear();
-            record.payload.clone_from(&text.lines);
-            // Decoding at most triples a line, so this is a batch of OTLP that was not read as one.
-            if record.payload.len() > 3 * LINE_BYTES_MAX {
-                record.payload.truncate(text.lines.floor_char_boundary(LINE_BYTES_MAX));
-                self.counts.truncated += u64::from(!text.is_truncated);
-            }
-        }
-        let is_verbatim = self.format == Format::Lines;
-        let mut keeps_origin = kind == Some(Kind::Message);
-        // Any program may log objects with the keys `type` and `payload`, and the rules for its logger must reach them.
-        if keeps_origin && !is_verbatim {
-            let container = text.container(source);
-            let logger = short(self.logger.as_deref().or(container).unwrap_or(&source.name));
-            if container.is_some() {
-                record.assign(logger, None);
-                keeps_origin = false;
-            } else if record.logger.is_empty() && !logger.is_empty() {
-                logger.clone_into(&mut record.logger);
-                record.hostname.take_if(|name| name.is_empty());
-                keeps_origin = false;
-            }
-        }
-        if let Some(prefix) = &text.prefix {
-            record.fields.push_preferred("container", &prefix.container);
-            record.fields.push_preferred(docker::SERVICE, prefix.service());
-        }
-        let service =
-            self.service.as_deref().or(source.service.as_deref()).or(text.prefix.as_ref().map(Prefix::service));
-        let given = Given {
-            envelope,
-            fields: Some(&source.fields).filter(|_| !is_verbatim),
-            path: source.path.as_deref().filter(|_| !keeps_origin || envelope.is_some()),
-            service: service.filter(|_| !keeps_origin).map(short),
-        };
-        self.shared.add(given, &mut record.fields);
-        if keeps_origin && envelope.is_none() { Parsed::Json(record, trimmed) } else { Parsed::Text(record) }
-    }
 }
 
-/// False for a pattern without named groups, which only says that the line is the payload.
+/// Whether a pattern has named groups. A pattern without any only says that the line is the payload.
 fn has_names(pattern: &Regex) -> bool {
     pattern.capture_names().flatten().next().is_some()
 }
 
-/// The first line, and the others with the line break before them.
+/// Splits off the first line. The remainder begins with the line break.
 fn split_first(lines: &str) -> (&str, &str) {
     lines.split_at(memchr::memchr(b'\n', lines.as_bytes()).unwrap_or(lines.len()))
 }

@@ -7,31 +7,31 @@ use std::str::FromStr;
 /// How lines are interpreted.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// What the lines are.
+    /// The format of the lines.
     pub format: Format,
-    /// Which lines belong to the one before; `None` is `Off` for [`Format::Lines`], and otherwise `Auto`.
+    /// Which lines continue the previous line. `None` means `Off` for [`Format::Lines`], and otherwise `Auto`.
     pub multiline: Option<Multiline>,
-    /// The type of messages that name none.
+    /// The type of messages that do not specify one.
     pub r#type: String,
     /// The logger of messages, instead of the name of their file or container.
     pub logger: Option<String>,
-    /// Its named groups become columns and fields. It is tried before the format.
+    /// A pattern whose named groups become columns and fields. The pattern is tried before the format.
     pub pattern: Option<Regex>,
     /// The strftime format of times; `None` tries the usual formats.
     pub time_format: Option<String>,
-    /// For timestamps without a zone.
+    /// The zone of timestamps that are written without one.
     pub zone: Zone,
 }
 
 /// The format of a log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Format {
-    /// Any of the others, line by line.
+    /// Detects the format of each line.
     Auto,
     /// Text that is kept as it is.
     #[default]
     Lines,
-    /// An object on each line.
+    /// A JSON object on each line.
     Json,
     /// `key=value` pairs.
     Logfmt,
@@ -64,7 +64,7 @@ impl Format {
     }
 }
 
-/// The name is not that of a [`Format`].
+/// The error for an unknown name of a [`Format`].
 #[derive(Debug, thiserror::Error)]
 #[error("expected one of {}", Format::ALL.map(|(name, _)| name).join(", "))]
 pub struct UnknownFormat;
@@ -86,15 +86,15 @@ impl fmt::Display for Format {
 /// Which lines are joined with the one before.
 #[derive(Debug, Clone)]
 pub enum Multiline {
-    /// None.
+    /// No lines are joined.
     Off,
-    /// Those of stack traces, and indented ones.
+    /// Indented lines and the lines of stack traces are joined.
     Auto,
-    /// Those that do not match.
+    /// Lines that do not match this pattern are joined.
     Start(Regex),
 }
 
-/// The name is not that of a [`Multiline`].
+/// The error for an unknown name of a [`Multiline`] mode.
 #[derive(Debug, thiserror::Error)]
 #[error("expected auto or off")]
 pub struct UnknownMultiline;

@@ -1,4 +1,5 @@
-//! Reads a line of the Collector's file exporter, a whole OTLP request in JSON, as a listener reads that request.
+//! Reads a line written by the OpenTelemetry Collector's file exporter. Each line is a whole OTLP request in JSON, and
+//! is decoded by the same code that a listener uses.
 use super::short;
 use super::time::storable;
 use crate::record::{RECORD_BYTES_MAX, Record};
@@ -6,10 +7,11 @@ use metlog_formats::otlp::{Signal, json};
 use metlog_formats::otlp_logs;
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 
-/// Each record repeats its resource, so a short line could otherwise become any amount of rows.
+/// The limit on the total size of a line's records. Each record repeats its resource, so a short line could otherwise
+/// expand without bound.
 const RECORDS_BYTES_MAX: usize = 64 << 20;
 
-/// The records of a request. Those without a time get `now`. `None` unless all of them can be read.
+/// Decodes the records of a request. A record without a time gets `now`. Returns `None` unless every record is valid.
 pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
     let request = json::to_protobuf(Signal::Logs.request(), text.as_bytes()).ok()?;
     let mut records = Vec::new();

@@ -1,48 +1,53 @@
-//! What a sample has shown about a file, beyond what each line says by itself. `survey` makes a plan, the parser
-//! follows it, and it is stored with the file's position.
+//! A file's *plan*: the facts that a sample of its lines has shown, but that no single line shows. `survey` makes the
+//! plan, the parser follows it, and it is stored with the file's position.
 //!
-//! A plan only fills gaps. A line in a known layout, or with the usual keys, is read by those, so a file may mix them.
+//! For example, `03/04/25` alone is ambiguous. If the sample has `24/04/25 23:59` followed by `25/04/25 00:01`, the
+//! plan records that dates begin with the day.
+//!
+//! A plan only fills gaps. A line in a known layout, or with the usual keys, is read without the plan, so a file may
+//! mix both kinds of line.
 use super::head::Places;
 use super::severity::Scale;
 use super::time::Order;
 use serde::{Deserialize, Serialize};
 
-/// The default knows nothing.
+/// The decisions for one file. The default plan has none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Plan {
     #[serde(skip_serializing_if = "is_default")]
     pub(super) places: Places,
-    /// The keys of structured lines that lack the usual ones. The first that a line has counts.
+    /// The keys of the time, for structured lines that lack the usual keys. The first key that a line has is used.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) time_keys: Vec<Choice<String>>,
-    /// Likewise for lines of text with a `key=TIME` beyond the reach of the places, as in CEF.
+    /// The keys of the time, for text lines with a `key=TIME` that `places` cannot describe, as in CEF.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) pair_keys: Vec<Choice<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) severity_key: Option<String>,
-    /// It is only suggested: as the payload, its value would escape the privacy rules that name it.
+    /// The likely key of the text. It is only suggested to the user, because as the payload its value would escape the
+    /// privacy rules that name the key.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) message_key: Option<String>,
-    /// The text of a structured line is another program's whole line.
+    /// Whether the text of a structured line is itself a whole log line from another program.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) has_inner_lines: bool,
-    /// Lines of text end with such a line in JSON.
+    /// Whether text lines are a header followed by another program's line in JSON.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) has_json_after_header: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) order: Option<Choice<Order>>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) scale: Option<Choice<Scale>>,
-    /// The first time in a file that begins with a banner.
+    /// The first time in a file that begins with a banner of undated lines.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) first_time: Option<i64>,
-    /// The checksum of the parser's settings, once the sample has been large enough.
+    /// The checksum of the parser's settings. Only set once the sample was large enough to make the plan final.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) settled_with: Option<u32>,
 }
 
-/// A decision. Each line that depends on a guess is counted, and reported.
+/// A decision, and whether it is a guess. Each line that depends on a guess is counted and reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice<T> {
     pub value: T,
@@ -54,17 +59,18 @@ impl Plan {
         is_default(self)
     }
 
-    /// True if it is kept as the file grows.
+    /// Whether the plan is final, and so is kept as the file grows.
     pub fn is_settled(&self) -> bool {
         self.settled_with.is_some()
     }
 
-    /// True if any further line may show the order of dates.
+    /// Whether the order of day, month and year is a guess, which a later line may correct.
     pub fn guesses_order(&self) -> bool {
         self.order.is_some_and(|order| order.is_guess)
     }
 
-    /// True if both give the same rows, whenever they were made. The order of dates can depend on that.
+    /// Whether both plans are sure to give the same rows. Never true with an order of dates, which can depend on when
+    /// the plan was made.
     pub fn surely_reads_like(&self, other: &Plan) -> bool {
         self.order.is_none() && *self == Plan { settled_with: self.settled_with, ..other.clone() }
     }

@@ -1,6 +1,8 @@
-//! Fills a parser's record from text that is not Metlog JSON: by a pattern, in a format, or as it is.
+//! Fills a parser's record from text that is not Metlog JSON. Tries the user's pattern, then the current table, then
+//! the allowed formats, and finally keeps the text as it is.
 mod inner;
 mod keyed;
+mod message;
 mod observed;
 mod repeated;
 pub mod unpacked;
@@ -22,7 +24,8 @@ use std::borrow::Cow;
 
 /// How many of the first lines are examined for [`Parser::suggestion`].
 const EXAMINED_LINES: u64 = 10;
-/// A line that is read this much later than the last one with a time was written since, so now is nearer.
+/// An undated line inherits the previous timestamp only if it is read within this time of the dated line. A line that
+/// is read later was written since, so the current time is closer.
 const NEIGHBOURS_MICROSECONDS: i64 = 60_000_000;
 
 impl Parser {
@@ -41,15 +44,19 @@ impl Parser {
             self.suggestion = self.suggest(&text.lines, context);
         }
         self.needs_colours_removed = !self.is_verbatim();
-        // The message before may be another container's.
+        // With Compose prefixes, the previous message may be from another container.
         previous.severity.take_if(|_| text.prefix.is_some());
         let record = &mut self.record;
         short(&self.r#type).clone_into(&mut record.r#type);
         short(self.logger.as_deref().or(container).unwrap_or(&source.name)).clone_into(&mut record.logger);
-        // An empty name stands for none while the line is read, so that its buffer is kept.
-        record.hostname.iter_mut().for_each(String::clear);
+        // An empty host name stands for `None` while the line is read, so that its buffer is reused.
+        if let Some(hostname) = &mut record.hostname {
+            hostname.clear();
+        }
         self.number = None;
-        self.observed.iter_mut().for_each(|all| all.push(Observed::default()));
+        if let Some(observed) = &mut self.observed {
+            observed.push(Observed::default());
+        }
         record.pid = None;
         record.env_version = None;
         record.tokens.clear();
@@ -62,21 +69,21 @@ impl Parser {
             self.assign_to(container);
             Some(stated)
         });
-        // The joiner does not look for the heads of rows.
+        // The joiner does not look for a head in the lines of a table.
         let head = if table.is_some() && stated.is_none() {
             Head::with_places(&text.lines, &self.times, &context.plan.places)
         } else {
             text.head
         };
         let (time, severity) = stated.unwrap_or_else(|| self.read_plain(text, head, previous, context));
-        // Pairs may have their time within a value, as those of auditd do.
+        // A line of pairs may have its time inside a value, as auditd's lines do.
         let placed = head.filter(|head| head.is_placed() && stated.is_some());
         let time = time.or_else(|| self.time_in_head(placed?, &text.lines, context));
         let may_have_pairs = time.is_none()
             && !is_dated
             && !head.is_some_and(|head| head.has_time())
             && matches!(self.format_name, "text" | "syslog");
-        let paired = may_have_pairs.then(|| self.time_in_pairs(&text.lines, context)).flatten();
+        let paired = if may_have_pairs { self.time_in_pairs(&text.lines, context) } else { None };
         let time = time.or(paired);
         self.record.hostname.take_if(|name| name.is_empty());
         self.count_guesses(time, context);
@@ -98,11 +105,16 @@ impl Parser {
         if stated.is_some() {
             *previous = Previous { timestamp, severity, in_stack_trace: false, ..*previous };
         }
+        // A line without a time inherits the previous line's time or, in a banner, the first time in the file.
         let is_near = |dated: &Dated| now.saturating_sub(dated.read_at) <= NEIGHBOURS_MICROSECONDS;
         let inherited = previous.dated.filter(|dated| timestamp.is_none() && !is_dated && is_near(dated));
         if inherited.is_some() {
             let is_invalid = std::mem::replace(&mut self.counts.without_time, invalid_times) > invalid_times;
-            *if is_invalid { &mut self.more.misdated } else { &mut self.more.inherited } += 1;
+            if is_invalid {
+                self.more.misdated += 1;
+            } else {
+                self.more.inherited += 1;
+            }
         }
         let is_banner = timestamp.is_none() && !is_dated && previous.dated.is_none();
         let first_time = plan.first_time.filter(|_| is_banner && self.counts.without_time == invalid_times);
@@ -111,7 +123,7 @@ impl Parser {
         self.is_local = time.is_some_and(|time| time.is_local);
         self.record.timestamp = timestamp.or(inherited.map(|dated| dated.time)).or(first_time).unwrap_or(now);
         self.record.severity = severity.unwrap_or(Severity::default().number());
-        // The codes would split the words that people search for.
+        // Colour codes would split the words that people search for.
         if self.needs_colours_removed {
             self.record.fields.remove_colours();
             if let Cow::Owned(payload) = without_colours(&self.record.payload) {
@@ -120,29 +132,32 @@ impl Parser {
         }
     }
 
-    /// Counts a line whose date or level could be meant otherwise.
+    /// Counts the line if its order of date or its scale of levels had to be guessed.
     fn count_guesses(&mut self, time: Option<Stamp>, context: Context<'_>) {
         let plan = context.plan;
         if let Some((date, _)) = time.and_then(|time| time.unordered) {
             let is_known = plan.order.is_some_and(|order| !order.is_guess && date.read(order.value).is_some());
             self.more.doubtful_orders += u64::from(!is_known && date.certain().is_none());
         }
-        if let Some(number) = self.number.filter(|number| number.is_open) {
+        if let Some(number) = self.number.filter(|number| number.scale_is_undecided) {
             let is_known = number.scale.is_some() && plan.scale.is_some_and(|scale| !scale.is_guess);
             self.more.doubtful_scales += u64::from(!is_known);
         }
     }
 
-    /// Reads the line within the record's payload.
+    /// Parses the inner line that the record's payload contains.
     fn unpack(&mut self, outer: Outer, context: Context<'_>) -> Stated {
         let found = self.inner.unpack(&mut self.record, outer, &self.keys, &self.times, context);
         self.number = found.number.or(self.number);
         (found.time, found.severity)
     }
 
+    /// Reads the time of a head, and counts the line if that time is invalid or doubtful.
     fn time_in_head(&mut self, head: Head, lines: &str, context: Context<'_>) -> Option<Stamp> {
         // A runtime's time is better than one that may lack its zone.
-        (!context.is_in_container).then_some(())?;
+        if context.is_in_container {
+            return None;
+        }
         let moment = Moment { order: context.moment().order.or(head.usual_order()), ..context.moment() };
         let read_time = |time: &str| self.times.stamp(time, moment);
         let is_number = |time: &str| head.is_placed() && time.bytes().all(|byte| byte.is_ascii_digit());
@@ -156,13 +171,14 @@ impl Parser {
         time
     }
 
-    /// Keeps what a line says from replacing the logger and the host of its container.
+    /// Restores the container's logger and host, which the contents of a line must not replace.
     pub(super) fn assign_to(&mut self, container: Option<&str>) {
         if let Some(container) = container {
             self.record.assign(short(self.logger.as_deref().unwrap_or(container)), None);
         }
     }
 
+    /// Detects the format of a line, for [`Parser::suggestion`]. Leaves the counters unchanged.
     fn suggest(&mut self, line: &str, context: Context<'_>) -> Option<Format> {
         let mut copy = crate::lines::Line { text: line.to_owned(), ..Default::default() };
         if container::unwrap(&mut copy, Format::Auto, &mut self.scratch, &mut self.record.fields).is_some() {
@@ -174,7 +190,8 @@ impl Parser {
         found.map(|(format, _)| format)
     }
 
-    /// Reads lines that the user's pattern matches. Its groups add to what JSON or a row says, and win.
+    /// Reads lines that the user's pattern matches. The groups are added to the fields of a JSON object or a row, and
+    /// take precedence over them.
     fn read_pattern(
         &mut self,
         format: Format,
@@ -198,21 +215,21 @@ impl Parser {
         container: Option<&str>,
         context: Context<'_>,
     ) -> Option<Stated> {
-        // The further lines of a row are within its cells, and no sequel of its text.
+        // The further lines of a row are inside its cells, so they are not split off as a continuation.
         let (first, rest) = if table.is_some() { (lines, "") } else { split_first(lines) };
         // A pattern may be written for the first line, or for all of them.
         let whole = || pattern.captures(lines).filter(|all| all.get(0).is_some_and(|all| all.end() == lines.len()));
-        let whole = (!rest.is_empty()).then(whole).flatten();
+        let whole = if rest.is_empty() { None } else { whole() };
         let (groups, line, rest) = match whole {
             Some(groups) => (groups, lines, ""),
             None => (pattern.captures(first)?, first, rest),
         };
         let counts = self.counts;
-        let of_row = table.and_then(|table| self.read_row(table, lines, context));
-        // The groups are taken from the line as it was written.
+        let from_row = table.and_then(|table| self.read_row(table, lines, context));
+        // The groups are captured from the raw line, which still has its colour codes.
         self.needs_colours_removed = true;
         let takes_json = format.allows(Format::Json) && has_names(pattern);
-        let structured = of_row.or_else(|| takes_json.then(|| self.read_json(lines, context))?);
+        let structured = from_row.or_else(|| if takes_json { self.read_json(lines, context) } else { None });
         if structured.is_some() {
             self.assign_to(container);
         } else {
@@ -223,10 +240,10 @@ impl Parser {
         let (mut time, mut severity) = structured.unwrap_or_default();
         let payload = groups.name("payload").map(|found| found.as_str());
         if let Some(payload) = payload.or(structured.is_none().then_some(line)) {
-            if of_row.is_some() {
+            if from_row.is_some() {
                 json::write_object(&record.fields, &mut self.scratch);
             }
-            let is_whole_row = of_row.is_some() && record.payload == self.scratch;
+            let is_whole_row = from_row.is_some() && record.payload == self.scratch;
             if structured.is_some() && !is_whole_row && record.payload != lines && record.payload != payload {
                 record.fields.push("message", &record.payload);
             }
@@ -240,7 +257,7 @@ impl Parser {
                 "time" => {
                     let moment = Moment { better: None, ..context.moment() };
                     let by_layout = || {
-                        let order = Head::of(lines, &self.times)?.usual_order();
+                        let order = Head::from_layouts(lines, &self.times)?.usual_order();
                         self.times.stamp(value, Moment { order, ..moment })
                     };
                     time = self.times.stamp(value, moment).or_else(by_layout).or(time);
@@ -279,15 +296,18 @@ impl Parser {
         match request {
             _ if found.has_message => (),
             Some(request) => request.clone_into(&mut record.payload),
-            // Unlike the line, JSON is the same for any separator, and privacy rules for fields reach into it.
+            // Use JSON as the payload: unlike the line, it is the same for any separator, and privacy rules for fields
+            // apply to it.
             None => json::write_object(&record.fields, &mut record.payload),
         }
         Some((found.time, found.severity))
     }
 
     fn read_json(&mut self, lines: &str, context: Context<'_>) -> Option<Stated> {
-        lines.trim_ascii_start().starts_with('{').then_some(())?;
-        // An object may span the lines, or be the first of them.
+        if !lines.trim_ascii_start().starts_with('{') {
+            return None;
+        }
+        // The object may span all the lines, or only the first.
         let mut as_json = |text: &str| json::flatten(text, &mut self.scratch, &mut self.record.fields);
         let rest = as_json(lines).map(|()| "").or_else(|| {
             let (first, rest) = split_first(lines);
@@ -302,7 +322,7 @@ impl Parser {
         Some((found.time, found.severity))
     }
 
-    /// Reads lines in a format that `format` allows, and says which it was.
+    /// Tries each format that `format` allows. Returns the format that matched, with the line's time and severity.
     fn read_as(
         &mut self,
         format: Format,
@@ -310,7 +330,9 @@ impl Parser {
         context: Context<'_>,
         shown: &mut Shown,
     ) -> Option<(Format, Stated)> {
-        if let Some(stated) = format.allows(Format::Json).then(|| self.read_json(lines, context)).flatten() {
+        if format.allows(Format::Json)
+            && let Some(stated) = self.read_json(lines, context)
+        {
             return Some((Format::Json, stated));
         }
         let Parser { record, scratch, times, counts, keys, groups, format_name, last_time, .. } = self;
@@ -340,7 +362,7 @@ impl Parser {
             let needs_time = time.is_none() && !context.is_dated;
             let (inner_time, inner) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
             let time = time.or(inner_time.filter(|_| needs_time));
-            // Whatever passes on a program's output gives all of it one of these.
+            // Programs that forward output to syslog give every line one of these priorities, so the inner level wins.
             let is_default = |it: &u8| [Severity::NOTICE, Severity::INFORMATIONAL].map(Severity::number).contains(it);
             return Some((Format::Syslog, (time, priority.filter(|it| !is_default(it)).or(inner).or(priority))));
         }
@@ -355,13 +377,17 @@ impl Parser {
             *format_name = matched.name;
             return Some((Format::Combined, (time, None)));
         }
-        format.allows(Format::Logfmt).then_some(())?;
-        // structlog writes a value that is true as its bare key.
+        if !format.allows(Format::Logfmt) {
+            return None;
+        }
+        // structlog writes a true value as a bare key.
         let allows_flags = format == Format::Logfmt || first.starts_with("event=") || first.contains(" event=");
         logfmt::read(first, allows_flags, scratch, &mut record.fields)?;
         let has_named_key = keys.named().any(|(key, _)| record.fields.get(key).is_some());
-        (format == Format::Logfmt || has_named_key || columns::has_any(&record.fields)).then_some(())?;
-        // The line is no payload, not even without a message: privacy rules for fields would not cover it.
+        if format != Format::Logfmt && !has_named_key && !columns::has_any(&record.fields) {
+            return None;
+        }
+        // Never use the line as the payload, even without a message key: privacy rules for fields would not cover it.
         record.payload.clear();
         *format_name = "logfmt";
         record.fields.remove_colours();
@@ -370,7 +396,7 @@ impl Parser {
         Some((Format::Logfmt, (found.time, found.severity)))
     }
 
-    /// Keeps the lines whole. They state a time and severity at their start, or inherit them.
+    /// Keeps the lines whole as the payload. The time and severity come from the head, or from the previous message.
     fn read_plain(&mut self, text: &Text, head: Option<Head>, previous: &mut Previous, context: Context<'_>) -> Stated {
         self.format_name = "text";
         self.record.fields.clear();
@@ -387,7 +413,7 @@ impl Parser {
         let head = if is_open { Head::with_places(&text.lines, &self.times, &context.plan.places) } else { head };
         let head = head.filter(|_| self.format != Format::Lines);
         let after_time = head.and_then(|head| head.after_leading_time(&text.lines));
-        let json = context.plan.has_json_after_header.then(|| json::start_in(first)).flatten();
+        let json = if context.plan.has_json_after_header { json::start_in(first) } else { None };
         let json = json.filter(|at| Some(*at) != after_time).map(|at| self.unpack(Outer::Header(at), context));
         let (inner_time, inner_severity) = json.unwrap_or_default();
         let is_message = head.is_some() || json.is_some();
@@ -401,7 +427,7 @@ impl Parser {
         let inherited = inherited.filter(|_| !is_message && !context.is_in_container);
         if is_message {
             previous.timestamp = time.map(|time| time.micros);
-            // Go's `log`, and many a script, write no level even for a panic.
+            // Go's `log` and many scripts write no level, even for a panic.
             let implied = || trace::has_stack_trace(split_first(&text.lines).1).then_some(Severity::ERROR);
             // `kubectl logs --timestamps` puts its time before a program's whole line.
             let is_structured =
@@ -419,7 +445,7 @@ impl Parser {
             return (inherited.filter(|_| first.is_empty()), None);
         }
         let stated = (time.or(inherited), previous.severity.filter(|_| is_message || previous.in_stack_trace));
-        // Where lines are joined, the stack trace has ended with this record.
+        // If lines are joined, the stack trace has ended with this record.
         previous.in_stack_trace &= matches!(self.multiline, Multiline::Off);
         stated
     }

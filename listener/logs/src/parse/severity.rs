@@ -1,4 +1,4 @@
-//! Severities as logging libraries write them.
+//! Reads severities in the forms that logging libraries write: names, letters, tags and numbers.
 use metlog_model::colours::without_colours;
 use metlog_model::wire::Severity;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub fn read(text: &str) -> Option<Severity> {
         "debug" | "DEBUG" => return Some(Severity::DEBUG),
         _ => (),
     }
-    // winston colours even the level.
+    // winston adds colour codes even to the level.
     let text = without_colours(text);
     let text = text.trim();
     match text.parse::<u8>() {
@@ -36,11 +36,11 @@ pub fn read(text: &str) -> Option<Severity> {
         Ok(60) => Some(Severity::CRITICAL),
         Ok(number) => Severity::new(number),
         Err(_) if text.starts_with(|c: char| c.is_ascii_digit()) => None,
-        Err(_) => of_name(text),
+        Err(_) => from_name(text),
     }
 }
 
-fn of_name(text: &str) -> Option<Severity> {
+fn from_name(text: &str) -> Option<Severity> {
     // Go's slog writes a level between two names as `INFO+2`.
     let name = text.split_once(['+', '-']).filter(|(_, more)| more.parse::<u8>().is_ok()).map_or(text, |it| it.0);
     Severity::find(name).or_else(|| {
@@ -48,53 +48,54 @@ fn of_name(text: &str) -> Option<Severity> {
     })
 }
 
-/// Like [`read`], where the text is known to be a severity: also the names that are ordinary words elsewhere.
-pub fn of_field(text: &str) -> Option<Severity> {
+/// Like [`read`], for text that is known to be a severity. Also accepts names that are ordinary words elsewhere.
+pub fn from_field(text: &str) -> Option<Severity> {
     read(text).or_else(|| match text.trim_end_matches(|c: char| c.is_ascii_digit()) {
         "LOG" | "http" | "SUCCESS" => Some(Severity::INFORMATIONAL),
-        // PostgreSQL, MongoDB and Apache number their levels for debugging.
+        // PostgreSQL, MongoDB and Apache number their debug levels, as in `DEBUG2`.
         "DEBUG" | "D" | "trace" => Some(Severity::DEBUG),
-        // The constants of C and of Protocol Buffers begin with their type.
+        // Constants in C and Protocol Buffers have a prefix, as in `LOG_WARNING`.
         name => match name.rsplit_once('_')? {
-            ("LOG" | "LEVEL" | "LOG_LEVEL" | "SEVERITY", name) => of_name(name),
+            ("LOG" | "LEVEL" | "LOG_LEVEL" | "SEVERITY", name) => from_name(name),
             _ => None,
         },
     })
 }
 
-/// A name or a letter, in a place or key where the other lines have their levels.
+/// Reads a level's name or letter, at a position or key where the file's other lines have their levels.
 pub fn from_word(text: &str) -> Option<Severity> {
     match text {
         "T" | "t" => Some(Severity::DEBUG),
         "N" | "n" => Some(Severity::NOTICE),
         "Default" => Some(Severity::INFORMATIONAL),
         "http" | "config" | "exception" => None,
-        _ => (text.len() <= "informational".len() && text.starts_with(char::is_alphabetic)).then(|| of_field(text))?,
+        _ if text.len() <= "informational".len() && text.starts_with(char::is_alphabetic) => from_field(text),
+        _ => None,
     }
 }
 
-/// The label with which a message begins, as in `Error: no space`, perhaps after a column such as `imap(ann): `.
+/// Reads the label that begins a message, as in `Error: no space`. A column such as `imap(ann): ` may come first.
 pub fn from_label(line: &str) -> Option<Severity> {
     let (first, rest) = line.split_once(' ').unwrap_or((line, ""));
-    // The first word of a sentence has neither punctuation nor padding.
+    // Punctuation or padding shows that the first word is a column, and not the start of a sentence.
     let is_column = first.contains([':', ')', ']']) || rest.starts_with(' ');
     let second = rest.trim_start_matches(' ').split(' ').next().filter(|_| is_column);
     from_esxi_tag(first).or_else(|| from_marked_word(first)).or_else(|| from_marked_word(second?))
 }
 
-/// `Error:`, `shop.ERROR:`, `[error]` or `#ERROR#`.
+/// Reads `Error:`, `shop.ERROR:`, `[error]` or `#ERROR#`.
 fn from_marked_word(word: &str) -> Option<Severity> {
     let name = match word.as_bytes() {
         [b'[', .., b']'] | [b'#', .., b'#'] => &word[1..word.len() - 1],
         _ => word.strip_suffix(':')?,
     };
-    // `socket.error:` is a class, and `shop.info:` a domain.
+    // After a dot, only capitals are a level: `socket.error:` is a class, and `shop.info:` is a domain.
     let name = name.rsplit('.').next().filter(|last| !last.contains(char::is_lowercase)).unwrap_or(name);
     let mut labels = ["debug", "info", "notice", "warn", "warning", "error", "fatal"].into_iter();
     labels.find(|label| label.eq_ignore_ascii_case(name)).and_then(read)
 }
 
-/// `Wa(180)`, which is the level and then syslog's priority.
+/// Reads an ESXi tag such as `Wa(180)`, which is the level followed by syslog's priority.
 pub fn from_esxi_tag(word: &str) -> Option<Severity> {
     let (name, rest) = word.split_at_checked(2)?;
     rest.strip_prefix('(')?.split_once(')')?.0.parse::<u8>().ok()?;
@@ -102,7 +103,7 @@ pub fn from_esxi_tag(word: &str) -> Option<Severity> {
     Severity::new(number as u8)
 }
 
-/// The number in `%LINK-3-UPDOWN:`, which network devices write near the start of a message.
+/// Reads the number in a tag such as `%LINK-3-UPDOWN:`, which network devices write near the start of a message.
 pub fn from_cisco_tag(line: &str) -> Option<Severity> {
     let start = memchr::memchr(b'%', &line.as_bytes()[..line.len().min(80)])?;
     let (tag, _) = line[start + 1..].split_once(':')?;
@@ -111,19 +112,19 @@ pub fn from_cisco_tag(line: &str) -> Option<Severity> {
     Severity::new(tag.rsplit('-').nth(1).filter(|number| is_tag && number.len() == 1)?.parse().ok()?)
 }
 
-/// syslog's priority: the name of a severity, or the facility times eight plus its number.
-pub fn of_priority(text: &str) -> Option<Severity> {
+/// Reads a syslog priority: the name of a severity, or the facility times eight plus the severity's number.
+pub fn from_priority(text: &str) -> Option<Severity> {
     text.trim().parse::<u8>().map_or_else(|_| read(text), |number| Severity::new(number % 8))
 }
 
-/// What levels mean that are numbers.
+/// A scale of numeric levels, named after the library that defines it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Scale {
     /// From 0 for emergencies to 7 for debugging.
     Syslog,
-    /// 30 is information, and 50 an error. bunyan has it too.
+    /// 30 is information, and 50 an error. bunyan uses the same scale.
     Pino,
     /// 20 is information, and 40 an error.
     Python,
@@ -131,7 +132,7 @@ pub enum Scale {
     Slog,
     /// 0 is information, and 2 an error.
     Zap,
-    /// 1 is information, and 3 an error. Ruby and Nextcloud have it too.
+    /// 1 is information, and 3 an error. Ruby and Nextcloud use the same scale.
     Zerolog,
     /// 2 is information, and 4 an error.
     Dotnet,
@@ -154,12 +155,12 @@ impl Scale {
         ("monolog", Scale::Monolog),
     ];
 
-    /// The numbers at which debug, info, warning, error and critical begin, and the first beyond those. `None` for
-    /// syslog, which counts downwards.
+    /// The numbers at which debug, info, warning, error and critical begin, and the first number above the scale.
+    /// `None` for syslog, which counts downwards.
     fn steps(self) -> Option<[i32; 6]> {
         Some(match self {
             Scale::Syslog => return None,
-            // Custom levels may lie above its `fatal`.
+            // Custom levels may lie above pino's `fatal`.
             Scale::Pino => [10, 30, 40, 50, 60, i32::MAX],
             Scale::Python => [0, 20, 30, 40, 50, 256],
             Scale::Slog => [-16, 0, 4, 8, 12, 17],
@@ -185,7 +186,7 @@ impl Scale {
     }
 }
 
-/// The name is not that of a [`Scale`].
+/// The error for an unknown name of a [`Scale`].
 #[derive(Debug, thiserror::Error)]
 #[error("expected one of {}", Scale::ALL.map(|(name, _)| name).join(", "))]
 pub struct UnknownScale;

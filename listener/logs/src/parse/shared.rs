@@ -1,4 +1,5 @@
-//! The fields that a log gives to all its lines, put together once for as long as they stay the same.
+//! Caches the fields that all lines of a log have in common, such as the container and the path. Records share one copy
+//! for as long as these fields stay the same.
 use super::container::{Envelope, STREAMS};
 use crate::record::Fields;
 use std::sync::Arc;
@@ -8,11 +9,11 @@ const PATH_FIELD: &str = "log.file.path";
 /// The field that names a message's service.
 const SERVICE_FIELD: &str = "service.name";
 
-/// What is known about a line apart from its text.
+/// The metadata of a line, from which its common fields are built.
 #[derive(Clone, Copy)]
 pub(super) struct Given<'g> {
     pub envelope: Option<&'g Envelope>,
-    /// Those of its container.
+    /// The fields that describe the line's container.
     pub fields: Option<&'g Fields>,
     pub path: Option<&'g str>,
     pub service: Option<&'g str>,
@@ -22,9 +23,15 @@ impl Given<'_> {
     fn add_to(self, fields: &mut Fields) {
         if let Some(envelope) = self.envelope {
             fields.push_preferred("stream", STREAMS[envelope.stream]);
-            envelope.attributes.iter().for_each(|(key, value)| fields.push(key, value));
+            for (key, value) in envelope.attributes.iter() {
+                fields.push(key, value);
+            }
         }
-        self.fields.iter().flat_map(|given| given.iter()).for_each(|(key, value)| fields.push_preferred(key, value));
+        if let Some(container_fields) = self.fields {
+            for (key, value) in container_fields.iter() {
+                fields.push_preferred(key, value);
+            }
+        }
         if let Some(path) = self.path {
             fields.push(PATH_FIELD, path);
         }
@@ -34,9 +41,9 @@ impl Given<'_> {
     }
 }
 
-/// An owned [`Given`], and the fields that it adds.
+/// An owned copy of a [`Given`], and the fields that were built from it.
 #[derive(Debug)]
-struct Known {
+struct Cached {
     attributes: Option<Fields>,
     fields: Option<Fields>,
     path: Option<String>,
@@ -44,11 +51,11 @@ struct Known {
     shared: Arc<Fields>,
 }
 
-impl Known {
-    fn new(given: Given<'_>) -> Known {
+impl Cached {
+    fn new(given: Given<'_>) -> Cached {
         let mut shared = Fields::default();
         given.add_to(&mut shared);
-        Known {
+        Cached {
             attributes: given.envelope.map(|envelope| envelope.attributes.clone()),
             fields: given.fields.cloned(),
             path: given.path.map(str::to_owned),
@@ -57,7 +64,7 @@ impl Known {
         }
     }
 
-    fn is(&self, given: Given<'_>) -> bool {
+    fn matches(&self, given: Given<'_>) -> bool {
         self.attributes.as_ref() == given.envelope.map(|envelope| &envelope.attributes)
             && self.fields.as_ref() == given.fields
             && self.path.as_deref() == given.path
@@ -65,17 +72,17 @@ impl Known {
     }
 }
 
-/// What the last line of a container's stdout, and that of its stderr, was given.
+/// The cached fields for the last line of each stream: stdout and stderr.
 #[derive(Debug, Default)]
-pub(super) struct Shared([Option<Known>; STREAMS.len()]);
+pub(super) struct Shared([Option<Cached>; STREAMS.len()]);
 
 impl Shared {
-    /// Adds what is given to the fields of a line.
+    /// Adds the common fields to a line's fields. The cached copy is shared, unless the line has one of the same keys.
     pub fn add(&mut self, given: Given<'_>, fields: &mut Fields) {
         let given = Given { service: given.service.filter(|_| fields.get(SERVICE_FIELD).is_none()), ..given };
         let last = &mut self.0[given.envelope.map_or(0, |envelope| envelope.stream)];
-        last.take_if(|known| !known.is(given));
-        let shared = &last.get_or_insert_with(|| Known::new(given)).shared;
+        last.take_if(|cached| !cached.matches(given));
+        let shared = &last.get_or_insert_with(|| Cached::new(given)).shared;
         if fields.has_a_key_of(shared) {
             given.add_to(fields);
         } else {

@@ -1,4 +1,4 @@
-//! Reads the lines of a syslog daemon's file, and tells them from a time that is followed by ordinary words.
+//! Reads the lines of a syslog daemon's file, and distinguishes them from lines where ordinary words follow a time.
 use super::head::Shown;
 use super::time::{self, Stamp, TimeReader};
 use super::{Context, Stated, severity, short};
@@ -9,7 +9,8 @@ use metlog_model::wire::Severity;
 /// Programs that log without their process ID.
 const TAGS: [&str; 7] = ["kernel", "rsyslogd", "syslogd", "sudo", "su", "root", "systemd"];
 
-/// Without `is_certain`, only a line that can hardly be anything else is taken. Also says what the file has now shown.
+/// Reads a syslog line into the record. Unless `is_certain`, accepts only a line that can hardly be anything else.
+/// Returns the line's time and severity, and the layout that the file has now shown.
 pub fn read(
     line: &str,
     is_certain: bool,
@@ -23,7 +24,7 @@ pub fn read(
     if !found.application.is_empty() {
         short(found.application).clone_into(&mut record.logger);
     }
-    // ESXi writes the level in the place of the host.
+    // ESXi writes the level where the host name belongs.
     let level = severity::from_esxi_tag(found.hostname);
     if level.is_none() {
         short(found.hostname).clone_into(record.hostname.get_or_insert_default());
@@ -39,7 +40,8 @@ pub fn read(
     Some(((time.filter(|it| time::storable(it.micros).is_some()), severity), shown))
 }
 
-/// `TIME host tag: text` has the shape of `TIME cache miss: user 7`, so it takes more evidence.
+/// Decides whether a line without a priority is syslog, and returns the file's layout if so. The shape alone is not
+/// enough, because `TIME host tag: text` looks just like `TIME cache miss: user 7`.
 fn shown_by(line: &str, found: &Line<'_>, context: Context<'_>) -> Option<Shown> {
     let has_tag = line.strip_suffix(found.text).is_some_and(|header| header.trim_ascii_end().ends_with(':'));
     if !has_tag || context.is_in_container || !found.hostname.starts_with(|c: char| c.is_ascii_alphanumeric()) {
@@ -52,7 +54,7 @@ fn shown_by(line: &str, found: &Line<'_>, context: Context<'_>) -> Option<Shown>
     let has_pid = found.pid().is_some();
     let is_like_host = found.hostname.contains(|c: char| !c.is_ascii_alphabetic());
     let is_known = TAGS.contains(&found.application);
-    // Applications write milliseconds, and daemons do not.
+    // Applications write milliseconds, and syslog daemons do not.
     let has_daemons_time = is_precise || (is_traditional && fraction.is_none_or(|digits| digits == 6));
     let host = || Shown::Host(crc32c::crc32c(found.hostname.to_ascii_lowercase().as_bytes()));
     let shown = match context.shown {

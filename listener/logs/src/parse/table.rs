@@ -1,6 +1,7 @@
 //! Tables: CSV with any usual separator, and W3C's extended log format. Recognises a header, and splits rows by it.
 //!
-//! The crate `csv` reads a whole stream. Here a single line must be judged, by itself, as a header, a row or neither.
+//! The `csv` crate is not used, because it reads a whole stream. Here each line must be classified by itself as a
+//! header, a row or neither.
 use super::columns::{self, Column};
 use super::head::has_clock;
 use super::keys::Keys;
@@ -18,29 +19,29 @@ const TITLE_CELLS_MAX: usize = 2;
 /// The end of the header of Windows' Event Viewer, which does not name the message that follows in each row.
 const EVENT_VIEWER: [&str; 2] = ["Event ID", "Task Category"];
 
-/// The columns of a file.
+/// The columns of a table, as its header names them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Table {
-    /// The line that names them.
+    /// The header line.
     pub header: String,
-    /// The header is a directive. Then other lines with `#` are directives too, and `-` is an empty cell.
+    /// Whether the header is a directive. If so, other lines with `#` are directives too, and `-` is an empty cell.
     pub is_w3c: bool,
     separator: char,
     names: Vec<String>,
-    known: Vec<Known>,
+    known: Vec<KnownColumn>,
 }
 
-/// A column of the table that may be one of the message.
+/// A column of the table that can supply a column of the message, such as the time.
 #[derive(Debug, Clone, PartialEq)]
-struct Known {
+struct KnownColumn {
     at: usize,
     column: Column,
     rank: u8,
 }
 
 impl Table {
-    /// The table of which this line could be the header.
-    pub fn of(line: &str) -> Option<Table> {
+    /// Parses a line as a header. Returns `None` if the line cannot be one.
+    pub fn from_header(line: &str) -> Option<Table> {
         if let Some(names) = after_directive(line).map(str::trim) {
             let separator = ['\t', ','].into_iter().find(|it| names.contains(*it)).unwrap_or(' ');
             let names = names.split(separator).map(str::trim).filter(|name| !name.is_empty());
@@ -62,7 +63,7 @@ impl Table {
             names.push("Message".to_owned());
         }
         let known =
-            |(at, name): (usize, &String)| column_of_name(name).map(|(column, rank)| Known { at, column, rank });
+            |(at, name): (usize, &String)| column_of_name(name).map(|(column, rank)| KnownColumn { at, column, rank });
         let known = names.iter().enumerate().filter_map(known).collect();
         let table = Table { header: header.to_owned(), is_w3c, separator, names, known };
         (table.width() >= 2).then_some(table)
@@ -82,11 +83,11 @@ impl Table {
             || self.main_columns() >= 2
     }
 
-    /// True if a line below this header is the header of the `next` table. A row of words, such as `slow,time`, can
-    /// look like a header by itself, so this takes more than [`Table::is_certain`].
+    /// Whether a line below this table's header, parsed as `next`, starts a new table. A row of words such as
+    /// `slow,time` can look like a header, so this needs more evidence than [`Table::is_certain`].
     pub fn gives_way_to(&self, next: &Table, keys: &Keys) -> bool {
         let is_kept = |name: &String| name.is_empty() || next.names.iter().any(|it| it.eq_ignore_ascii_case(name));
-        // A row would have a time there, and not the name of one.
+        // A row would have a time in the time column, and not the name of a time.
         let names_time = (0..self.names.len()).any(|at| self.has_time_at(at, keys) && next.has_time_at(at, keys));
         let was_title = !self.is_certain(keys) && (next.width() > self.width() || next.main_columns() >= 2);
         was_title
@@ -99,7 +100,7 @@ impl Table {
         self.known.iter().any(|known| known.column == column)
     }
 
-    /// How many of the time, the severity and the text it has.
+    /// How many of the time, the severity and the text the table has columns for.
     fn main_columns(&self) -> usize {
         [Column::Time, Column::Severity, Column::Message].into_iter().filter(|it| self.has(*it)).count()
     }
@@ -109,7 +110,7 @@ impl Table {
         self.names.get(at).and_then(column) == Some(Column::Time)
     }
 
-    /// What users call its format.
+    /// The user-facing name of the table's format.
     pub fn format(&self) -> &'static str {
         match self.separator {
             _ if self.is_w3c => "W3C",
@@ -118,19 +119,19 @@ impl Table {
         }
     }
 
-    /// Like [`columns::column_of`], by a name in the header.
+    /// Like [`columns::column_of`], for a name in the header.
     pub fn column_of(&self, name: &str) -> Option<(Column, u8)> {
         self.known.iter().find(|known| self.names[known.at] == name).map(|known| (known.column, known.rank))
     }
 
-    /// True for a line without content: a directive, the header again, or only separators.
+    /// Whether a line has no content: a directive, a repeated header, or only separators.
     pub fn ignores(&self, line: &str) -> bool {
         (self.is_w3c && line.starts_with('#'))
             || line == self.header
             || line.chars().all(|c| c == self.separator || c.is_whitespace())
     }
 
-    /// True if a quoted cell goes on after this line. `is_open`: one did after the line before.
+    /// Whether a quoted cell is still open at the end of this line. `is_open` says whether one was open at its start.
     pub fn is_open_after(&self, line: &str, is_open: bool) -> bool {
         if self.is_w3c || !line.contains('"') {
             return is_open;
@@ -141,14 +142,14 @@ impl Table {
         cells.is_open
     }
 
-    /// True if a line is a row by itself, so that a quote which is open before it was a stray one.
+    /// Whether a line is a complete row by itself. If so, a quote left open by the previous line was a stray quote.
     pub fn is_whole_row(&self, line: &str) -> bool {
         has_clock(line)
             && line.matches('"').count().is_multiple_of(2)
             && Cells::new(line, self.separator).count() == self.names.len()
     }
 
-    /// Replaces `fields` with the cells that are not empty; `None` if the text is no row.
+    /// Replaces `fields` with the row's non-empty cells. Returns `None` if the text is not a row of this table.
     pub fn read(&self, text: &str, fields: &mut Fields) -> Option<()> {
         fields.clear();
         // CloudFront has spaces in its header, and tabs in its rows.
@@ -159,7 +160,7 @@ impl Table {
             let rest = cells.rest;
             let Some(mut cell) = cells.next() else { break };
             count += 1;
-            // Few programs that write a message as their last column quote its separators.
+            // Programs that write a message as the last column rarely quote the separators in that message.
             let is_text = count == self.names.len() && matches!(self.column_of(name), Some((Column::Message, _)));
             if is_text && cells.clone().any(|more| !more.is_empty()) {
                 cell = rest?.trim().into();
@@ -172,15 +173,16 @@ impl Table {
             }
         }
         // Some programs leave out the empty cells at the end of a row.
-        let has_time =
-            |known: &Known| known.column == Column::Time && fields.get(&self.names[known.at]).is_some_and(has_clock);
+        let has_time = |known: &KnownColumn| {
+            known.column == Column::Time && fields.get(&self.names[known.at]).is_some_and(has_clock)
+        };
         let is_short_row = || !self.is_w3c && count >= 2 && self.known.iter().any(has_time);
         let has_all = self.names[count..].iter().all(String::is_empty) || is_short_row();
         (has_all && cells.all(|more| more.is_empty()) && !text.starts_with("{\"")).then_some(())
     }
 }
 
-/// True for a header that says that it is one.
+/// Whether the line is a `#Fields` directive, which explicitly declares a header.
 pub fn is_directive(line: &str) -> bool {
     after_directive(line).is_some()
 }
@@ -189,13 +191,13 @@ fn after_directive(line: &str) -> Option<&str> {
     DIRECTIVES.iter().find_map(|directive| line.strip_prefix(directive))
 }
 
-/// True if a file's name says that it is a table, also after a rotation.
-pub fn is_named_so(file: &str) -> bool {
+/// Whether a file's name contains `.csv` or `.tsv`. A rotation may have added a further suffix.
+pub fn has_table_extension(file: &str) -> bool {
     let file = file.to_ascii_lowercase();
     file.contains(".csv") || file.contains(".tsv")
 }
 
-/// True if a line has too few values to tell it from what people write above a table.
+/// Whether a line has so few values that it could be a title above a table.
 pub fn may_be_title(line: &str) -> bool {
     let values = |separator: char| Cells::new(line, separator).filter(|cell| !cell.is_empty()).count();
     SEPARATORS.into_iter().all(|separator| values(separator) <= TITLE_CELLS_MAX)
@@ -208,7 +210,7 @@ fn is_name(cell: &str) -> bool {
         && cell.split_whitespace().count() <= NAME_WORDS_MAX
 }
 
-/// People write the names of columns in any case, and with spaces.
+/// Like [`columns::column_of`], but ignores case and spaces, because people write the names of columns freely.
 fn column_of_name(name: &str) -> Option<(Column, u8)> {
     let letters = String::from_iter(name.chars().filter(char::is_ascii_alphanumeric)).to_ascii_lowercase();
     Some(match letters.strip_suffix("utc").unwrap_or(&letters) {
@@ -222,12 +224,12 @@ fn column_of_name(name: &str) -> Option<(Column, u8)> {
     })
 }
 
-/// The cells of a row, without quotes and padding. One whose quotes do not enclose it is taken as it is.
+/// Iterates over a row's cells, without quotes and padding. A cell that is only partly quoted keeps its quotes.
 #[derive(Clone)]
 struct Cells<'t> {
     rest: Option<&'t str>,
     separator: char,
-    /// A quote was not closed.
+    /// Whether a quote was left unclosed.
     is_open: bool,
 }
 
@@ -262,7 +264,7 @@ impl<'t> Iterator for Cells<'t> {
     }
 }
 
-/// Two quotes stand for one, and close nothing.
+/// The offset of the quote that closes a cell. A doubled quote is an escape, and closes nothing.
 fn closing_quote(text: &str) -> Option<usize> {
     let mut at = 0;
     loop {

@@ -1,9 +1,19 @@
-//! Decides whether a line belongs to the message before it: as a part of a stack trace, or as more of its text.
+//! Decides whether a line continues the previous message, as part of a stack trace or as more of the message's text.
+//!
+//! [`Trace`] is a state machine that sees each line of a record:
+//!
+//! ```text
+//! 05:06:07 ERROR payment failed         None
+//! Traceback (most recent call last):    Python
+//!   File "cart.py", line 3, in pay      Python
+//! ValueError: no card                   Raised
+//! 05:06:08 INFO retrying                starts a new record
+//! ```
 use super::head::{Head, has_clock};
 use super::layout::Sequel;
 use metlog_model::wire::Severity;
 
-/// Lines that belong to the one before, wherever they appear.
+/// The starts of lines that always continue the previous message.
 const CONTINUATIONS: [&str; 11] = [
     "Caused by:",
     "During handling of the above exception",
@@ -20,36 +30,36 @@ const CONTINUATIONS: [&str; 11] = [
 /// Lines of a Go stack trace that are neither indented nor calls.
 const GO: [&str; 5] = ["created by ", "[signal ", "exit status ", "runtime stack:", "...additional frames elided"];
 const TRACEBACK: &str = "Traceback (most recent call last)";
-/// How many lines are joined on a guess, so that a wrong one cannot swallow a log: after a line with a layout, and
-/// between an exception and its frames where no line has one.
+/// The most lines that are joined on a guess, so that a wrong guess cannot swallow a log. The first limit applies after
+/// a line with a layout. The second applies between an exception and its frames, if no line has a layout.
 const GUESSES_MAX: u8 = 100;
 const GUESSES_WITHOUT_LAYOUT_MAX: u8 = 8;
 
-/// A line, and what its start states.
+/// A line, together with its head if it has one.
 #[derive(Debug, Clone, Copy)]
 pub struct Opening<'l> {
     pub line: &'l str,
     pub head: Option<&'l Head>,
 }
 
-/// After which messages a line without a layout is taken for more of their text.
+/// Which messages may be continued, on a guess, by a line without a layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guess {
     Never,
-    /// Errors, and those whose layout says so.
+    /// Only errors, and messages whose layout says that they are continued.
     Cautiously,
-    /// All that start with a time: the file has shown that its messages do.
+    /// All messages that start with a time, because the file has shown that its messages start that way.
     Always,
 }
 
-/// What the lines of a record so far lead one to expect.
+/// The state of a record after the lines that it has so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Trace {
     state: State,
     /// How many lines were joined on a guess.
     guesses: u8,
     follows_blank: bool,
-    /// The record has more than its first line.
+    /// Whether the record has more than one line.
     is_continued: bool,
 }
 
@@ -58,21 +68,21 @@ enum State {
     /// No stack trace has begun.
     #[default]
     None,
-    /// The frames of a traceback, which end with the exception.
+    /// In the frames of a Python traceback, which end with the exception.
     Python,
-    /// The text of that exception.
+    /// In the text of the exception that ends a Python traceback.
     Raised,
-    /// The text of an exception whose frames are still to come.
+    /// In the text of an exception whose frames are still to come.
     Thrown,
-    /// A line such as `TypeError: …`, which may have no frames.
+    /// After a line such as `TypeError: …`, which frames may or may not follow.
     Named,
-    /// The line of source code at which Node died.
+    /// After the file name that Node prints when it dies. The line of source code comes next.
     NodeSource,
-    /// Goroutines and their calls.
+    /// In Go's list of goroutines and their calls.
     Go,
-    /// The message of a Rust panic.
+    /// After the first line of a Rust panic. The panic's message comes next.
     RustPanic,
-    /// Any other part of a stack trace.
+    /// In any other part of a stack trace.
     Frames,
 }
 
@@ -89,13 +99,14 @@ impl Opening<'_> {
         self.head.map_or(Sequel::Unknown, |head| head.layout.sequel)
     }
 
-    /// The column in which its first word ends.
+    /// The offset at which the line's first word ends.
     fn word_end(&self) -> usize {
         let text = self.line.trim_ascii_start();
         self.line.len() - text.len() + first_word(text).len()
     }
 
-    /// True if it is no message with which a program would log a traceback.
+    /// Whether the line is below warning level and starts no stack trace. A program would not log a traceback with such
+    /// a message.
     pub fn is_harmless(&self) -> bool {
         !self.is_at_least(Severity::WARNING) && first_state(self.line) == State::None
     }
@@ -107,7 +118,8 @@ impl Trace {
         Trace { state: if first.head.is_some() { State::None } else { first_state(first.line) }, ..Trace::default() }
     }
 
-    /// The state after a line, or `None` if the line starts a record. `first` is the first line of this one.
+    /// The state after the line `next`, or `None` if `next` starts a new record. `first` is the current record's first
+    /// line.
     pub fn after(self, first: Opening<'_>, next: Opening<'_>, guess: Guess) -> Option<Trace> {
         let line = next.line.trim_ascii_end();
         let to = |state| Some(Trace { state, follows_blank: false, is_continued: true, ..self });
@@ -116,7 +128,7 @@ impl Trace {
             State::NodeSource => return to(State::Thrown),
             _ if line.is_empty() => return Some(Trace { follows_blank: true, ..self }),
             _ if is_indented(line) => return to(self.after_indented(first, next)?),
-            // Elasticsearch gives each frame of a stack trace a line within its JSON.
+            // Elasticsearch writes each frame of a stack trace on its own line within the JSON.
             _ if first.line.starts_with("{\"") && line.starts_with('"') => return to(self.state),
             _ => (),
         }
@@ -124,8 +136,10 @@ impl Trace {
             let continues = first.head.is_some_and(|own| head.continues(line, own, first.line, self.is_continued));
             return if continues {
                 to(self.state)
+            } else if self.takes_bare(first, next) {
+                self.guessed(first)
             } else {
-                self.takes_bare(first, next).then(|| self.guessed(first))?
+                None
             };
         }
         let name = first_word(line);
@@ -142,18 +156,19 @@ impl Trace {
             return to(state);
         }
         if is_script_error(line) {
-            // Without a failure to belong to, it is one of its own.
+            // An error that follows no warning or exception is a message of its own.
             let belongs = first.is_at_least(Severity::WARNING) || self.state == State::Thrown;
-            return belongs.then(|| to(State::Thrown))?;
+            return if belongs { to(State::Thrown) } else { None };
         }
-        // If messages can be told by their start, the rest of an exception's text and Go's function names can be too.
+        // If messages start with a head, a line without one can be joined: more of an exception's text, or a Go
+        // function.
         let is_function = !line.contains(char::is_whitespace)
             && line.contains('.')
             && !line.starts_with(|c: char| c.is_ascii_digit());
         let is_joined = first.sequel() == Sequel::Joined && guess != Guess::Never;
         if first.head.is_some() && (is_in_trace || is_function || is_joined) {
             let is_dated = line.trim_start_matches('[').starts_with(|c: char| c.is_ascii_digit()) && has_clock(line);
-            return (!is_dated).then(|| to(self.state))?;
+            return if is_dated { None } else { to(self.state) };
         }
         let is_text = match guess {
             _ if matches!(self.state, State::Thrown | State::Named) => true,
@@ -163,19 +178,21 @@ impl Trace {
             Guess::Cautiously => false,
             Guess::Always => !self.follows_blank,
         };
-        (is_text && !has_clock(line)).then(|| self.guessed(first))?
+        if is_text && !has_clock(line) { self.guessed(first) } else { None }
     }
 
-    /// True after a line such as `Error: …`, until its frames show that the lines since then were more of its text.
+    /// Whether the record ends with a line such as `Error: …` and some text, and no frames have confirmed the join yet.
     pub fn awaits_frames(self) -> bool {
         self.state == State::Named
     }
 
+    /// Joins one more line on a guess, unless the limit of guesses has been reached.
     fn guessed(self, first: Opening<'_>) -> Option<Trace> {
         let most = if first.head.is_some() { GUESSES_MAX } else { GUESSES_WITHOUT_LAYOUT_MAX };
         (self.guesses < most).then(|| Trace { guesses: self.guesses + 1, follows_blank: false, ..self })
     }
 
+    /// The state after an indented line, or `None` if the line starts a new record despite its indentation.
     fn after_indented(self, first: Opening<'_>, next: Opening<'_>) -> Option<State> {
         let text = next.line.trim_ascii_start();
         // Some loggers pad the severity at the start of a line, and some programs indent every line.
@@ -196,7 +213,7 @@ impl Trace {
         })
     }
 
-    /// True if a line that starts with a mere severity, such as `ERROR: no such table`, is text of this message.
+    /// Whether a line that starts with only a severity, such as `ERROR: no such table`, is more text of this message.
     fn takes_bare(self, first: Opening<'_>, next: Opening<'_>) -> bool {
         let is_quoted = match self.state {
             // `java.util.logging` starts its second line with the severity.
@@ -210,12 +227,12 @@ impl Trace {
     }
 }
 
-/// `Mar 04, 2025 5:06:07 AM shop.Cart pay`
+/// Whether the line is the header of `java.util.logging`, such as `Mar 04, 2025 5:06:07 AM shop.Cart pay`.
 fn is_java_logging(first: Opening<'_>) -> bool {
     first.head.is_some_and(|head| head.has_time() && head.severity.is_none()) && first.line.get(6..8) == Some(", ")
 }
 
-/// True if a record without a layout reports a failure. `first` is its first line, and `more` the others.
+/// Whether a record without a layout reports a failure. `first` is the record's first line, and `more` is the rest.
 pub fn is_failure(first: &str, more: &str) -> bool {
     let has_trace = !more.is_empty() && matches!(first_state(first), State::Python | State::Thrown | State::Named);
     has_trace || has_stack_trace(more) || crash(first).is_some() || is_rails_error(first)
@@ -240,13 +257,13 @@ pub fn starts_traceback(line: &str) -> bool {
     line.strip_prefix("  + Exception Group ").unwrap_or(line).starts_with(TRACEBACK) || is_syntax_error(line)
 }
 
-/// `  File "cart.py", line 3`: a script that cannot be compiled has no function to name, and no traceback.
+/// Matches `  File "cart.py", line 3`. Python prints no function and no traceback for a script that does not compile.
 fn is_syntax_error(line: &str) -> bool {
     line.starts_with("  File \"") && line.trim_ascii_end().trim_end_matches(char::is_numeric).ends_with("\", line ")
 }
 
-/// True if a traceback in these lines starts at the outermost frame, as that of an uncaught exception does. A logged
-/// one starts at the function that caught it.
+/// Whether a traceback in these lines starts at the outermost frame, which shows an uncaught exception. The traceback
+/// of a logged exception starts at the function that caught it.
 pub fn is_uncaught(lines: &str) -> bool {
     let mut frames = lines.split(TRACEBACK).skip(1).filter_map(|traceback| traceback.lines().nth(1));
     lines.lines().nth(1).is_some_and(is_syntax_error)
@@ -258,7 +275,7 @@ fn first_state(line: &str) -> State {
     crash(line).or_else(|| start(line)).or_else(|| is_script_error(line).then_some(State::Named)).unwrap_or_default()
 }
 
-/// The state after a line with which a program dies. It is a message of its own.
+/// The state after a line that reports a program's crash. Such a line always starts a new message.
 fn crash(line: &str) -> Option<State> {
     if line.starts_with("panic: ") || line.starts_with("fatal error: ") {
         Some(State::Go)
@@ -273,7 +290,7 @@ fn crash(line: &str) -> Option<State> {
     }
 }
 
-/// The state after a line with which a stack trace begins or goes on.
+/// The state after a line that begins or continues a stack trace.
 fn start(line: &str) -> Option<State> {
     let name = first_word(line);
     if starts_traceback(line) {
@@ -292,10 +309,10 @@ fn start(line: &str) -> Option<State> {
     }
 }
 
-/// A message of its own in JSON, syslog, logfmt or an access log.
+/// Whether the line is a message of its own in JSON, syslog, logfmt or an access log's format.
 fn is_structured(line: &str, state: State) -> bool {
     match line.as_bytes() {
-        // A term of Erlang.
+        // An Erlang term, not JSON.
         [b'{', b'a'..=b'z', ..] => false,
         // An exception may quote the body of a response.
         [b'{', .., b'}'] => {
@@ -309,7 +326,7 @@ fn is_structured(line: &str, state: State) -> bool {
     }
 }
 
-/// `TypeError: …` and `Error [ERR_X]: …` in JavaScript, and an exception as Rails logs it.
+/// Matches JavaScript's `TypeError: …` and `Error [ERR_X]: …`, and an exception as Rails logs it.
 fn is_script_error(line: &str) -> bool {
     let name = first_word(line);
     let rest = &line[name.len()..];
@@ -317,13 +334,16 @@ fn is_script_error(line: &str) -> bool {
     (is_exception(name) && is_whole && name.bytes().all(|byte| byte.is_ascii_alphanumeric())) || is_rails_error(line)
 }
 
-/// `ActiveRecord::RecordNotFound (Couldn't find Cart):`
+/// Matches a line such as `ActiveRecord::RecordNotFound (Couldn't find Cart):`.
 fn is_rails_error(line: &str) -> bool {
-    let Some((name, _)) = line.ends_with("):").then(|| untagged(line).split_once(" (")).flatten() else { return false };
+    if !line.ends_with("):") {
+        return false;
+    }
+    let Some((name, _)) = untagged(line).split_once(" (") else { return false };
     (is_exception(name) || name.contains("::")) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b':')
 }
 
-/// Without the tags that Rails puts before every line.
+/// Strips the tags in brackets that Rails puts before every line.
 fn untagged(mut line: &str) -> &str {
     while let Some((_, rest)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         line = rest.trim_ascii_start();
@@ -331,14 +351,17 @@ fn untagged(mut line: &str) -> &str {
     line
 }
 
-/// What follows `in` in `app/cart.rb:3:in 'pay'`.
+/// Matches a Ruby frame such as `app/cart.rb:3:in 'pay'`, and returns the text after `in`.
 fn ruby_frame(line: &str) -> Option<&str> {
-    let (place, method) = line.ends_with(['\'', ')']).then(|| untagged(line).split_once(":in "))??;
+    if !line.ends_with(['\'', ')']) {
+        return None;
+    }
+    let (place, method) = untagged(line).split_once(":in ")?;
     let is_place = place.trim_end_matches(|c: char| c.is_ascii_digit()).ends_with(':') && !place.contains(": ");
     (is_place && method.starts_with(['`', '\''])).then_some(method)
 }
 
-/// `/app/cart.js:3`, above the source code at which Node dies.
+/// Matches a location such as `/app/cart.js:3`, which Node prints above the source line at which it dies.
 fn is_node_source(line: &str) -> bool {
     let Some(path) = line.trim_end_matches(|c: char| c.is_ascii_digit()).strip_suffix(':') else { return false };
     let is_script = [".js", ".mjs", ".cjs", ".ts"].iter().any(|end| path.ends_with(end));
@@ -362,7 +385,7 @@ fn is_dotted_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "._$<>".contains(c))
 }
 
-/// `main.(*Cart).pay(0xc000012345, {0x1, 0x2})`
+/// Matches a call in a Go stack trace, such as `main.(*Cart).pay(0xc000012345, {0x1, 0x2})`.
 fn is_call(line: &str) -> bool {
     line.ends_with(')') && line.split_once('(').is_some_and(|(name, _)| !name.contains(' '))
 }

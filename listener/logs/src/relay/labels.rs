@@ -1,15 +1,21 @@
-//! Adds a shipper's labels to a message: as the columns that its line has left open, or else as fields.
+//! Adds a shipper's labels to a message. A label fills a column that the line itself left empty, or else becomes a
+//! field.
+//!
+//! ```text
+//! labels {app="cart", env="prod"}, line "started"   =>   logger cart, fields {env: prod}
+//! ```
 use crate::parse::columns::{COLUMNS, Column, column_of, id};
 use crate::parse::{severity, short};
 use crate::record::{Fields, Record};
 use std::sync::Arc;
 
-/// How many of a line's own fields are searched for one that a label repeats.
+/// How many of a line's own fields are searched for a duplicate of a label.
 const SEARCHED_MAX: usize = 100;
-/// How many selections of a stream's labels are remembered.
+/// How many different subsets of a stream's labels are cached.
 const VARIANTS_MAX: usize = 16;
 
-/// The column that a label can fill, and its rank: the lowest wins. The keys of a line count too.
+/// The column that a label can fill, and the label's rank; the lowest rank wins. The usual keys of structured lines
+/// also work as labels.
 fn column_of_label(key: &str, value: &str) -> Option<(Column, u8)> {
     let (column, rank) = match key {
         "service_name" => (Column::Logger, 0),
@@ -22,8 +28,8 @@ fn column_of_label(key: &str, value: &str) -> Option<(Column, u8)> {
     };
     let is_readable = match column {
         Column::Time | Column::Message => false,
-        Column::Severity => severity::of_field(value).is_some(),
-        // winston-loki writes the last for a job that is not set.
+        Column::Severity => severity::from_field(value).is_some(),
+        // winston-loki writes `undefined` for a job that is not set.
         Column::Logger | Column::Hostname => !matches!(value, "" | "null" | "undefined"),
         Column::Pid => value.parse::<i64>().is_ok(),
         Column::TraceId | Column::SpanId => id(value).is_some(),
@@ -31,7 +37,7 @@ fn column_of_label(key: &str, value: &str) -> Option<(Column, u8)> {
     is_readable.then_some((column, rank))
 }
 
-/// For each column, the rank and index of the best label. Of two with one rank, the first wins.
+/// For each column, the rank and index of the best label. Among labels of equal rank, the first wins.
 type Best = [Option<(u8, usize, Column)>; COLUMNS];
 
 fn best<'l>(labels: impl Iterator<Item = (&'l str, &'l str)>) -> Best {
@@ -50,41 +56,46 @@ fn field_name(label: &str) -> &str {
     if label == "service_name" { "service.name" } else { label }
 }
 
-/// As in the kubelet's logs, a container is both the logger and a field.
+/// Whether a label is kept as a field even if it fills a column. As in the kubelet's logs, a container's name is both
+/// the logger and a field.
 fn stays_a_field(label: &str) -> bool {
     label.starts_with("container")
 }
 
-/// The labels that a shipper gives to many lines, read once.
+/// The labels that a shipper gives to a whole stream of lines, analysed once for all those lines.
 #[derive(Debug, Default)]
 pub struct StreamLabels {
-    /// Under their names as fields.
+    /// The labels, with the keys that they have as fields.
     labels: Fields,
     best: Best,
     /// The name of the container, which a label such as `service_name` may repeat.
     container: Option<String>,
-    /// The indexes of the labels that a line makes no fields of, and the other labels. Most streams have one of these.
+    /// A cache that maps the indexes of omitted labels to the remaining labels as fields. Most streams need one entry.
     variants: Vec<(Vec<usize>, Arc<Fields>)>,
+    /// The indexes of the labels that do not become fields of the current line.
     omitted: Vec<usize>,
 }
 
 impl StreamLabels {
-    /// Of two labels for one column, the first wins.
+    /// Analyses a stream's labels. If two labels fit one column equally well, the first wins.
     pub fn new(given: &Fields) -> StreamLabels {
         let mut labels = Fields::default();
-        given.iter().for_each(|(key, value)| labels.push(field_name(key), value));
+        for (key, value) in given.iter() {
+            labels.push(field_name(key), value);
+        }
         let container = given.get("container").or(given.get("container_name")).map(str::to_owned);
         StreamLabels { labels, best: best(given.iter()), container, ..StreamLabels::default() }
     }
 
-    /// If the label that gives the logger names a container, the line cannot replace it, nor the container's host.
+    /// If the label for the logger names a container, makes the container the logger. A line must not replace its
+    /// container's logger or host.
     fn assign_container(&self, record: &mut Record, column: Column, key: &str, value: &str) {
         if column == Column::Logger && (stays_a_field(key) || self.container.as_deref() == Some(value)) {
             record.assign(short(value), None);
         }
     }
 
-    /// Adds the labels that are not in `omitted`, nor among the first `own` fields.
+    /// Adds the labels as shared fields, except those in `omitted` and those that duplicate the first `own` fields.
     fn share(&mut self, fields: &mut Fields, own: usize) {
         for field in fields.iter().take(own.min(SEARCHED_MAX)).filter(|(key, _)| self.labels.get(key).is_some()) {
             self.omitted.extend(self.labels.iter().enumerate().filter(|(_, label)| *label == field).map(|(at, _)| at));
@@ -94,7 +105,9 @@ impl StreamLabels {
         let at = known.unwrap_or_else(|| {
             let mut kept = Fields::default();
             let labels = self.labels.iter().enumerate().filter(|(at, _)| self.omitted.binary_search(at).is_err());
-            labels.for_each(|(_, (key, value))| kept.push(key, value));
+            for (_, (key, value)) in labels {
+                kept.push(key, value);
+            }
             self.variants.truncate(VARIANTS_MAX - 1);
             self.variants.push((self.omitted.clone(), Arc::new(kept)));
             self.variants.len() - 1
@@ -103,7 +116,8 @@ impl StreamLabels {
     }
 }
 
-/// Adds a line's labels, and then its stream's. One that says what a column has is no field.
+/// Adds a line's own `labels`, and then its stream's labels. A label whose value is already in a column does not become
+/// a field.
 pub fn adopt<'l>(
     record: &mut Record,
     keeps_severity: bool,
@@ -113,13 +127,15 @@ pub fn adopt<'l>(
     let own = record.fields.len();
     let mut taken = [None; COLUMNS];
     stream.omitted.clear();
-    for ((of_line, of_stream), taken) in best(labels.clone()).into_iter().zip(stream.best).zip(&mut taken) {
-        let of_stream = of_stream.filter(|(rank, ..)| of_line.is_none_or(|(lowest, ..)| *rank < lowest));
-        if let Some((_, at, column)) = of_stream {
+    for ((line_label, stream_label), taken) in best(labels.clone()).into_iter().zip(stream.best).zip(&mut taken) {
+        let stream_label = stream_label.filter(|(rank, ..)| line_label.is_none_or(|(lowest, ..)| *rank < lowest));
+        if let Some((_, at, column)) = stream_label {
             let (key, value) = stream.labels.at(at);
             stream.assign_container(record, column, key, value);
-            stream.omitted.extend((fill(record, column, value, keeps_severity) && !stays_a_field(key)).then_some(at));
-        } else if let Some((_, at, column)) = of_line
+            if fill(record, column, value, keeps_severity) && !stays_a_field(key) {
+                stream.omitted.push(at);
+            }
+        } else if let Some((_, at, column)) = line_label
             && let Some((key, value)) = labels.clone().nth(at)
         {
             stream.assign_container(record, column, key, value);
@@ -134,7 +150,7 @@ pub fn adopt<'l>(
     }
 }
 
-/// Sets a column if it is open. True if it has that value now.
+/// Sets a column to `value` if the column is still empty. Returns whether the column now has that value.
 fn fill(record: &mut Record, column: Column, value: &str, keeps_severity: bool) -> bool {
     let fill_name = |name: &mut String| {
         if name.is_empty() {
@@ -144,7 +160,7 @@ fn fill(record: &mut Record, column: Column, value: &str, keeps_severity: bool) 
     };
     match column {
         Column::Time | Column::Message => false,
-        Column::Severity => severity::of_field(value).is_some_and(|severity| {
+        Column::Severity => severity::from_field(value).is_some_and(|severity| {
             record.severity = if keeps_severity { record.severity } else { severity.number() };
             record.severity == severity.number()
         }),
@@ -165,7 +181,7 @@ fn fill(record: &mut Record, column: Column, value: &str, keeps_severity: bool) 
     }
 }
 
-/// Adds a field, unless it is among the record's first `own`: shippers copy a line's keys into labels.
+/// Adds a field, unless it duplicates one of the record's first `own` fields. Shippers copy a line's keys into labels.
 pub fn add_field(record: &mut Record, own: usize, key: &str, value: &str) {
     if !record.fields.iter().take(own.min(SEARCHED_MAX)).any(|field| field == (key, value)) {
         record.fields.push(key, value);

@@ -1,5 +1,5 @@
-//! Reads lines that another program passes on one by one, such as a log shipper, so that each gives the message that it
-//! would give in a file. What the program knows about a line fills the columns that the line leaves open.
+//! Parses lines that another program, such as a log shipper, passes on one at a time. Each line gives the same message
+//! that it would give in a file. The shipper's metadata fills the columns that the line leaves empty.
 mod labels;
 mod single;
 #[cfg(test)]
@@ -19,11 +19,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 const HOUR_MICROSECONDS: i64 = 3_600_000_000;
-/// How far a local time is from UTC, if it is not UTC, with half an hour for the line to reach its shipper.
+/// The differences from the shipper's time which show that a line's local time was not UTC. The range allows half an
+/// hour for the line to reach its shipper.
 const ZONE_OFFSETS: RangeInclusive<i64> = HOUR_MICROSECONDS / 2..=29 * HOUR_MICROSECONDS / 2;
 /// Keys that Filebeat, Logstash and Vector put beside the `message` in which they wrap a line.
 const SHIPPERS_KEYS: [&str; 5] = ["agent.type", "log.offset", "log.file.path", "@version", "source_type"];
-/// The field for the index of a document that names another logger.
+/// The field that keeps a document's index, if the document names a different logger.
 const INDEX_FIELD: &str = "_index";
 
 /// Turns lines and documents into messages.
@@ -31,12 +32,12 @@ const INDEX_FIELD: &str = "_index";
 pub struct Relay {
     options: Options,
     keys: Keys,
-    /// Each parser is made when it is first needed.
+    /// The parser of lines. Like `documents`, it is created when it is first needed.
     lines: Option<Single>,
     documents: Option<Single>,
     record: Record,
     wrapper: Record,
-    /// The field with the index of the last document that got one.
+    /// A cache of the `_index` field that was last added to a document.
     index: Arc<Fields>,
     truncated: u64,
 }
@@ -57,23 +58,23 @@ impl Relay {
         Relay { options, keys: Keys::default(), lines, documents, record, wrapper, index: Arc::default(), truncated: 0 }
     }
 
-    /// For [`Relay::inside`]. With a logger, the parser leaves the keys that would name one as fields.
-    pub(crate) fn of_payloads(format: Format) -> Relay {
+    /// Creates a relay for [`Relay::inside`]. Setting a logger makes the parser keep a line's logger keys as fields.
+    pub(crate) fn for_payloads(format: Format) -> Relay {
         Relay::new(format, Some(String::new()))
     }
 
-    /// Names the keys of its lines.
+    /// Sets the keys under which structured lines have their time, severity and text.
     pub(crate) fn with_keys(self, keys: Keys) -> Relay {
         Relay { keys, ..self }
     }
 
-    /// How many lines were cut at [`LINE_BYTES_MAX`].
+    /// How many lines were truncated to [`LINE_BYTES_MAX`].
     pub fn truncated(&self) -> u64 {
         self.truncated
     }
 
-    /// The message of a line with labels, which its shipper dates at `time`, in µs since 1970 UTC. Of two labels for one
-    /// column, the first wins.
+    /// Parses a line with labels. `time` is the shipper's timestamp, in µs since 1970 UTC. If two labels fit one column
+    /// equally well, the first wins.
     pub fn line<'l>(
         &mut self,
         line: &str,
@@ -99,12 +100,13 @@ impl Relay {
         if read.is_statistic {
             return Parsed::Statistic(&self.record.payload);
         }
-        // A label is better evidence than the first word of a text.
+        // A label is better evidence of the severity than the first word of a plain text line.
         labels::adopt(&mut self.record, read.has_severity && !read.is_whole, labels, stream);
         Parsed::Text(&self.record)
     }
 
-    /// The message of a JSON object; `None` if the text is anything else. `index` takes the place of a file's name.
+    /// Parses a JSON object. Returns `None` if the text is anything else. `index` is the default logger, as a file's
+    /// name would be.
     pub fn document(&mut self, text: &str, index: &str, now: i64) -> Option<Parsed<'_>> {
         let text = Some(text.trim_ascii()).filter(|text| text.starts_with('{'))?;
         let json = || Single::new(Options { format: Format::Json, ..self.options.clone() }, self.keys.clone());
@@ -130,13 +132,13 @@ impl Relay {
         Some(Parsed::Text(record))
     }
 
-    /// The message of a payload that is a line of a program's output. The `outer` message has what is known about the
-    /// program, which wins unless the line is Metlog JSON with a logger, and no container's.
+    /// Parses the payload of `outer` as a line of a program's output. The program's logger and host come from `outer`,
+    /// unless the line is Metlog JSON that names a logger and is not from a container.
     pub(crate) fn inside(&mut self, outer: &Record) -> Parsed<'_> {
         self.inside_with(outer, false)
     }
 
-    /// Like [`Relay::inside`]. If the outer severity `is_a_guess`, one that the line states wins.
+    /// Like [`Relay::inside`]. If `is_a_guess`, a severity in the line overrides the outer severity.
     pub(crate) fn inside_with(&mut self, outer: &Record, is_a_guess: bool) -> Parsed<'_> {
         let read = self.read_line(&outer.payload, outer.timestamp, true);
         let record = &mut self.record;
@@ -157,16 +159,23 @@ impl Relay {
                 record.severity = outer.severity;
             }
         }
-        outer.fields.own().for_each(|(key, value)| record.fields.push_preferred(key, value));
+        for (key, value) in outer.fields.own() {
+            record.fields.push_preferred(key, value);
+        }
         match outer.fields.shared() {
             Some(shared) if !record.fields.has_a_key_of(shared) => record.fields.share(shared),
-            Some(shared) => shared.iter().for_each(|(key, value)| record.fields.push_preferred(key, value)),
+            Some(shared) => {
+                for (key, value) in shared.iter() {
+                    record.fields.push_preferred(key, value);
+                }
+            }
             None => (),
         }
         Parsed::Text(record)
     }
 
-    /// Reads a line into the record. `is_dated`: `time` is the shipper's, and not just that of receipt.
+    /// Reads a line into the record. `is_dated` says that `time` is the shipper's timestamp, and not the time of
+    /// receipt.
     fn read_line(&mut self, line: &str, time: i64, is_dated: bool) -> Read {
         let whole = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
         let line = &whole[..whole.floor_char_boundary(LINE_BYTES_MAX)];
@@ -180,25 +189,25 @@ impl Relay {
         read
     }
 
-    /// True if the record was read from an object in which a shipper has wrapped a line that it has not parsed.
+    /// Whether the record was read from a *wrapper*: an object in which a shipper has wrapped an unparsed line.
     fn is_wrapper(&self, text: &str, read: Read) -> bool {
         let fields = &self.record.fields;
         let key = "\"log\":";
         let is_text = |at: usize| text[at + key.len()..].trim_ascii_start().starts_with('"');
-        // Fluent Bit adds nothing to its `log`. That key stays a field if another one is the message.
+        // Fluent Bit's wrapper has only the key `log`. If `log` is still a field, another key was the message.
         let has_log = || fields.get("log").is_none() && memchr::memmem::find_iter(text.as_bytes(), key).any(is_text);
         let is_open = text.starts_with('{') && !(read.has_severity || read.is_whole || read.is_metlog);
         is_open && (fields.iter().any(|(key, _)| SHIPPERS_KEYS.contains(&key)) || has_log())
     }
 
-    /// Replaces the record of a wrapper by that of its line.
+    /// Parses the line inside a wrapper, and adds the wrapper's fields and columns to the result.
     fn read_wrapped(&mut self, is_dated: bool) -> Read {
         std::mem::swap(&mut self.record, &mut self.wrapper);
         let line = std::mem::take(&mut self.wrapper.payload);
         let read = self.read_line(&line, self.wrapper.timestamp, is_dated);
         let Relay { record, wrapper, .. } = self;
         let own = record.fields.len();
-        // Logstash's copy of the line would escape the privacy rules for its parts.
+        // Drop Logstash's copy of the line, which would escape the privacy rules for the line's fields.
         for (key, value) in wrapper.fields.iter().filter(|field| *field != ("event.original", line.as_str())) {
             add_field(record, own, key, value);
         }

@@ -1,20 +1,20 @@
-//! Parses one line by itself, as if it were all of a file without a name.
+//! Parses one line in isolation, as if it were the whole content of an unnamed file.
 use crate::parse::{Joiner, Keys, Multiline, Options, Parsed, Parser, Previous, Settled, without_colours};
 use crate::record::Record;
 use std::path::Path;
 
-/// What a line turned out to be.
+/// Facts about the line that was parsed.
 #[derive(Debug, Clone, Copy)]
 pub struct Read {
-    /// Metlog JSON, including counters and timers.
+    /// Whether the line is Metlog JSON, including counters and timers.
     pub is_metlog: bool,
-    /// A counter or timer. Its text is the record's payload, and the rest of the record means nothing.
+    /// Whether the line is a counter or timer. If so, the record's payload is the line, and its other parts are unused.
     pub is_statistic: bool,
-    /// The severity is not just the default.
+    /// Whether the severity came from the line, and is not just the default.
     pub has_severity: bool,
-    /// The payload is the whole line.
+    /// Whether the payload is the whole line.
     pub is_whole: bool,
-    /// Its time has no zone.
+    /// Whether the line's time has no zone.
     pub is_local: bool,
 }
 
@@ -33,8 +33,8 @@ impl Single {
         Single { parser, joiner }
     }
 
-    /// Replaces `record` with the line's message. `now` is its time unless it has one. `is_dated`: that is the shipper's
-    /// time, and not just that of receipt.
+    /// Replaces `record` with the line's message. `now` is used if the line has no time. `is_dated` says that `now` is
+    /// the shipper's timestamp, and not the time of receipt.
     pub fn read(&mut self, text: &str, now: i64, is_dated: bool, record: &mut Record) -> Read {
         self.parser.is_dated = is_dated;
         let mut previous = Previous::default();

@@ -127,7 +127,7 @@ fn doubtful_time_in_a_line_stays_a_field() {
             for found in [
                 labelled(&line, &[]),
                 record(Relay::default().document(&document, "hotel", NOW).unwrap()),
-                record(Relay::of_payloads(Format::Auto).inside(&entry)),
+                record(Relay::for_payloads(Format::Auto).inside(&entry)),
                 in_file(&format!("2025-03-04T05:06:07Z stdout F {line}")),
                 in_file(&docker.to_string()),
             ] {

@@ -1,7 +1,7 @@
-//! Turns log files into windows of numbered batches, so that no kill skips or repeats a line.
+//! Turns log files into *windows* of numbered batches, so that killing the process never skips or repeats a line.
 //!
-//! A window is stored together with the positions after it, before any of it is sent. After a kill the same batches
-//! are sent with the same numbers, and the server accepts each number once.
+//! Before any batch of a window is sent, the window is stored together with the file positions after it. After a kill,
+//! the same batches are sent with the same numbers, and the server accepts each number only once.
 #[cfg(test)]
 mod model;
 mod state;
@@ -19,9 +19,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// A window is closed at this many datagrams, far below the 1,024 sequence numbers that a listener remembers …
+/// The most datagrams in a window. This is far below the 1,024 sequence numbers that a listener remembers.
 const WINDOW_DATAGRAMS: usize = 64;
-/// … or at this many bytes, which only long lines reach.
+/// The size at which a window is closed early. Only long lines reach it.
 const WINDOW_BYTES: usize = 1 << 20;
 
 /// Why shipping cannot go on.
@@ -30,7 +30,7 @@ pub enum Error {
     /// The state file cannot be locked, read or written.
     #[error("{}: {error}", path.display())]
     State {
-        /// Its path.
+        /// The path of the state file.
         path: PathBuf,
         /// The cause.
         error: io::Error,
@@ -48,11 +48,11 @@ pub enum Error {
 pub struct Window {
     /// The sequence number of the first batch.
     pub sequence: u64,
-    /// One for each datagram.
+    /// The batches, one for each datagram.
     pub batches: Vec<Batch>,
     /// Counters and timers in Metlog JSON, which cannot carry a sequence number.
     pub unnumbered: Vec<String>,
-    /// An earlier process may have sent some of it.
+    /// Whether the window was loaded from the state file, so that an earlier process may have sent part of it.
     #[serde(skip)]
     pub is_resumed: bool,
 }
@@ -62,7 +62,7 @@ pub struct Window {
 pub struct Now {
     /// µs since 1970 UTC.
     pub wall: i64,
-    /// For measuring how long a file has been idle.
+    /// A monotonic time, for measuring how long a file has been idle.
     pub monotonic: Instant,
 }
 
@@ -70,7 +70,7 @@ pub struct Now {
 pub struct Shipper {
     /// The source of the lines.
     pub follower: Follower,
-    /// With the sender ID from the state file.
+    /// The sender's details, with the sender ID from the state file.
     pub origin: Origin,
     packer: Packer,
     path: PathBuf,
@@ -120,7 +120,7 @@ impl Shipper {
         Ok(Some(&self.window).filter(|window| !window.batches.is_empty()))
     }
 
-    /// Notes that the server has the window.
+    /// Records that the server has received the whole window.
     pub fn confirm(&mut self) {
         self.window = Window { sequence: self.window.sequence + self.window.batches.len() as u64, ..Window::default() };
     }
@@ -133,7 +133,7 @@ impl Shipper {
     fn gather(&mut self, now: i64) {
         let window = &mut self.window;
         let mut bytes = 0;
-        // Lines without a time of their own keep their order.
+        // Advance the time by 1 µs per line, so that lines without a timestamp keep their order.
         for now in now.. {
             let has_more = self.follower.step(now, &mut |parsed| {
                 let Some(record) = record(parsed, &mut window.unnumbered) else { return };
@@ -146,13 +146,13 @@ impl Shipper {
             }
         }
         window.batches.extend(self.packer.close());
-        // An empty datagram at least shows that the server is there to receive the others.
+        // Add an empty numbered batch, whose delivery at least shows that the server is up for the unnumbered ones.
         if window.batches.is_empty() && !window.unnumbered.is_empty() {
             window.batches.push(Batch::new());
         }
     }
 
-    /// Version 1 stored ranges of the files instead of batches.
+    /// Rebuilds the unconfirmed window from a state file of version 1, which stored ranges of files instead of batches.
     fn rebuild_v1(&mut self, now: Now) -> Result<(), Error> {
         self.follower.scan(now.monotonic).map_err(Error::Scan)?;
         let window = &mut self.window;
@@ -163,7 +163,7 @@ impl Shipper {
             let is_named = self.follower.read_imported(part.file, part.end, now.wall, &mut |parsed| {
                 let Some(record) = record(parsed, &mut window.unnumbered) else { return };
                 let more = record.bytes(NAME_BYTES_MAX);
-                // Version 1 skipped what was too large for a datagram.
+                // Version 1 skipped records that were too large for a datagram, so they are sent after its batches.
                 if bytes + more > BATCH_BYTES_MAX {
                     never_sent.push(vec![record]);
                 } else {
@@ -181,7 +181,7 @@ impl Shipper {
     }
 }
 
-/// A counter or timer goes to `unnumbered` instead.
+/// Returns the record of a message. A counter or timer is added to `unnumbered` instead.
 fn record(parsed: Parsed<'_>, unnumbered: &mut Vec<String>) -> Option<Record> {
     match parsed {
         Parsed::Text(record) | Parsed::Json(record, _) => Some(record.clone()),

@@ -14,14 +14,14 @@ const STEPS: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Style {
-    /// `app.log.1` is the newest, and the others move up.
+    /// `app.log.1` is the newest rotation, and older ones are renumbered.
     Numbered,
-    /// `app.1.log` is the newest, and the others move up.
+    /// `app.1.log` is the newest rotation, and older ones are renumbered.
     NumberedInside,
-    /// `app-2025-03-04.log`.
+    /// Rotations are named like `app-2025-03-04.log`.
     Dated,
     CopyTruncate,
-    /// The writer keeps its offset, and so leaves a hole.
+    /// The file is copied and truncated, but the writer keeps its offset and so leaves a hole.
     CopyTruncateWithHole,
 }
 
@@ -90,7 +90,9 @@ impl Model {
 
     fn write(&mut self) {
         let mut text = std::mem::take(&mut self.unfinished);
-        (0..self.random.random_range(1..5)).for_each(|_| text += &self.new_line());
+        for _ in 0..self.random.random_range(1..5) {
+            text += &self.new_line();
+        }
         self.writer.write_all(text.as_bytes()).unwrap();
     }
 
@@ -107,7 +109,7 @@ impl Model {
         }
     }
 
-    /// Kills the shipper. The next one gets another spelling of the path, a pattern, or what a shell makes of one.
+    /// Kills the shipper. The next shipper gets another spelling of the path, a pattern, or a pattern's expansion.
     fn restart(&mut self) {
         self.harness.shipper = None;
         let names = match self.random.random_range(0..6) {
@@ -153,7 +155,7 @@ impl Model {
         } else {
             self.harness.rename("app.log", &name);
             self.maybe_ship();
-            // The writer has not noticed yet.
+            // The writer has not noticed the rename yet, and still writes to the old file.
             self.write();
         }
         // File times are too coarse for rotations that follow each other this quickly.
@@ -188,7 +190,9 @@ fn every_line_arrives_exactly_once() {
     let mut failures = Vec::new();
     for seed in 0..SEEDS {
         let mut model = Model::new(seed);
-        (0..STEPS).for_each(|_| model.step());
+        for _ in 0..STEPS {
+            model.step();
+        }
         model.write();
         let mut extra = model.harness.ship();
         let mut missing = Vec::new();
@@ -200,7 +204,9 @@ fn every_line_arrives_exactly_once() {
         }
         let notices = &model.harness.notices;
         if !(extra.is_empty() && missing.is_empty() && notices.is_empty()) {
-            [&mut extra, &mut missing].into_iter().flatten().for_each(|line| line.truncate(9));
+            for line in extra.iter_mut().chain(&mut missing) {
+                line.truncate(9);
+            }
             let style = model.style;
             let header = model.has_header;
             let follow = model.harness.follow;

@@ -1,4 +1,5 @@
-//! The state file: positions, and the window that was read but is not confirmed yet. It is replaced as a whole.
+//! The shipper's state file, which holds the file positions and the unconfirmed window. Each save replaces the whole
+//! file.
 use super::Window;
 use crate::files::{FileV1, Tracked};
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,7 @@ const VERSION: u32 = 2;
 #[derive(Serialize, Deserialize)]
 struct Stored<'s> {
     version: u32,
-    /// In hex.
+    /// The sender ID, in hex.
     sender: String,
     window: Cow<'s, Window>,
     tracked: Cow<'s, Tracked>,
@@ -27,7 +28,8 @@ struct StoredV1 {
     sent: Vec<PartV1>,
 }
 
-/// An unconfirmed datagram of version 1: the lines of a file from its position, or the previous part, up to `end`.
+/// An unconfirmed datagram in version 1. It covers a file's lines from the stored position, or from the end of the
+/// previous part, up to `end`.
 #[derive(Debug, Deserialize)]
 pub struct PartV1 {
     pub file: usize,
@@ -37,11 +39,11 @@ pub struct PartV1 {
 /// What a state file holds.
 #[derive(Debug, Default)]
 pub struct State {
-    /// `None` if there is no file yet.
+    /// The sender ID, or `None` if there is no state file yet.
     pub sender: Option<u64>,
     pub window: Window,
     pub tracked: Tracked,
-    /// Each with the path of its file.
+    /// The unconfirmed datagrams of version 1, each with the path of its file.
     pub parts_v1: Vec<(PartV1, PathBuf)>,
 }
 
@@ -55,7 +57,7 @@ pub struct StateFile {
 }
 
 impl StateFile {
-    /// The state file, its lock, and its replacement while that is being written.
+    /// The paths of the state file, its lock file, and the temporary file that replaces it.
     pub fn paths(path: &Path) -> [PathBuf; 3] {
         ["", ".lock", ".new"].map(|suffix| {
             let mut path = path.as_os_str().to_owned();
@@ -80,7 +82,7 @@ impl StateFile {
         Ok((StateFile { path, saved, _lock: lock }, state))
     }
 
-    /// Replaces the file if its content has changed; it is on disk when this returns.
+    /// Replaces the state file if its content has changed. The new content is on disk when this returns.
     pub fn save(&mut self, sender: u64, window: &Window, tracked: &Tracked) -> io::Result<()> {
         let sender = format!("{sender:016x}");
         let window = Cow::Borrowed(window);
@@ -90,7 +92,7 @@ impl StateFile {
             return Ok(());
         }
         let [.., new] = StateFile::paths(&self.path);
-        // It holds lines of logs that other users may not be allowed to read.
+        // Mode 0600, because the file holds log lines that other users may not be allowed to read.
         let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         file.write_all(&bytes)?;
         file.sync_data()?;

@@ -1,4 +1,5 @@
-//! One scan: hands blocks to workers, and returns their rows in order once their guesses have proved right.
+//! Runs one scan of a table. Worker threads parse blocks from a guessed start state, and the rows are returned in file
+//! order. A block whose guess was wrong is parsed again from the true state.
 use super::block::{Block, Outcome, State};
 use super::columns::Selection;
 use super::cutter::{Cutter, RUN_BYTES};
@@ -10,11 +11,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
-/// One thread cannot read for more workers.
+/// The single thread that reads the files cannot keep more workers busy.
 const WORKERS_MAX: usize = 16;
-/// So many blocks are under way for each worker.
+/// How many blocks may be in flight for each worker.
 const BLOCKS_PER_WORKER: usize = 3;
-/// After so many wrong guesses in a row, only every such block is guessed at, so that few are parsed twice.
+/// After this many wrong guesses in a row, only one block in this many goes to a worker, so that few are parsed twice.
 const MISSES_MAX: usize = 16;
 
 /// A block for a worker.
@@ -24,15 +25,15 @@ struct Job {
     reply: Sender<Guess>,
 }
 
-/// What a block gives if it starts in a certain state.
+/// A worker's result: the start state that the worker guessed, and the outcome of parsing the block from that state.
 struct Guess {
     start: State,
     outcome: Outcome,
 }
 
-/// How far a block has come.
+/// Whether and how a pending block has been parsed.
 enum Progress {
-    /// The first of a file is parsed at once, since guesses build on it.
+    /// The first block of a file is parsed at once, because the guesses for later blocks build on its end state.
     Parsed(Box<Outcome>),
     Guessed(Receiver<Guess>),
     Unparsed,
@@ -44,21 +45,22 @@ pub struct Batches {
     selection: Arc<Selection>,
     block_bytes: usize,
     unopened: std::vec::IntoIter<usize>,
-    /// The file that is being cut, and the latest true state in it.
+    /// The file that is being cut, and the latest parser state in that file that is known to be right.
     open: Option<(Cutter, State)>,
-    /// The time of reading of the next line.
+    /// The time of reading to assign to the next line.
     now: i64,
-    /// On the disk, of the files before the open one.
+    /// The bytes read from disk for the files before the open one.
     bytes_done: u64,
     workers: Vec<Sender<Job>>,
     workers_max: usize,
     blocks_cut: usize,
     pending: VecDeque<(Arc<Block>, Progress)>,
-    /// How many blocks may be pending. It starts low, for a query that wants only the first rows.
+    /// How many blocks may be pending. The limit starts low, because a query may want only the first rows.
     window: usize,
     misses: usize,
-    /// After the last block that was returned, and the counts of its file.
+    /// The parser state after the last block that was returned.
     state: Option<State>,
+    /// The counts so far for the file of the last block that was returned.
     counted: Counted,
     received_at: i64,
     rows: MessageRows,
@@ -87,14 +89,14 @@ impl Batches {
         }
     }
 
-    /// Adds a block to those that are pending; `None` after the last.
+    /// Cuts the next block and adds it to `pending`. Returns `None` after the last block.
     fn cut(&mut self) -> Option<()> {
         let is_first = self.open.is_none();
         let open_next = || self.unopened.find_map(|entry| Cutter::open(&self.files, entry));
         let (mut cutter, mut latest) = self.open.take().or_else(open_next)?;
         let bytes = if is_first { RUN_BYTES.min(self.block_bytes) } else { self.block_bytes };
         let mut block = cutter.cut(&self.files, bytes, &mut self.now);
-        // If all blocks before it are parsed, the latest state is the very one at its start.
+        // If all earlier blocks are parsed, `latest` is exactly this block's start state, and no lead-in is needed.
         if matches!(self.pending.back(), None | Some((_, Progress::Parsed(_)))) {
             block.lead_in.clear();
         }
@@ -119,7 +121,7 @@ impl Batches {
         Some(())
     }
 
-    /// Gives a block to the next worker in turn. If there is no such thread, no guess comes back.
+    /// Sends a block to the next worker in turn. If that worker's thread could not start, the receiver yields nothing.
     fn hand_out(&mut self, block: Arc<Block>, earlier: State) -> Receiver<Guess> {
         if self.workers.len() < self.workers_max {
             let (worker, jobs) = mpsc::channel();
@@ -134,7 +136,8 @@ impl Batches {
         guess
     }
 
-    /// The true outcome of the block that comes next.
+    /// Returns the correct outcome of the next block. Parses the block here unless a worker guessed its start state
+    /// right.
     fn settle(&mut self, block: &Block, progress: Progress) -> Outcome {
         let guess = match progress {
             Progress::Parsed(outcome) => return *outcome,

@@ -1,4 +1,4 @@
-//! Parses one block of a file, from a state that is known or guessed.
+//! Parses one block of a file, from a start state that is known or guessed.
 use super::columns::Selection;
 use super::files::{Counted, Files};
 use crate::files::content::Position;
@@ -10,24 +10,24 @@ use arrow::error::ArrowError;
 use metlog_model::rows::MessageRows;
 use std::sync::Arc;
 
-/// All that lines leave for those after them.
+/// All the state that earlier lines pass to later ones.
 #[derive(Clone, PartialEq)]
 pub struct State {
     pub joiner: Joiner<Position>,
     pub previous: Previous,
 }
 
-/// Lines that were read at once.
+/// The lines that one read returned.
 pub struct Piece {
     pub content: Content,
-    /// The time of reading of its first line.
+    /// The time of reading of the piece's first line.
     pub now: i64,
 }
 
 /// The lines of a piece.
 pub enum Content {
     Run(Run),
-    /// A line that is no part of a run, and the offset of its end.
+    /// A line that is not part of a run, and the offset of its end.
     Line(Line, u64),
     /// The file ends here.
     End,
@@ -45,7 +45,7 @@ impl Piece {
     pub fn parse(&self, state: &mut State, parser: &mut Parser, each: &mut dyn FnMut(Parsed<'_>)) {
         let State { joiner, previous } = state;
         let mut now = self.now;
-        // Nothing resumes a scan, so it needs no positions.
+        // A scan is never resumed, so it needs no real positions.
         let start = Position::default();
         match &self.content {
             Content::Run(run) => run.parse(joiner, |_| start, parser, previous, &mut now, each),
@@ -57,16 +57,17 @@ impl Piece {
 
 /// Consecutive lines of one file.
 pub struct Block {
-    /// The follower's entry for the file, and when that was last written.
+    /// The index of the follower's entry for the file.
     pub entry: usize,
+    /// When the file was last written.
     pub written_at: Option<i64>,
-    /// The last pieces of the block before.
+    /// The last pieces of the previous block, which are parsed to guess this block's start state.
     pub lead_in: Vec<Arc<Piece>>,
     pub pieces: Vec<Arc<Piece>>,
     pub lines: u64,
 }
 
-/// The messages that a block completes.
+/// The result of parsing a block: the messages that it completes, their counts, and the state at its end.
 pub struct Outcome {
     pub rows: Result<RecordBatch, ArrowError>,
     pub counted: Counted,
@@ -78,14 +79,17 @@ impl Block {
         self.pieces.last().is_some_and(|piece| matches!(piece.content, Content::End))
     }
 
-    /// The likely state at its start, given that at any earlier place, which knows such things as a table's header.
+    /// Guesses the block's start state by parsing the lead-in. `earlier` is the state at any earlier point in the file,
+    /// and supplies facts such as a table's header.
     pub fn guess_start(&self, mut earlier: State, files: &Files) -> State {
         let mut parser = files.parser(self.written_at);
-        self.lead_in.iter().for_each(|piece| piece.parse(&mut earlier, &mut parser, &mut |_| ()));
+        for piece in &self.lead_in {
+            piece.parse(&mut earlier, &mut parser, &mut |_| ());
+        }
         earlier
     }
 
-    /// `rows` is empty before and after, and only lends its buffers.
+    /// Parses the block from `state`. `rows` only lends its buffers, and is empty before and after the call.
     pub fn parse(&self, mut state: State, files: &Files, selection: &Selection, rows: &mut MessageRows) -> Outcome {
         let mut parser = files.parser(self.written_at);
         let mut rejected = 0;

@@ -22,7 +22,7 @@ pub struct Selection {
     columns: Vec<usize>,
     texts: Vec<Text>,
     has_tokens: bool,
-    /// `None` for all fields.
+    /// The keys of the fields to keep, or `None` for all fields.
     keys: Option<Vec<String>>,
     own_hostname: String,
 }
@@ -31,7 +31,7 @@ impl Selection {
     pub fn new(columns: &[usize], keys: Option<&BTreeSet<String>>, own_hostname: &str) -> Selection {
         let schema = Table::Messages.schema();
         let has = |name: &str| schema.index_of(name).is_ok_and(|at| columns.contains(&at));
-        // A repeated key gets a name such as `key#2`, which depends on the other fields.
+        // Keep all fields if a name like `key#2` is wanted: a repeated key's number depends on the other fields.
         let keys = keys.filter(|keys| !keys.iter().any(|key| key.contains('#')));
         Selection {
             columns: columns.to_vec(),
@@ -42,7 +42,7 @@ impl Selection {
         }
     }
 
-    /// Adds the row of a message, without its time of receipt. False if a listener would reject it.
+    /// Adds the row of a message, without its time of receipt. Returns false if a listener would reject the message.
     pub fn push(&self, parsed: Parsed<'_>, rows: &mut MessageRows) -> bool {
         let (Parsed::Text(record) | Parsed::Json(record, _)) = parsed else { return true };
         if !(TIMESTAMP_MIN..TIMESTAMP_END).contains(&record.timestamp) {
@@ -63,10 +63,16 @@ impl Selection {
             row.text(column, text);
         }
         if self.has_tokens {
-            record.tokens.iter().for_each(|token| row.token(token));
+            for token in &record.tokens {
+                row.token(token);
+            }
         }
         match &self.keys {
-            None => record.fields.iter().for_each(|(key, value)| row.field(key, value)),
+            None => {
+                for (key, value) in record.fields.iter() {
+                    row.field(key, value);
+                }
+            }
             Some(keys) => {
                 for key in keys {
                     if let Some(value) = record.fields.get(key) {
@@ -79,7 +85,7 @@ impl Selection {
         true
     }
 
-    /// Takes the rows.
+    /// Takes the collected rows as a batch of the selected columns.
     pub fn finish(&self, rows: &mut MessageRows) -> Result<RecordBatch, ArrowError> {
         rows.finish()?.project(&self.columns)
     }

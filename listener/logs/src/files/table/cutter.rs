@@ -7,23 +7,24 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The most that a run has, and the least that a block's lead-in has.
+/// The largest size of a run, and the smallest size of a block's lead-in.
 pub const RUN_BYTES: usize = 8 << 10;
-/// Short lines take much more room as rows than in their file.
+/// The line count at which a block is closed. Short lines take much more memory as rows than they take in the file.
 const BLOCK_LINES: u64 = 8_000;
 
 /// A file that is being read.
 pub struct Cutter {
     pub entry: usize,
     reader: Reader,
-    /// On the disk, when the table was made. Lines that begin later are left out.
+    /// The file's size on disk when the table was created. Lines that begin later are left out.
     size: u64,
     written_at: Option<i64>,
     lead_in: Vec<Arc<Piece>>,
 }
 
 impl Cutter {
-    /// Also returns the state before the first line. `None` if the file cannot be read, which is recorded.
+    /// Opens a file, and also returns the parser state before its first line. If the file cannot be read, records the
+    /// failure and returns `None`.
     pub fn open(files: &Files, entry: usize) -> Option<(Cutter, State)> {
         let follower = &mut files.lock().follower;
         follower.open(entry, u64::MAX, true);
@@ -37,12 +38,13 @@ impl Cutter {
         Some((cutter, State { joiner: reading.joiner, previous: Previous::default() }))
     }
 
-    /// How much it has taken from the disk.
+    /// How many bytes have been read from disk.
     pub fn fetched_bytes(&self) -> u64 {
         self.reader.fetched_bytes()
     }
 
-    /// The next block, of about this size. An error ends the file, and is recorded. `now` advances with each line.
+    /// Cuts the next block, of about `bytes_min`. A read error is recorded, and ends the file. `now` advances by 1 µs
+    /// for each line.
     pub fn cut(&mut self, files: &Files, bytes_min: usize, now: &mut i64) -> Block {
         let lead_in = std::mem::take(&mut self.lead_in);
         let mut block = Block { entry: self.entry, written_at: self.written_at, lead_in, pieces: Vec::new(), lines: 0 };
@@ -85,7 +87,7 @@ impl Cutter {
         }
     }
 
-    /// Goes on at a line near the end of the file.
+    /// Jumps to the start of a line near the end of the file.
     fn skip_to_end(&mut self, files: &Files) -> Option<()> {
         let follower = &files.lock().follower;
         let file = follower.tracked.files[self.entry].open()?.ok()?;
@@ -99,7 +101,7 @@ impl Cutter {
     }
 }
 
-/// As few as have this many bytes.
+/// The fewest trailing pieces that together have at least `bytes_min`.
 fn last_pieces(pieces: &[Arc<Piece>], bytes_min: usize) -> &[Arc<Piece>] {
     let mut first = pieces.len();
     let mut bytes = 0;
@@ -110,7 +112,8 @@ fn last_pieces(pieces: &[Arc<Piece>], bytes_min: usize) -> &[Arc<Piece>] {
     &pieces[first..]
 }
 
-/// False, with a notice, if a last line without a newline is still being written.
+/// Whether to read a last line that has no newline. If the line may still be completed, adds a notice and returns
+/// false.
 fn takes_last_line(files: &Files, entry: usize) -> bool {
     let follower = &mut files.lock().follower;
     let reason = follower.writers.reason_to_wait(&follower.tracked.files[entry]);
@@ -120,7 +123,8 @@ fn takes_last_line(files: &Files, entry: usize) -> bool {
     reason.is_none()
 }
 
-/// The times of a file's first and last lines. Its last write stands in for an end that cannot be read by itself.
+/// Estimates a file's time range from its first and last lines. If the last lines cannot be read separately, the file's
+/// modification time is used as the end.
 pub fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64>> {
     let (mut cutter, mut state) = Cutter::open(files, entry)?;
     let mut now = files.started_at;
@@ -132,13 +136,13 @@ pub fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64
         Piece { content: Content::End, now }.parse(&mut state, &mut parser, &mut |_| ());
         parser.seen.times
     };
-    // Lines without a time get that of reading, which is yet to come.
+    // Lines without a time are given the time of reading, which is still in the future.
     let Some(first) = times_of_next(&mut cutter, RUN_BYTES) else { return Some(files.started_at..=i64::MAX) };
     let has_end = cutter.reader.has_plain_lines() && cutter.skip_to_end(files).is_some();
     if has_end && cutter.reader.position.offset >= cutter.size && cutter.reader.start == 0 {
         return Some(first);
     }
-    let last = has_end.then(|| times_of_next(&mut cutter, usize::MAX)).flatten();
+    let last = if has_end { times_of_next(&mut cutter, usize::MAX) } else { None };
     let last = last.unwrap_or(*first.start()..=cutter.written_at.unwrap_or(i64::MAX));
     Some(*first.start().min(last.start())..=*first.end().max(last.end()))
 }

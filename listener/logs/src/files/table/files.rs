@@ -1,40 +1,40 @@
-//! What all scans of a table share: its files, and what has been found in them.
+//! The state that all scans of a table share: the table's files, and the counts and problems found in them.
 use crate::files::Follower;
 use crate::parse::{Keys, Options, Parser, Seen, Tally};
 use metlog_model::time::SECOND;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// This many of the newest files are kept open, so that a rotation during a query does not take them away.
+/// This many of the newest files are kept open, so that a rotation during a query cannot remove them.
 const OPEN_FILES: usize = 64;
-/// Few files have shorter lines on average.
+/// A low estimate of the average line length, used to overestimate the number of lines.
 const SHORT_LINE_BYTES: u64 = 16;
 
 /// The files of a table.
 pub struct Files {
-    /// The follower's entries, in the order of reading.
+    /// The indexes of the follower's entries, in the order of reading.
     pub entries: Vec<usize>,
     /// The time of reading of the first line. Each further line is 1 µs later.
     pub started_at: i64,
     options: Options,
     keys: Keys,
-    known: Mutex<Known>,
+    state: Mutex<ScanState>,
 }
 
-/// What changes with each scan.
-pub struct Known {
-    /// It only opens the files and keeps their counts: its positions never move.
+/// The part of [`Files`] that scans update.
+pub struct ScanState {
+    /// The follower only opens the files and keeps their counts. Its positions never move.
     pub follower: Follower,
     pub bytes_read: u64,
     pub is_complete: bool,
 }
 
-/// What became of some lines.
+/// The counts for a range of lines.
 #[derive(Default)]
 pub struct Counted {
     pub lines: u64,
     pub tally: Tally,
     pub seen: Seen,
-    /// The messages with a time that the table cannot hold.
+    /// The number of messages whose time the table cannot hold.
     pub rejected: u64,
 }
 
@@ -55,14 +55,14 @@ impl Counted {
 }
 
 impl Files {
-    /// Those that a follower has queued.
+    /// Takes the files that `follower` has queued.
     pub fn new(follower: Follower, options: Options, keys: Keys, now: i64) -> Files {
         let entries = Vec::from_iter(follower.queue.iter().map(|turn| turn.entry));
-        // Lines without a time would otherwise fail `timestamp < now()`.
+        // Start the clock in the past, because lines without a time would otherwise fail `timestamp < now()`.
         let bytes: u64 = entries.iter().map(|at| follower.tracked.files[*at].stamp.size).sum();
         let started_at = now - ((bytes / SHORT_LINE_BYTES) as i64).min(60 * SECOND);
-        let known = Mutex::new(Known { follower, bytes_read: 0, is_complete: false });
-        let files = Files { entries, started_at, options, keys, known };
+        let state = Mutex::new(ScanState { follower, bytes_read: 0, is_complete: false });
+        let files = Files { entries, started_at, options, keys, state };
         for at in files.oldest_first().into_iter().rev().take(OPEN_FILES) {
             let entry = &mut files.lock().follower.tracked.files[at];
             entry.stays_open = true;
@@ -71,19 +71,19 @@ impl Files {
         files
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn lock(&self) -> MutexGuard<'_, ScanState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The entries, by the time of their last write.
+    /// The entries, sorted by modification time.
     pub fn oldest_first(&self) -> Vec<usize> {
-        let known = self.lock();
+        let state = self.lock();
         let mut entries = self.entries.clone();
-        entries.sort_by_key(|at| known.follower.tracked.files[*at].stamp.modified);
+        entries.sort_by_key(|at| state.follower.tracked.files[*at].stamp.modified);
         entries
     }
 
-    /// A parser that has counted nothing, for a file that was last written at this time.
+    /// A new parser for a file that was last written at `written_at`.
     pub fn parser(&self, written_at: Option<i64>) -> Parser {
         let mut parser = Parser::new(self.options.clone());
         parser.set_keys(self.keys.clone());
@@ -91,7 +91,7 @@ impl Files {
         parser
     }
 
-    /// Keeps what a scan has counted in a file so far, unless another has come further.
+    /// Stores a scan's counts for a file, unless another scan has already read further.
     pub fn record(&self, entry: usize, counted: &Counted, is_at_end: bool) {
         let follower = &mut self.lock().follower;
         let entry = &mut follower.tracked.files[entry];

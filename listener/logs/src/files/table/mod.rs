@@ -1,10 +1,11 @@
-//! Log files as the table `messages`, parsed anew for each scan, on all cores, and without writing anything.
+//! Presents log files as the table `messages`. Each scan parses the files again, on all cores, and writes nothing.
 //!
-//! `cutter` cuts a file into blocks at any line's end. What a line means can depend on all lines before it, so a worker
-//! *guesses* the state at the start of its `block` from the few lines before that. `batches` takes the results in
-//! order, and parses a block again if the guess differs from the true state. `columns` makes the rows.
+//! `cutter` cuts a file into blocks at arbitrary line ends. The meaning of a line can depend on all earlier lines, so a
+//! worker *guesses* the parser's state at the start of its `block` from the few preceding lines. `batches` takes the
+//! results in order, and parses a block again if the guess differs from the true state. `columns` builds the rows.
 //!
-//! **Invariant.** The rows are those of a [`Follower`], wherever the blocks are cut. A wrong guess costs only time.
+//! **Invariant.** The rows are the same as a [`Follower`] would yield, wherever the blocks are cut. A wrong guess costs
+//! only time.
 mod batches;
 mod block;
 mod columns;
@@ -26,12 +27,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Large enough that the lines before it, which are parsed twice, cost little.
+/// The size of a block. Large enough that its lead-in, which is parsed twice, costs little.
 const BLOCK_BYTES: usize = 1 << 20;
-/// Only so many of the oldest files, and of the newest, are sampled for their times.
+/// How many of the oldest files, and how many of the newest, are sampled to estimate the table's time range.
 const SAMPLED_FILES: usize = 50;
 
-/// The messages that some files had when this was made.
+/// A table of the messages that a set of files held when the table was created.
 #[derive(Clone)]
 pub struct FileTable {
     files: Arc<Files>,
@@ -43,18 +44,18 @@ pub struct FileTable {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Findings {
-    /// One for each file, as far as any scan has read it.
+    /// A summary of each file, as far as any scan has read it.
     pub summaries: Vec<Summary>,
     /// Why lines are missing.
     pub failures: Vec<String>,
-    /// What else the user should know.
+    /// Other notices for the user.
     pub warnings: Vec<String>,
-    /// False if every scan was ended early.
+    /// Whether any scan ran to the end.
     pub is_complete: bool,
 }
 
 impl FileTable {
-    /// Finds the input's files. `hostname` is for lines that name none, and `now` is in µs since 1970 UTC.
+    /// Finds the input's files. `hostname` is used for lines without a host, and `now` is in µs since 1970 UTC.
     ///
     /// # Errors
     /// If a directory cannot be read.
@@ -67,8 +68,8 @@ impl FileTable {
         Ok(FileTable { files, hostname: hostname.to_owned(), block_bytes: BLOCK_BYTES })
     }
 
-    /// The rows in the order of the files, with the columns at these indexes. If there are `keys`, `fields` may lack
-    /// all others. A file that cannot be read is no error here, but one of the [`Findings::failures`].
+    /// Returns the rows in file order, with the columns at the given indexes. If `keys` is set, the column `fields` may
+    /// omit all other keys. An unreadable file does not fail the scan, but is listed in [`Findings::failures`].
     pub fn scan(
         &self,
         columns: &[usize],
@@ -78,24 +79,24 @@ impl FileTable {
         Box::new(Batches::new(Arc::clone(&self.files), selection, self.block_bytes))
     }
 
-    /// How many bytes of the files on the disk the latest scan has read.
+    /// How many bytes the latest scan has read from disk.
     pub fn bytes_read(&self) -> u64 {
         self.files.lock().bytes_read
     }
 
-    /// What is known after the scans so far.
+    /// The summaries and problems from the scans so far.
     pub fn findings(&self) -> Findings {
-        let known = self.files.lock();
-        let follower = &known.follower;
+        let state = self.files.lock();
+        let follower = &state.follower;
         Findings {
             summaries: follower.summaries(),
             failures: follower.problems().iter().cloned().collect(),
             warnings: follower.notices.clone(),
-            is_complete: known.is_complete,
+            is_complete: state.is_complete,
         }
     }
 
-    /// The times at the starts and the ends of the files, in µs since 1970 UTC, without reading the rest.
+    /// Estimates the table's time range, in µs since 1970 UTC, by reading only the starts and ends of the files.
     pub fn estimated_times(&self) -> Option<RangeInclusive<i64>> {
         let mut entries = self.files.oldest_first();
         if entries.len() > 2 * SAMPLED_FILES {

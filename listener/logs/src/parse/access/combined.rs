@@ -1,4 +1,11 @@
 //! Reads the common and combined access log formats of Apache and nginx.
+//!
+//! A line in the combined format, whose last two columns the common format lacks:
+//!
+//! ```text
+//! 10.0.0.1 - ann [04/Mar/2025:05:06:07 +0000] "GET /cart HTTP/1.1" 200 512 "https://shop/" "curl/8.5"
+//! client ident user time                      request              status bytes referer    user_agent
+//! ```
 use super::{Unit, add_duration, milliseconds, parts_of, split_at, split_last_word};
 use crate::parse::head::without_colours;
 use crate::parse::logfmt::unquote;
@@ -6,7 +13,8 @@ use crate::record::Record;
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
-/// Sets the payload to the request and adds the rest as fields. Returns the time; `None` if the line is something else.
+/// Sets the record's payload to the request, and adds the other columns as fields. Returns the text of the timestamp,
+/// or `None` if the line is not in this format. `value` is scratch space.
 pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Option<&'l str> {
     let mut add = |key: &str, value: &str| {
         if !matches!(value, "-" | "") {
@@ -14,14 +22,14 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
         }
     };
     let (who, rest) = split_at(line, b'[')?;
-    // An address of IPv6 may be in brackets too.
+    // The first `[` may open an IPv6 address instead of the timestamp.
     let (who, rest) = who.strip_suffix(' ').map(|who| (who, rest)).or_else(|| line.split_once(" ["))?;
     let (time, rest) = split_at(rest, b']').filter(|(time, _)| time.bytes().any(|byte| byte == b'/'))?;
     let rest = rest.strip_prefix(' ')?;
     let (before, last) = split_last_word(who)?;
     let (hosts, ident, user) = match before.strip_suffix(" -") {
         Some(hosts) => (hosts, "-", last),
-        // The name of a user may have spaces.
+        // A user name may contain spaces.
         None => match who.split_once(" - ") {
             Some((hosts, user)) => (hosts, "-", user),
             None => before.rsplit_once(' ').map(|(hosts, ident)| (hosts, ident, last))?,
@@ -34,7 +42,7 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
         return None;
     }
     origin(hosts, &mut add)?;
-    // Nobody runs identd any more, so a virtual host often has its place.
+    // Nobody runs identd any more, so servers often log the virtual host in the ident column.
     add(if ident.contains('.') { "vhost" } else { "ident" }, ident);
     add("user", user);
     // Flask's development server colours the request.
@@ -59,24 +67,35 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
     Some(time)
 }
 
-/// The duration among the words that a server adds: by its name, by its unit as in Traefik, or else the first number that
-/// looks like nginx's `$request_time`. A bare whole number could be anything.
+/// Finds the request's duration, in milliseconds, among the extra words at the end of a line. Tries a named value
+/// (`rt=0.25`), then a last word with a unit (Traefik's `250ms`), then the first number that looks like nginx's
+/// `$request_time`. A bare integer is ignored, because it could be anything.
 fn duration(extra: &str) -> Option<f64> {
     let words = || extra.split(' ').map(|word| word.trim_matches(['"', ',', '[', ']']));
-    let named = |word: &str| {
-        let (name, value) = word.split_once(['=', ':'])?;
-        matches!(name, "rt" | "request_time").then(|| milliseconds(value.trim_start_matches('"'), Unit::Seconds))?
-    };
-    let with_unit = |word: &str| word.ends_with('s').then(|| milliseconds(word, Unit::Seconds))?;
-    let bare = |word: &str| {
-        let (whole, fraction) = word.split_once('.')?;
-        (whole.len() <= 5 && (3..=6).contains(&fraction.len())).then(|| milliseconds(word, Unit::Seconds))?
-    };
-    (words().find_map(named)).or_else(|| words().next_back().and_then(with_unit)).or_else(|| words().find_map(bare))
+    words()
+        .find_map(named_duration)
+        .or_else(|| duration_with_unit(words().next_back()?))
+        .or_else(|| words().find_map(bare_duration))
 }
 
-/// Adds the fields for what precedes the ident: a client or a list of forwarded addresses, perhaps after a virtual host.
-/// `None` if it is anything else.
+fn named_duration(word: &str) -> Option<f64> {
+    match word.split_once(['=', ':'])? {
+        ("rt" | "request_time", value) => milliseconds(value.trim_start_matches('"'), Unit::Seconds),
+        _ => None,
+    }
+}
+
+fn duration_with_unit(word: &str) -> Option<f64> {
+    if word.ends_with('s') { milliseconds(word, Unit::Seconds) } else { None }
+}
+
+fn bare_duration(word: &str) -> Option<f64> {
+    let (whole, fraction) = word.split_once('.')?;
+    if whole.len() <= 5 && (3..=6).contains(&fraction.len()) { milliseconds(word, Unit::Seconds) } else { None }
+}
+
+/// Adds the fields for the text before the ident column: a client or a list of forwarded addresses, optionally after a
+/// virtual host. Returns `None` for any other text.
 fn origin(text: &str, add: &mut impl FnMut(&str, &str)) -> Option<()> {
     let is_allowed = |byte: u8| {
         byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b':' | b'-' | b'_' | b'%' | b'[' | b']' | b'*')
@@ -91,7 +110,7 @@ fn origin(text: &str, add: &mut impl FnMut(&str, &str)) -> Option<()> {
         _ => ("", text),
     };
     let addresses = list.split([' ', ',', '(', ')', '"']).filter(|word| !word.is_empty());
-    // Apache may look up the name of the client.
+    // Apache may log the client's host name instead of its address.
     let is_name = vhost.contains(':') && list.bytes().all(is_allowed);
     if vhost.ends_with(':')
         || !(is_name || addresses.clone().all(|it| is_address(it) || it.parse::<SocketAddr>().is_ok()))
@@ -102,7 +121,7 @@ fn origin(text: &str, add: &mut impl FnMut(&str, &str)) -> Option<()> {
     let mut known = addresses.filter(|address| *address != "-");
     match (known.next(), known.next()) {
         (client, None) => add("client", client.unwrap_or_default()),
-        // Only `X-Forwarded-For` on its own has a known order.
+        // The first address is known to be the client only if the list is a plain `X-Forwarded-For` header.
         (client, Some(_)) if list.split(", ").all(|address| !address.contains(' ')) => {
             add("client", client.unwrap_or_default());
             add("forwarded_for", list);

@@ -1,7 +1,8 @@
-//! Access logs. Whatever their layout, they get the fields `status` and, if they state one, `duration_ms`.
+//! Access logs. Whatever the layout, each request gets the field `status`, and `duration_ms` if the line has a
+//! duration.
 //!
-//! `combined` reads the format of Apache and nginx, and `patterns` has a table of the others that are text. The table
-//! here has those with keys.
+//! `combined` reads the format of Apache and nginx, and `patterns` reads other text formats. This file handles
+//! structured access logs (JSON, logfmt and W3C), which it recognises by their keys.
 pub mod combined;
 pub mod patterns;
 
@@ -11,22 +12,22 @@ use metlog_model::wire::short;
 const STATUS: &str = "status";
 const DURATION: &str = "duration_ms";
 
-/// The unit of a duration that is a bare number.
+/// The unit of a duration that is logged as a bare number.
 #[derive(Debug, Clone, Copy)]
 enum Unit {
     Seconds,
     Milliseconds,
     Nanoseconds,
-    /// Seconds if it has a fraction, as in W3C's standard; IIS writes whole milliseconds instead.
+    /// Seconds if the number has a fraction, as in W3C's standard. Otherwise milliseconds, which IIS writes.
     W3c,
 }
 
-/// A structured access log.
+/// The keys under which one kind of structured access log has the duration and the status.
 struct Keyed {
     duration: &'static str,
     unit: Unit,
     status: &'static str,
-    /// A further key that tells it from other logs.
+    /// Another key that must be present, to distinguish this kind of log from others with the same duration key.
     mark: Option<&'static str>,
 }
 
@@ -50,12 +51,13 @@ const KEYED: [Keyed; 8] = [
     Keyed { duration: "time-taken",          unit: Unit::W3c,          status: "sc-status",          mark: None },
 ];
 
-/// Without such a key, [`complete`] does nothing.
+/// Whether some access log has the duration under this key. [`complete`] does nothing for a line without such a key.
 pub fn is_key_of_duration(key: &str) -> bool {
     KEYED.iter().any(|log| log.duration == key)
 }
 
-/// Adds the two fields to those of a structured line, if it is of a known access log and lacks them.
+/// Adds `status` and `duration_ms` to the fields of a structured line, if the line is from a known access log and does
+/// not have them yet.
 pub fn complete(fields: &mut Fields) {
     let find = |(key, value): (&str, &str)| {
         let fits = |log: &&Keyed| log.duration == key && log.mark.is_none_or(|mark| fields.get(mark).is_some());
@@ -85,7 +87,8 @@ pub fn complete_w3c<'s>(fields: &mut Fields, scratch: &'s mut String) -> Option<
     Some(scratch)
 }
 
-/// Reads `0.25`, or a number with its own unit such as `250ms`. A negative one stands for a request that did not end.
+/// Converts a duration to milliseconds. The text is a bare number in `unit`, or has its own unit, as in `250ms`. A
+/// negative duration marks a request that did not finish, and gives `None`.
 fn milliseconds(text: &str, unit: Unit) -> Option<f64> {
     let (number, suffix) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
     let factor = match (suffix, unit) {
@@ -102,9 +105,9 @@ fn milliseconds(text: &str, unit: Unit) -> Option<f64> {
 
 fn add_duration(milliseconds: Option<f64>, fields: &mut Fields) {
     if let Some(milliseconds) = milliseconds {
-        // Rounding to nanoseconds removes what binary fractions add.
+        // Round to nanoseconds, to remove floating-point noise.
         let rounded = (milliseconds * 1e6).round() / 1e6;
-        // Most are whole, and an integer is much quicker to write.
+        // Most durations are whole milliseconds, and an integer is much quicker to format than a float.
         match f64::from(rounded as u32) == rounded {
             true => fields.push_displayed(DURATION, rounded as u32),
             false => fields.push_displayed(DURATION, rounded),

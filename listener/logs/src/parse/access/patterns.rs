@@ -1,4 +1,6 @@
-//! The table of text logs whose parts become fields. A further one is a row here, and a sample in `fixtures/patterns.txt`.
+//! Regular expressions for text logs of requests, whose groups become fields.
+//!
+//! To support another log, add a row to [`PATTERNS`] and a sample to `fixtures/patterns.txt`.
 use super::{Unit, add_duration, milliseconds, parts_of};
 use crate::record::Fields;
 use regex::{CaptureLocations, Regex};
@@ -7,15 +9,16 @@ use std::sync::LazyLock;
 /// The layout of a log of requests.
 pub struct Pattern {
     pub name: &'static str,
-    /// Its groups become fields, except `time`, `utc`, `epoch` and `duration`. `utc` is a time in that zone which does
-    /// not say so. `request` is split into method, path and protocol. `\q` stands for a character between quotes.
+    /// Named groups become fields, except `time`, `utc`, `epoch` and `duration`. The group `utc` is a time in UTC that
+    /// is written without a zone. The group `request` is split into method, path and protocol. `\q` matches one
+    /// character of a quoted string.
     regex: &'static str,
     /// The groups whose sum is the duration.
     durations: &'static [&'static str],
     unit: Unit,
 }
 
-/// The first that matches wins.
+/// The known layouts. The first pattern that matches a line is used.
 pub static PATTERNS: [Pattern; 8] = [
     Pattern {
         name: "AWS load balancer",
@@ -53,7 +56,7 @@ pub static PATTERNS: [Pattern; 8] = [
         name: "Envoy",
         regex: concat!(
             r#"^\[(?<time>\d{4}-\S+)\] "(?<request>\q*)" (?<status>\d+) (?<response_flags>\S+) "#,
-            // Istio adds these.
+            // Istio adds these columns to Envoy's format.
             r#"(?:(?<response_code_details>\S+) \S+ "\q*" )?"#,
             r#"(?<received_bytes>\d+) (?<bytes>\d+) (?<duration>\d+) \S+ "(?<forwarded_for>\q*)" "#,
             r#""(?<user_agent>\q*)" "(?<request_id>\q*)" "(?<vhost>\q*)" "(?<target>\q*)""#,
@@ -104,27 +107,27 @@ pub static PATTERNS: [Pattern; 8] = [
 ];
 
 static REGEXES: LazyLock<Vec<Regex>> = LazyLock::new(|| {
-    // Classes without Unicode's tables compile much faster, and to less.
+    // ASCII character classes compile much faster than Unicode's, and to a smaller program.
     let expand =
         |regex: &str| regex.replace(r"\S", r"[^ \n]").replace(r"\d", "[0-9]").replace(r"\q", r#"(?:[^"\\\n]|\\.)"#);
     PATTERNS.iter().map(|pattern| Regex::new(&expand(pattern.regex)).expect("a constant pattern is valid")).collect()
 });
 
-/// A message in one of the layouts.
+/// The name of the pattern that matched a message, and the message's timestamps.
 pub struct Matched<'t> {
     pub name: &'static str,
     pub time: Option<&'t str>,
-    /// The time is in UTC, but has no zone.
+    /// Whether `time` is in UTC although it is written without a zone.
     pub is_utc: bool,
-    /// A second time, in seconds since 1970. It is better than one without a zone.
+    /// A second timestamp, in seconds since 1970. Callers prefer it to a `time` without a zone.
     pub epoch: Option<&'t str>,
 }
 
-/// For each pattern, room for the places of its groups.
+/// Reusable buffers for the capture groups of each pattern.
 #[derive(Debug, Default)]
 pub struct Groups([Option<CaptureLocations>; PATTERNS.len()]);
 
-/// Adds the parts of a message as fields; `None`, with none added, if it has none of the layouts.
+/// Adds the groups of the first matching pattern to `fields`. Returns `None`, and adds nothing, if no pattern matches.
 pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Option<Matched<'t>> {
     let (at, regex) = REGEXES.iter().enumerate().find(|(_, regex)| regex.is_match(text))?;
     let pattern = &PATTERNS[at];

@@ -1,4 +1,11 @@
-//! Finds the time and severity at the start of a line of text, by the table of layouts or in a plan's places.
+//! Finds the *head* of a text line: the time and severity at its start.
+//!
+//! ```text
+//! 2025-03-04 05:06:07 [main] shop.Cart WARN payment is slow
+//! ^^^^^^^^^^^^^^^^^^^ time             ^^^^ severity
+//! ```
+//!
+//! A line is first matched against the known layouts in `layout`, and then against the positions in its file's plan.
 mod levels;
 pub mod places;
 
@@ -14,11 +21,11 @@ use metlog_model::wire::{Severity, short};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// How much of a message is examined.
+/// How many bytes at the start of a message are examined.
 const HEAD_BYTES: usize = 255;
 /// How many columns may come before the severity.
 const COLUMNS_MAX: usize = 8;
-/// The words after which `error` or `debug` is likely to be a part of a sentence.
+/// Words which show that a preceding `error` or `debug` is part of a sentence, as in `error rate`.
 const SENTENCE_WORDS: [&str; 16] = [
     "budget",
     "count",
@@ -37,47 +44,48 @@ const SENTENCE_WORDS: [&str; 16] = [
     "sent",
     "was",
 ];
-/// PostgreSQL's labels for the further lines of a message.
+/// The labels of PostgreSQL's continuation lines.
 const POSTGRES_SEQUELS: [&str; 7] = ["DETAIL", "HINT", "QUERY", "CONTEXT", "LOCATION", "STATEMENT", "BACKTRACE"];
 
-/// What the start of a line states.
+/// The time and severity found at the start of a line.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Head {
     pub layout: &'static Layout,
-    /// Where its time is, in [`examined`].
+    /// The position of the time, within the text that [`examined`] returns.
     pub time: Option<Span>,
-    /// It may be a word of the message: see [`Shown::severity`].
+    /// A candidate for the severity. [`Shown::severity`] decides whether it is only a word of the message.
     pub severity: Option<Severity>,
     /// How many columns without brackets come before the severity.
     names: u8,
-    /// How many of those look like words of a sentence.
+    /// How many of the columns counted in `names` look like words of a sentence.
     words: u8,
-    /// Go's `log` writes such a time, and nothing between it and the message.
+    /// Whether the time is in the format of Go's `log`, which writes nothing between the time and the message.
     is_like_go: bool,
-    /// The severity may be the first word of a sentence.
+    /// Whether the severity could be the first word of a sentence.
     is_word: bool,
 }
 
-/// The layout that the lines of a file have shown, as far as it decides how a doubtful line is read.
+/// The layout that a file's earlier lines have shown. It decides how an ambiguous line is read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Shown {
     /// No line has started with a time.
     #[default]
     Nothing,
-    /// That of a syslog daemon.
+    /// The file is written by a syslog daemon.
     Syslog,
-    /// Perhaps that, if the next line is from the same host. This is its checksum.
+    /// The file is a syslog daemon's if the next line is from the same host. Holds the checksum of the host name.
     Host(u32),
-    /// A time, and a severity after this many names.
+    /// Lines have a time, then this many columns without brackets, then a severity.
     Names(u8),
-    /// A time and the message.
+    /// Lines have a time and then the message, without a severity.
     Prose,
 }
 
 impl Shown {
-    /// The severity of a line in such a file; and notes its layout. In `TIME shop ERROR failed`, `shop` may be a logger,
-    /// but in `TIME got ERROR from peer`, `got` is none: only the other lines can tell.
+    /// Returns the head's severity if it is credible in this file, and records the line's layout. In
+    /// `TIME shop ERROR failed`, `shop` may be a logger, but `got` in `TIME got ERROR from peer` is not: only the other
+    /// lines can tell.
     pub fn severity(&mut self, head: &Head) -> Option<Severity> {
         let is_believed = |severity: &Severity| {
             head.words == 0
@@ -89,7 +97,7 @@ impl Shown {
         match (severity, *self) {
             _ if !head.has_time() => (),
             (Some(_), _) => *self = Shown::Names(head.names),
-            // The file of a syslog daemon has lines such as `-- MARK --`, and any other may have a second writer.
+            // Keep the layout: syslog files have lines such as `-- MARK --`, and other files may have a second writer.
             (None, Shown::Syslog | Shown::Host(_)) => (),
             (None, Shown::Names(_)) if !head.is_like_go => (),
             (None, _) => *self = Shown::Prose,
@@ -99,8 +107,8 @@ impl Shown {
 }
 
 impl Head {
-    /// By the first layout that matches.
-    pub fn of(lines: &str, times: &TimeReader) -> Option<Head> {
+    /// Reads the head with the first layout that matches.
+    pub fn from_layouts(lines: &str, times: &TimeReader) -> Option<Head> {
         if lines.starts_with('\t') || is_in_a_format(lines) {
             return None;
         }
@@ -120,15 +128,15 @@ impl Head {
         })
     }
 
-    /// Like [`Head::of`], and what the layouts leave open is looked for in the places.
+    /// Like [`Head::from_layouts`], but looks in the plan's `places` for a time or level that the layouts do not find.
     #[inline]
     pub fn with_places(lines: &str, times: &TimeReader, places: &Places) -> Option<Head> {
-        let known = Head::of(lines, times);
+        let known = Head::from_layouts(lines, times);
         if (places.times.is_empty() && places.level.is_none()) || lines.starts_with("{\"") || is_usual_request(lines) {
             return known;
         }
         let text = examined(lines);
-        // A number may be padded, and so may a bracket. Anything else that is indented goes on from the line before.
+        // A leading number or bracket may be padded. Any other indented line continues the previous message.
         let is_padded = text.starts_with(|c: char| c.is_ascii_digit()) || lines.starts_with(" [");
         let is_sequel = lines.starts_with([' ', '\t']) && !is_padded;
         let is_open = !places.times.is_empty() && !is_sequel && !known.is_some_and(|head| head.has_time());
@@ -150,6 +158,7 @@ impl Head {
         Some(head)
     }
 
+    /// Builds the head for a time found at a planned position, and looks for a severity before and after that time.
     fn from_place(text: &str, time: Span, known: Option<Head>) -> Head {
         let mut head = Head { time: Some(time), ..Head::new(&PLACED) };
         let is_marked =
@@ -164,12 +173,12 @@ impl Head {
         head
     }
 
-    /// True if only a plan has found it.
+    /// Whether the head was found through the file's plan, and not by a known layout.
     pub fn is_placed(&self) -> bool {
         self.layout.parts.is_empty()
     }
 
-    /// The order of its date, if its layout has one.
+    /// The order of day, month and year, if the layout implies one.
     pub fn usual_order(&self) -> Option<Order> {
         matches!(self.layout.parts, [Part::TimeLike(SPARK_TIME), ..]).then_some(Order::Year)
     }
@@ -178,7 +187,7 @@ impl Head {
         Some(places::count_columns(examined(lines).get(..self.time?.start)?.trim_end_matches('[')))
     }
 
-    /// Where the rest begins, in lines that begin with their time, and have no colours around it.
+    /// The offset of the text after the time, if the line begins with its time and the time has no colour codes.
     pub fn after_leading_time(&self, lines: &str) -> Option<usize> {
         let end = self.time.filter(|time| time.start <= 1)?.end;
         let (time, rest) = lines.split_at_checked(end)?;
@@ -189,24 +198,24 @@ impl Head {
         Head { layout, time: None, severity: None, names: 0, words: 0, is_like_go: false, is_word: false }
     }
 
-    /// True even if it lacks the date.
+    /// Whether the head has a time, even a time of day without a date.
     pub fn has_time(&self) -> bool {
         self.time.is_some()
     }
 
-    /// True if it is a severity and nothing else, as a line in the text of an exception may be too.
+    /// Whether the head is only a severity. A line within the text of an exception can look like that too.
     pub fn is_bare(&self) -> bool {
         matches!(self.layout.parts, [Part::Level])
     }
 
-    /// Applies `read` to the date and time in the lines of which this is the head.
+    /// Applies `read` to the text of the date and time. `lines` must be the text in which this head was found.
     pub fn read_time<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
         let Span { start, end, .. } = self.time.filter(|time| time.has_date)?;
         examined(lines).get(start..end).map(read)
     }
 
-    /// The time together with a number after it that may be its offset, as in `05:06:07 +07 app started`. It may also
-    /// begin the message, as in `05:06:07 +07 degrees`.
+    /// The time together with a following number that may be its offset, as in `05:06:07 +07 app started`. The number
+    /// could also begin the message, as in `05:06:07 +07 degrees`.
     pub fn time_with_doubtful_offset(&self, lines: &str) -> Option<String> {
         let Span { start, end, .. } = self.time?;
         let text = examined(lines);
@@ -216,10 +225,11 @@ impl Head {
         is_offset.then(|| text[start..end + 4].to_owned())
     }
 
-    /// True if its line goes on with the message that `first` starts, although it has a time of its own: the details
-    /// of PostgreSQL, after the same prefix, and the stack traces of PHP's Xdebug. `is_continued`: other lines have.
+    /// Whether `line` continues the message that starts with `first`, although `line` has a head of its own. Examples
+    /// are PostgreSQL's details, which repeat the prefix, and the stack traces of PHP's Xdebug. `is_continued` says
+    /// that the message already has more than one line.
     pub fn continues(&self, line: &str, first_head: &Head, first: &str, is_continued: bool) -> bool {
-        // MySQL leaves out the first line of a slow query if its time is that of the last.
+        // MySQL omits the `# Time:` line of a slow query whose time equals that of the previous query.
         if line.starts_with(SLOW_QUERY_USER) {
             return first.starts_with(SLOW_QUERY_TIME) && !is_continued;
         }
@@ -229,21 +239,21 @@ impl Head {
             return text.starts_with(' ') || text.starts_with("Stack trace:");
         }
         let is_postgres = matches!(self.layout.parts, [.., Part::PostgresLevel]);
-        let label = is_postgres
-            .then(|| postgres_label(line))
-            .flatten()
-            .filter(|(_, label, _)| POSTGRES_SEQUELS.contains(label));
+        if !is_postgres {
+            return false;
+        }
+        let label = postgres_label(line).filter(|(_, label, _)| POSTGRES_SEQUELS.contains(label));
         label.is_some_and(|(prefix, ..)| postgres_label(first).is_some_and(|(same, ..)| same == prefix))
     }
 
-    /// `text` is at the offset `at`, and has this time.
+    /// Records `time`, a span within `text`, and returns the text after it. `text` begins at offset `at` of the line.
     fn take_time<'t>(&mut self, text: &'t str, at: usize, time: Span) -> &'t str {
         self.time = Some(Span { start: at + time.start, end: at + time.end, ..time });
         self.is_like_go = is_like(&text[time.start..], "9999/");
         &text[time.end..]
     }
 
-    /// What follows a part at the start of `text`, which is at the offset `at`.
+    /// Matches `part` at the start of `text`, and returns the remaining text. `text` begins at offset `at` of the line.
     fn take<'t>(&mut self, part: Part, text: &'t str, at: usize) -> Option<&'t str> {
         let some = |rest: &'t str| Some(rest).filter(|rest| rest.len() < text.len());
         let (severity, rest) = match part {
@@ -280,13 +290,15 @@ impl Head {
             Part::PostgresLevel => {
                 let (_, label, rest) = postgres_label(text)?;
                 let sequel = POSTGRES_SEQUELS.contains(&label).then_some(Severity::INFORMATIONAL);
-                (sequel.or_else(|| severity::of_field(label))?, rest)
+                (sequel.or_else(|| severity::from_field(label))?, rest)
             }
         };
         self.severity = Some(severity);
         Some(rest)
     }
 
+    /// Skips columns until a severity is found, and counts them in `names` and `words`. Gives up once more than
+    /// `words_max` columns look like words of a sentence.
     fn level_after_columns<'t>(&mut self, mut text: &'t str, words_max: u8) -> Option<(Severity, &'t str)> {
         for _ in 0..COLUMNS_MAX {
             text = skip(text, is_separator);
@@ -309,7 +321,7 @@ impl Head {
             if word.is_empty() || self.words > words_max {
                 return None;
             }
-            // The line number after the name of a file.
+            // Skip the line number after a file name, as in `cart.go:12`.
             let number = rest.strip_prefix(':').map(|rest| rest.trim_start_matches(|c: char| c.is_ascii_digit()));
             text = number.unwrap_or(rest);
             self.names += 1;
@@ -317,7 +329,8 @@ impl Head {
         None
     }
 
-    /// Reads the `error` of `error no such cart`, and notes how much it looks like that of `error rate is low`.
+    /// Reads a level such as the `error` of `error no such cart`. Records in `words` how likely the level is to be the
+    /// start of a sentence, such as `error rate is low`.
     fn level_as_word<'t>(&mut self, text: &'t str) -> Option<(Severity, &'t str)> {
         let (name, rest) = split_letters(text);
         let severity = common_in_any_case(name).filter(|_| rest.starts_with([' ', ':']))?;
@@ -330,21 +343,21 @@ impl Head {
             let is_sentence = name.starts_with(|c: char| c.is_ascii_uppercase())
                 || !USUAL.contains(&name)
                 || SENTENCE_WORDS.contains(&split_letters(&rest[1..]).0);
-            // A file's first line is believed with one doubtful word, but not with two.
+            // `Shown::severity` accepts one doubtful word on a file's first line, but not two.
             self.words = if is_sentence { 2 } else { 1 };
         }
         Some((severity, rest))
     }
 
-    /// False if a column that names a severity cannot be meant as one here. Otherwise notes how doubtful it is.
+    /// Whether a column that names a severity can be the line's level at this position. Adjusts `words` to the doubt.
     fn believe(&mut self, column: &str) -> bool {
         let name = column.trim_start_matches("level=").trim_matches(|c: char| !c.is_ascii_alphabetic());
         let is_common = COMMON.contains(&name);
         let is_bracketed = column.starts_with(['[', '<']);
         match (self.names, self.words) {
-            // Brackets are enough to tell it from the word before.
+            // Brackets are enough to set the level apart from the preceding word.
             (_, 1) if is_common && is_bracketed => self.words = 0,
-            // `ALERT sent`
+            // A Go message such as `ALERT sent` may be a plain sentence.
             (0, _) if self.is_like_go && !is_common && column == name => self.words = 1,
             _ => (),
         }
@@ -357,8 +370,8 @@ impl Head {
     }
 }
 
-/// True for the usual starts of JSON, logfmt and access logs. They are the largest files, and their lines would be
-/// tried with every layout in vain.
+/// Whether the line starts like JSON, logfmt or an access log. Those formats make up the largest files, so it pays not
+/// to try every layout on them.
 fn is_in_a_format(line: &str) -> bool {
     line.starts_with('{')
         || is_usual_request(line)
@@ -391,7 +404,7 @@ pub fn has_clock(line: &str) -> bool {
     colons.any(|at| line.get(at.saturating_sub(1)..).is_some_and(|it| is_like(it, "9:99:99")))
 }
 
-/// The text after its first bytes that match. `matches` must treat all bytes beyond ASCII alike.
+/// Skips the leading bytes for which `matches` is true. `matches` must treat all non-ASCII bytes alike.
 fn skip(text: &str, matches: impl Fn(u8) -> bool) -> &str {
     &text[text.bytes().position(|byte| !matches(byte)).unwrap_or(text.len())..]
 }
@@ -400,12 +413,13 @@ fn is_separator(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b']' | b':' | b'|' | b',' | b'-')
 }
 
+/// Whether the text begins with `shape`, in which `9` stands for any digit.
 fn is_like(text: &str, shape: &str) -> bool {
     let fits = |(byte, shape): (u8, u8)| if shape == b'9' { byte.is_ascii_digit() } else { byte == shape };
     text.len() >= shape.len() && text.bytes().zip(shape.bytes()).all(fits)
 }
 
-/// Where a time at the start of the text, or after its first bracket, starts and ends.
+/// Finds a time at the start of the text, or directly after a leading `[`.
 fn time_at(text: &str, times: &TimeReader) -> Option<Span> {
     let time = times.find_at(text, 0).or_else(|| times.find_at(text, text.starts_with('[').then_some(1)?))?;
     Some(if times.format.is_some() { time } else { with_offset_in_hours(text, time) })
@@ -417,8 +431,8 @@ fn with_offset_in_hours(text: &str, time: Span) -> Span {
     if has_offset_in_hours(&text[clock_end..]) { Span { end: clock_end + 4, ..time } } else { time }
 }
 
-/// ` -03` after a time could be any number, or the start of `-03:30`, so it must end a column, or a severity must
-/// follow it, or the rest must look like PostgreSQL's prefix.
+/// Whether a leading ` -03` is the offset of the preceding time. It could be any number, or the start of `-03:30`, so
+/// it must end a column, or be followed by a severity or by something like PostgreSQL's prefix.
 fn has_offset_in_hours(text: &str) -> bool {
     (is_like(text, " +99") || is_like(text, " -99")) && {
         let rest = &text[4..];
@@ -442,7 +456,7 @@ fn after_gap(mut text: &str) -> &str {
     }
 }
 
-/// What follows a group in brackets, which may have more of them inside.
+/// Skips a leading group in brackets, which may be nested, and returns the remaining text.
 fn after_brackets(text: &str) -> Option<&str> {
     let (open, close) = match text.as_bytes().first()? {
         b'[' => (b'[', b']'),

@@ -1,19 +1,25 @@
-//! Finds a time or a level anywhere in the start of a line, and names its place, so that lines can be compared.
+//! Finds times and levels anywhere near the start of a line, and describes each position as a *place* that can be
+//! compared between lines.
 //!
-//! One line proves nothing: a message may mention any time. Only the places that a plan has chosen are believed.
+//! ```text
+//! web1 cart 2025-03-04 05:06:07 W slow     time after 2 columns; level in the first column after the time
+//! ```
+//!
+//! One line proves nothing, because a message may mention any time. The parser only uses the places on which a sample
+//! of the file agreed, which `survey` stores in the plan.
 use crate::parse::severity;
 use crate::parse::time::{Span, TimeReader};
 use metlog_model::wire::Severity;
 use serde::{Deserialize, Serialize};
 
-/// How far into a line a time may begin.
+/// How many bytes into a line a time may begin.
 const PREFIX_BYTES_MAX: usize = 200;
-/// How many columns on each side of the time may have the level.
+/// How many columns on each side of the time are searched for the level.
 const COLUMNS_MAX: u8 = 10;
-/// Stands in for the time of a line without one.
+/// An empty span at the start of the line, used in place of the time for lines that have none.
 pub const NO_TIME: Span = Span { start: 0, end: 0, has_date: false };
 
-/// Where the lines of a file have their time and their level, if no layout says so.
+/// Where the lines of a file have their time and level, if no known layout finds them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Places {
@@ -21,29 +27,30 @@ pub struct Places {
     pub times: Vec<TimePlace>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<LevelPlace>,
-    /// No line has a time, so the level's column counts from [`NO_TIME`].
+    /// Whether no line has a time. The level's column is then counted from the start of the line ([`NO_TIME`]).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_undated: bool,
 }
 
-/// What comes before a time.
+/// The position of a time, described by the text that precedes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimePlace {
     pub columns: usize,
-    /// The checksum of the `key` in `key=TIME`, which may follow any number of columns.
+    /// The checksum of `key` if the time is written as `key=TIME`. Such a pair may follow any number of columns.
     key: Option<u32>,
-    /// The first and the last character, apart from spaces. `a` stands for any letter or digit.
+    /// The first and last characters before the time, ignoring spaces. `a` stands for any letter or digit.
     ends: [char; 2],
-    /// The time is a whole number.
+    /// Whether the time is an integer, such as seconds since 1970.
     pub is_number: bool,
 }
 
+/// The position of a level, relative to the line's time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LevelPlace {
     pub is_before_time: bool,
-    /// From 0, at the start of the line or after the time.
+    /// The index of the column, counted from the start of the line if `is_before_time`, and otherwise from the time.
     pub column: u8,
-    /// The levels are single letters.
+    /// Whether the level is a single letter.
     pub is_letter: bool,
 }
 
@@ -53,9 +60,9 @@ pub struct Level<'t> {
     pub place: LevelPlace,
     pub severity: Severity,
     pub name: &'t str,
-    /// It has a key, or punctuation on both sides, which a word of a sentence has not.
+    /// Whether the level has a key or is delimited by punctuation, unlike a word of a sentence.
     pub is_enclosed: bool,
-    /// A colon or padding follows it.
+    /// Whether a colon or padding follows the level.
     pub is_label: bool,
 }
 
@@ -81,7 +88,7 @@ pub fn times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = 
     })
 }
 
-/// The key and the time of each `key=TIME` in the first line of a text, however long that is.
+/// The key and the time of each `key=TIME` in the first line of a text. Unlike [`times`], searches the whole line.
 pub fn paired_times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (&'t str, &'t str)> {
     let line = text.lines().next().unwrap_or_default();
     let mut from = 0;
@@ -102,7 +109,8 @@ pub fn key_at_end(text: &str) -> Option<&str> {
         .filter(|key| !key.ends_with('='))
 }
 
-/// Seconds, milliseconds, microseconds or nanoseconds since 1970, between 2004 and 2033; or `20250304050607`.
+/// Finds a time written as an integer: seconds, milliseconds, microseconds or nanoseconds since 1970, between 2004 and
+/// 2033; or digits such as `20250304050607`.
 fn whole_number(text: &str, start: usize) -> Option<Span> {
     let rest = &text.as_bytes()[start..];
     let word = &rest[..rest.iter().take_while(|byte| byte.is_ascii_alphanumeric()).count()];
@@ -154,7 +162,7 @@ struct Column<'t> {
     is_label: bool,
 }
 
-/// The columns of the first line. A group in brackets is one, whatever it holds.
+/// Splits the first line into columns. A group in brackets is one column, even if it contains separators.
 fn columns(mut rest: &str) -> impl Iterator<Item = Column<'_>> {
     let is_between = |c: char| matches!(c, ' ' | '\t' | '|' | ',' | ';' | ']' | '>');
     std::iter::from_fn(move || {

@@ -1,26 +1,27 @@
-//! Finds the header among the lines of a file, leaves out what is above it, and joins the lines of a row.
+//! The part of the joiner that handles tables: finds the header, drops the titles above it, and joins the lines of a
+//! row whose quoted cell contains line breaks.
 use super::{Held, Joiner, Settled};
 use crate::lines::LINE_BYTES_MAX;
 use crate::parse::Output;
 use crate::parse::table::{self, Table};
 use crate::parse::trace::Trace;
 
-/// How many lines wait to see whether they are above a header.
+/// How many lines are held while they could be titles above a header.
 const TITLES_MAX: usize = 20;
-/// Unless it is a directive, a file's first header follows no more than this many bytes or lines.
+/// A file's first header must be within this many bytes or lines of the start, unless the header is a directive.
 const BEFORE_HEADER_MAX: u64 = 4_096;
-/// The line that tells Excel the separator.
+/// The start of the line that tells Excel the separator.
 const SEPARATOR_HINT: &str = "sep=";
 
 impl<P: Copy> Joiner<P> {
-    /// The header of the lines that come next.
+    /// The header of the current table, if the file has one.
     pub fn header(&self) -> Option<&str> {
         self.source.table.as_ref().map(|table| table.header.as_str())
     }
 
-    /// Goes on below a [`Joiner::header`].
+    /// Resumes below a header that [`Joiner::header`] returned earlier.
     pub fn set_header(&mut self, header: Option<&str>) {
-        self.source.table = header.and_then(Table::of);
+        self.source.table = header.and_then(Table::from_header);
     }
 
     /// Takes a line that may belong to a table.
@@ -31,7 +32,7 @@ impl<P: Copy> Joiner<P> {
         if let Some(table) = self.table_of(text, is_first, output) {
             let is_text = |line: &str| !(line.starts_with(SEPARATOR_HINT) || table.ignores(line));
             output.parser.more.titles += self.titles.drain(..).filter(|it| is_text(&it.text.lines)).count() as u64;
-            // What was taken for the header, only because it came first, was a title.
+            // A previous header that was accepted only because it came first was really a title.
             let was_title = self.source.table.as_ref().is_some_and(|it| !it.is_certain(&output.parser.keys));
             output.parser.more.titles += u64::from(was_title);
             self.flush(Settled::ALL, output);
@@ -51,14 +52,14 @@ impl<P: Copy> Joiner<P> {
         }
     }
 
-    /// No header has come, so they are ordinary lines.
+    /// Treats the held titles as ordinary lines, because no header followed them.
     pub(super) fn release_titles(&mut self, output: &mut Output<'_>) {
         for line in self.titles.drain(..) {
             self.channels[0].push(line, &self.source, output);
         }
     }
 
-    /// Adds the line to a row whose quoted cell is still open, or else returns it.
+    /// Appends the line to a row whose quoted cell is still open. Returns the line if it belongs to no such row.
     fn continue_row(&mut self, line: Held<P>, output: &mut Output<'_>) -> Option<Held<P>> {
         let channel = &mut self.channels[0];
         let (Some(table), Some((row, _))) = (&self.source.table, &mut channel.record) else { return Some(line) };
@@ -76,13 +77,16 @@ impl<P: Copy> Joiner<P> {
         None
     }
 
-    /// The table that starts with this line.
+    /// Returns a new table if this line is accepted as its header.
     fn table_of(&self, line: &str, is_first: bool, output: &Output<'_>) -> Option<Table> {
         let is_in_message = self.channels[0].record.as_ref().is_some_and(|(held, _)| held.text.head.is_some());
         let is_early = output.previous.dated.is_none() && output.previous.passed[0] <= BEFORE_HEADER_MAX;
         let is_expected = self.source.table.is_some() || (is_early && !is_in_message) || table::is_directive(line);
-        let table = is_expected.then(|| Table::of(line))??;
-        let is_likely = || is_first && table::is_named_so(&self.source.name) && !table::may_be_title(line);
+        if !is_expected {
+            return None;
+        }
+        let table = Table::from_header(line)?;
+        let is_likely = || is_first && table::has_table_extension(&self.source.name) && !table::may_be_title(line);
         let keys = &output.parser.keys;
         let is_row = self.source.table.as_ref().is_some_and(|current| !current.gives_way_to(&table, keys));
         (table.is_w3c || (table.is_certain(keys) && !is_row) || is_likely()).then_some(table)
@@ -91,6 +95,6 @@ impl<P: Copy> Joiner<P> {
     fn may_be_title(&self, line: &str) -> bool {
         let is_marked = line.starts_with('#') || line.starts_with(SEPARATOR_HINT);
         self.titles.len() < TITLES_MAX
-            && (is_marked || (table::is_named_so(&self.source.name) && table::may_be_title(line)))
+            && (is_marked || (table::has_table_extension(&self.source.name) && table::may_be_title(line)))
     }
 }

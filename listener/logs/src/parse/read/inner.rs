@@ -1,4 +1,10 @@
-//! Reads a program's own line inside another: after a syslog header or a time, or in a cell, a key or a group.
+//! Reads an *inner line*: a program's own line inside an *outer line*. The inner line may follow a syslog header or a
+//! time, or be in a cell, a key or a pattern's group.
+//!
+//! ```text
+//! Mar  4 05:06:07 web1 shop[7]: {"level":"warn","msg":"slow"}
+//!                               ^^^^^^^^^^^^^^^^^^^^^^^^^^^^^ the inner line
+//! ```
 //!
 //! The outer line keeps its time, logger and host, which a program must not be able to replace.
 use super::unpacked::ORIGINAL_FIELD;
@@ -11,14 +17,14 @@ use crate::parse::{Context, Keys, json, logfmt, severity, split_first};
 use crate::record::{Fields, Record};
 use metlog_model::wire::Severity;
 
-/// Reads inner lines, and keeps its buffers from one to the next.
+/// Reads inner lines, reusing its buffers.
 #[derive(Debug, Default)]
 pub struct Inner {
     record: Record,
     scratch: String,
 }
 
-/// What an inner line states.
+/// The time and severity found in an inner line.
 #[derive(Debug, Default)]
 pub struct Found {
     pub time: Option<Stamp>,
@@ -26,21 +32,22 @@ pub struct Found {
     pub number: Option<Numbered>,
 }
 
-/// The line around it.
+/// Where the outer line's payload has the inner line, and whether the outer line needs its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outer {
-    /// Its payload is the inner line.
+    /// The payload is the inner line, and the outer line already has a time.
     Dated,
-    /// Likewise, and it needs the inner line's time.
+    /// The payload is the inner line, and the outer line needs the inner line's time.
     Undated,
-    /// Its payload has this many bytes of a time before the inner line.
+    /// The payload begins with a time of this many bytes, followed by the inner line.
     Text(usize),
-    /// Its payload has this many bytes of any other header, and so stays whole. It may need the time.
+    /// The payload begins with another header of this many bytes, and is kept whole. The inner time may be needed.
     Header(usize),
 }
 
 impl Inner {
-    /// Reads the line in the record's payload. A structured one gives the record its fields and its text.
+    /// Reads the inner line in the record's payload. A structured inner line adds its fields to the record, and its
+    /// text may replace the payload.
     pub(in crate::parse) fn unpack(
         &mut self,
         record: &mut Record,
@@ -51,22 +58,23 @@ impl Inner {
     ) -> Found {
         let start = if let Outer::Text(start) | Outer::Header(start) = outer { start } else { 0 };
         let (line, rest) = split_first(&record.payload[start..]);
-        // This is how a program tells rsyslog that JSON follows.
+        // With this prefix, a program tells rsyslog that JSON follows.
         let line = line.strip_prefix("@cee:").unwrap_or(line).trim_ascii_start();
         let read_time = |text: &str| times.stamp(text, context.moment());
         let is_json = self.read_json(line);
         if !is_json && !self.read_logfmt(line, keys) {
-            let Some(head) = Head::of(line, times) else {
-                // Privacy rules could not tell where a request begins after a time in the user's own format.
+            let Some(head) = Head::from_layouts(line, times) else {
+                // After a time in the user's own format, privacy rules could not find the request, so it stays
+                // unparsed.
                 let is_evident = start == 0 || times.format.is_none();
-                let time = is_evident.then(|| self.read_request(line, &mut record.fields)).flatten();
+                let time = if is_evident { self.read_request(line, &mut record.fields) } else { None };
                 let time = time.and_then(read_time);
                 let severity = severity::from_cisco_tag(line).or_else(|| severity::from_label(line));
                 return Found { time, severity: severity.map(Severity::number), number: None };
             };
-            // After a time, the layouts have already judged a word such as `ALERT`.
+            // After a time, the layouts have already decided whether a word such as `ALERT` is a level.
             let severity = Shown::Prose.severity(&head).filter(|_| start == 0 || !head.is_bare());
-            let time = (outer == Outer::Undated).then(|| head.read_time(line, read_time)).flatten().flatten();
+            let time = if outer == Outer::Undated { head.read_time(line, read_time).flatten() } else { None };
             return Found {
                 time,
                 severity: severity.or_else(|| severity::from_cisco_tag(line)).map(Severity::number),
@@ -86,8 +94,10 @@ impl Inner {
         let Inner { record: own, scratch } = self;
         let found = columns::extract(own, facts, column_of, read_time, scratch, &mut Counts::default());
         access::complete(&mut own.fields);
-        own.fields.iter().for_each(|(key, value)| record.fields.push(key, value));
-        // A time and pairs are a line of text like any other, which stays whole.
+        for (key, value) in own.fields.iter() {
+            record.fields.push(key, value);
+        }
+        // A time followed by logfmt pairs counts as an ordinary text line, and stays whole.
         if found.has_message && (start == 0 || (is_json && outer == Outer::Text(start))) {
             own.payload.push_str(rest);
             std::mem::swap(&mut record.payload, &mut own.payload);
@@ -100,7 +110,8 @@ impl Inner {
         line.starts_with('{') && json::flatten(line, &mut self.scratch, &mut self.record.fields).is_some()
     }
 
-    /// Many a message is `key=value`, so it takes a level to show that a logger wrote the pairs.
+    /// Reads the line as logfmt. Many messages contain `key=value`, so only a level or a key that the user has named
+    /// shows that a logger wrote the pairs.
     fn read_logfmt(&mut self, line: &str, keys: &Keys) -> bool {
         let fields = &mut self.record.fields;
         fields.clear();
@@ -114,7 +125,9 @@ impl Inner {
     fn read_request<'l>(&mut self, line: &'l str, fields: &mut Fields) -> Option<&'l str> {
         self.record.fields.clear();
         let time = combined::read(line, &mut self.scratch, &mut self.record)?;
-        self.record.fields.iter().for_each(|(key, value)| fields.push(key, value));
+        for (key, value) in self.record.fields.iter() {
+            fields.push(key, value);
+        }
         Some(time)
     }
 }

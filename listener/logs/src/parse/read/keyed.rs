@@ -1,4 +1,5 @@
-//! Gives a structured line its columns: by the keys that the user has named, the usual ones, and those of the plan.
+//! Extracts the columns of a structured line. The keys that the user has named come first, then the usual keys, and
+//! then the keys in the file's plan.
 use super::inner::Outer;
 use super::observed::Keyed;
 use crate::parse::columns::{self, Column, ColumnValues};
@@ -10,7 +11,7 @@ use crate::record::Fields;
 use metlog_model::wire::Severity;
 
 impl Parser {
-    /// The time that a line of text has under one of the plan's keys.
+    /// Finds the time of a text line in a `key=TIME` pair whose key is in the plan.
     pub(super) fn time_in_pairs(&mut self, lines: &str, context: Context<'_>) -> Option<Stamp> {
         let found = context.plan.pair_keys.iter().find_map(|key| {
             let (_, time) = paired_times(lines, &self.times).find(|(name, _)| *name == key.value)?;
@@ -18,7 +19,9 @@ impl Parser {
         });
         if let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) {
             let mut pairs = Keyed { time_key: found.map(|(key, _)| key.value.clone()), ..Keyed::default() };
-            paired_times(lines, &self.times).for_each(|(key, time)| pairs.fields.push(key, time));
+            for (key, time) in paired_times(lines, &self.times) {
+                pairs.fields.push(key, time);
+            }
             observed.pairs = Some(pairs);
         }
         let (key, time) = found?;
@@ -26,7 +29,7 @@ impl Parser {
         Some(time)
     }
 
-    /// Moves the record's fields into its columns. `rest` has the further lines of its text.
+    /// Moves the record's fields into its columns. `rest` holds the continuation lines, which are added to the payload.
     pub(super) fn extract(&mut self, table: Option<&Table>, rest: &str, context: Context<'_>) -> ColumnValues {
         let Parser { record, times, counts, keys, more, scratch, observed, last_keys, last_time, .. } = self;
         let plan = context.plan;
@@ -53,18 +56,18 @@ impl Parser {
         let unknown_severities = counts.without_severity;
         let read_time = |text: &str| last_time.read(text, times, moment);
         let mut found = columns::extract(record, line, column_of, read_time, scratch, counts);
-        last_keys.text_at = found.taken[Column::Message as usize];
+        last_keys.payload_index = Some(found.taken[Column::Message as usize]).filter(|index| *index != usize::MAX);
         if last_keys.has_duration {
             access::complete(&mut record.fields);
         }
         record.payload.push_str(rest);
 
-        // These stay fields too, so that nothing is lost if the plan is wrong.
+        // The plan's keys also stay fields, so that nothing is lost if the plan is wrong.
         let mut time_key = None;
         if found.time.is_none() && !context.is_dated {
             let read = |key: &str| times.stamp(record.fields.get(key)?, moment);
             if let Some((key, time)) = plan.time_keys.iter().find_map(|key| Some((key, read(&key.value)?))) {
-                // A usual key that cannot be read may still be the right one.
+                // If a usual key had an unreadable time, that key may still be the right one, so the time is doubtful.
                 let has_other = std::mem::replace(&mut counts.without_time, invalid_times) > invalid_times;
                 more.doubtful_times += u64::from(key.is_guess || has_other);
                 found.time = Some(time);

@@ -1,31 +1,32 @@
-//! How each message of a sample was read, for whoever makes a plan of it.
+//! Records how each message of a sample was parsed. `survey` makes a file's plan from these records.
 use crate::parse::columns::Numbered;
 use crate::parse::head::Head;
 use crate::parse::time::Stamp;
 use crate::record::Fields;
 
+/// How one message was parsed.
 #[derive(Debug, Default)]
 pub struct Observed {
-    /// The start of its first line.
+    /// The start of the message's first line.
     pub line: String,
     pub head: Option<Head>,
-    /// What users call its format.
+    /// The user-facing name of the message's format.
     pub format: &'static str,
-    /// Only what it states itself.
+    /// The time in the message itself, never an inherited one. The same holds for `severity`.
     pub time: Option<Stamp>,
     pub severity: Option<u8>,
     pub number: Option<Numbered>,
     pub is_in_container: bool,
-    /// `None` unless it has keys or columns.
+    /// `None` unless the message is a structured line or a row of a table.
     pub keyed: Option<Keyed>,
-    /// Each `key=TIME` of a line of text that has no other time.
+    /// The `key=TIME` pairs of a text line that has no other time.
     pub pairs: Option<Keyed>,
 }
 
-/// A structured line.
+/// The fields of a structured line, and the keys that supplied its columns.
 #[derive(Debug, Default)]
 pub struct Keyed {
-    /// All of them, including those that became columns.
+    /// All fields of the line, including the fields that became columns.
     pub fields: Fields,
     pub time_key: Option<String>,
     pub severity_key: Option<String>,

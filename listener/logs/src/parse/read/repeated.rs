@@ -1,37 +1,45 @@
-//! Remembers what most lines repeat from the line before: their keys, and the second in which they were written.
+//! Two one-entry caches for what consecutive lines usually share: their keys, and their timestamp.
+//!
+//! ```text
+//! {"time":"2025-03-04T05:06:07Z","level":"info","msg":"paid"}    looks up three keys, and parses the time
+//! {"time":"2025-03-04T05:06:07Z","level":"warn","msg":"slow"}    reuses both results
+//! ```
 use crate::parse::access;
 use crate::parse::columns::{Column, Line};
 use crate::parse::time::{Moment, Stamp, TimeReader};
 use crate::record::Fields;
 
-/// What the keys of the last structured line stand for.
+/// The keys of the last structured line, and the column that each key supplies.
 #[derive(Debug, Default)]
 pub struct LastKeys {
-    /// Their values are empty.
+    /// The keys in their order, with empty values.
     keys: Fields,
-    is_of_pino: bool,
+    /// Whether pino wrote the line, which changes the meaning of some keys.
+    is_pino: bool,
+    /// Whether the columns also depend on the line's values, and so cannot be reused for the next line.
     depends_on_values: bool,
-    /// What [`Line::column_of`] says of each.
+    /// The column and rank of each key, from [`Line::column_of`].
     pub columns: Vec<Option<(Column, u8)>>,
-    /// One of them is an access log's key for the duration.
+    /// Whether any key holds a request's duration, such as nginx's `request_time`.
     pub has_duration: bool,
-    /// The index of the one whose value has become the payload. It is beyond them if none has.
-    pub text_at: usize,
+    /// The index of the key whose value became the payload.
+    pub payload_index: Option<usize>,
 }
 
 impl LastKeys {
-    pub fn text_key(&self) -> Option<&str> {
-        self.keys.iter().nth(self.text_at).map(|(key, _)| key)
+    /// The key whose value became the payload.
+    pub fn payload_key(&self) -> Option<&str> {
+        self.keys.iter().nth(self.payload_index?).map(|(key, _)| key)
     }
 
-    /// Makes them those of this line.
+    /// Caches this line's keys and their columns, unless the cached columns also hold for this line.
     pub fn update(&mut self, line: Line, fields: &Fields) {
-        if !self.depends_on_values && self.is_of_pino == line.is_of_pino && self.keys.has_same_keys(fields) {
+        if !self.depends_on_values && self.is_pino == line.is_pino && self.keys.has_same_keys(fields) {
             return;
         }
         self.keys.clear();
         self.columns.clear();
-        self.is_of_pino = line.is_of_pino;
+        self.is_pino = line.is_pino;
         self.depends_on_values = false;
         self.has_duration = false;
         for (key, _) in fields.iter() {
@@ -43,28 +51,36 @@ impl LastKeys {
     }
 }
 
-/// The last time, if it needed no assumption.
+/// The last timestamp that was parsed.
 #[derive(Debug, Default)]
 pub struct LastTime {
     text: String,
+    /// The result for `text`. `None` if the text was invalid, or if the result depended on anything but the text.
     stamp: Option<Stamp>,
 }
 
 impl LastTime {
-    /// Like [`TimeReader::stamp`].
+    /// Like [`TimeReader::stamp`], but returns the cached result if the text is the same as last time.
     pub fn read(&mut self, text: &str, times: &TimeReader, moment: Moment) -> Option<Stamp> {
         if self.stamp.is_some() && self.text == text {
             return self.stamp;
         }
         let stamp = times.stamp(text, moment);
-        // A zone's name may need the line before, and the moment may stand in for a missing zone.
-        let has_offset = matches!(
-            text.as_bytes(),
-            [.., b'0'..=b'9', b'Z'] | [.., b'+' | b'-', b'0'..=b'9', _, _, _] | [.., b'+' | b'-', _, _, b':', _, _]
-        );
-        let is_own = has_offset && moment.better.is_none() && !moment.is_utc;
-        self.stamp = stamp.filter(|it| is_own && !it.is_local && !it.lacks_year && it.unordered.is_none());
+        // Cache only a complete timestamp with a numeric offset. A zone's name may be resolved with the previous line's
+        // time, and `moment` may supply a missing zone.
+        let has_own_zone = ends_with_offset(text) && moment.better.is_none() && !moment.is_utc;
+        let is_complete = |stamp: &Stamp| !stamp.is_local && !stamp.lacks_year && stamp.unordered.is_none();
+        self.stamp = if has_own_zone { stamp.filter(is_complete) } else { None };
         text.clone_into(&mut self.text);
         stamp
     }
+}
+
+/// Whether a timestamp ends with `Z`, or with an offset such as `+0200` or `+02:00`.
+#[inline]
+fn ends_with_offset(text: &str) -> bool {
+    matches!(
+        text.as_bytes(),
+        [.., b'0'..=b'9', b'Z'] | [.., b'+' | b'-', b'0'..=b'9', _, _, _] | [.., b'+' | b'-', _, _, b':', _, _]
+    )
 }

@@ -1,4 +1,5 @@
-//! How the message of a line that was taken apart points back to that line, so that privacy rules can follow it.
+//! Links a message to the line that it was extracted from, so that privacy rules for the line also apply to the
+//! message.
 use crate::framing::ListKey;
 use crate::parse::access::{self, combined};
 use crate::parse::columns::{self, Column};
@@ -8,18 +9,18 @@ use crate::record::Record;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The field with a line inside another, if the payload is only its text.
+/// The field that keeps a whole inner line, when only that line's text has become the payload.
 pub const ORIGINAL_FIELD: &str = "log.line";
 /// The field that says which [`List`] a message is an item of, as in `app.json#events[].msg`.
 pub const LIST_FIELD: &str = "log.list";
-/// The key of the records in OTLP's JSON.
+/// The key of the list of records in OTLP's JSON.
 pub const OTLP_LIST: &str = "resourceLogs.scopeLogs.logRecords";
-/// The key of the text in each of them.
+/// The key of the text in each OTLP record.
 const OTLP_TEXT: &str = "body.stringValue";
-/// What is between the key of a list and that of an item's text.
+/// The separator between the key of a list and the key of an item's text.
 const WITHIN_ITEM: &str = "[].";
 
-/// A line of JSON with a list, each item of which has become a message.
+/// Describes a line of JSON with a list, each item of which has become a message.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct List<'l> {
@@ -48,10 +49,10 @@ impl fmt::Display for List<'_> {
 }
 
 impl Parser {
-    /// Notes that the record is an item of the list with this key.
+    /// Adds [`LIST_FIELD`] to a record that is an item of the list under `key`.
     pub(in crate::parse) fn name_item(&mut self, key: ListKey, text: &Text, source: &Source) {
         let text_key = match self.format_name {
-            "json" => self.last_keys.text_key(),
+            "json" => self.last_keys.payload_key(),
             "Metlog JSON" => Some("payload"),
             _ => None,
         };
@@ -59,7 +60,7 @@ impl Parser {
         self.record.fields.push_displayed(LIST_FIELD, List { logger, path: key.as_str(), text_key });
     }
 
-    /// Notes that the record is one of those in a line of OTLP.
+    /// Adds [`LIST_FIELD`] to a record that came from a line of OTLP.
     pub(in crate::parse) fn name_otlp_item(&mut self, text: &Text, source: &Source) {
         let logger = logger_of_line(self.logger.as_deref(), text, source);
         self.record.fields.push_displayed(LIST_FIELD, List { logger, path: OTLP_LIST, text_key: Some(OTLP_TEXT) });
@@ -70,10 +71,10 @@ fn logger_of_line<'l>(named: Option<&'l str>, text: &'l Text, source: &'l Source
     short(named.or(text.container(source)).unwrap_or(&source.name))
 }
 
-/// All fields that a parser may have taken from this payload, whatever its plan was.
+/// All fields that a parser may have extracted from this payload, under any plan.
 pub fn fields_within(payload: &str) -> Vec<(String, String)> {
     let (line, _) = split_first(payload);
-    let head = Head::of(line, &TimeReader::new(None, Zone::default()));
+    let head = Head::from_layouts(line, &TimeReader::new(None, Zone::default()));
     let after_time = head.and_then(|head| head.after_leading_time(line));
     let first_key = line.split_once('=').and_then(|(start, _)| start.rfind([' ', '\t', ']', '|', ',', ':']));
     let starts = [Some(0), after_time, line.find('{'), json::start_in(line), first_key.map(|before| before + 1)];

@@ -1,4 +1,7 @@
 //! Decides whether dates such as `03/04/25` begin with the month, the day or the year.
+//!
+//! The sample is read in all three orders, and the orders that fit worse are dropped. For example, `03/04/25 23:59`
+//! followed by `04/04/25 00:01` is two minutes if the day comes first, but a month or a year otherwise.
 use crate::parse::plan::Choice;
 use crate::parse::read::Observed;
 use crate::parse::time::{Order, Unordered, local_time};
@@ -6,7 +9,7 @@ use metlog_model::time::{DAY, HOUR};
 
 const YEAR: i64 = 365 * DAY;
 
-/// The times of a sample in one order, as if they were in UTC.
+/// The times of a sample when its dates are read in one order. All times are treated as UTC.
 struct Reading {
     order: Order,
     times: Vec<i64>,
@@ -17,13 +20,14 @@ impl Reading {
         self.times.iter().copied().max().unwrap_or_default()
     }
 
-    /// The distances between neighbours on different days.
+    /// The intervals between consecutive messages that are on different days.
     fn steps(&self) -> impl Iterator<Item = i64> {
         self.times.windows(2).filter(|pair| pair[0] / DAY != pair[1] / DAY).map(|pair| (pair[1] - pair[0]).abs())
     }
 }
 
-/// `None` if the messages have no such dates.
+/// Chooses the order of dates for a file that was last written at `written_at`. Returns `None` if the messages have no
+/// ambiguous dates.
 pub fn order(messages: &[Observed], written_at: i64) -> Option<Choice<Order>> {
     let dates: Vec<(Unordered, i64)> = messages.iter().filter_map(|it| it.time?.unordered).collect();
     let (first, _) = *dates.first()?;
@@ -34,12 +38,13 @@ pub fn order(messages: &[Observed], written_at: i64) -> Option<Choice<Order>> {
     let mut readings = Vec::from(Order::ALL.map(read));
     let most = readings.iter().map(|it| it.times.len()).max()?;
     readings.retain(|it| it.times.len() == most);
+    // Each test in turn drops the orders that fail it, unless all orders fail.
     let evidence: [&dyn Fn(&Reading) -> bool; 4] = [
         &|it| first.is_european() && it.order == Order::Day,
         &|it| it.newest() <= written_at + DAY,
-        // The log goes on over a night.
+        // The log continues across a midnight.
         &|it| it.steps().any(|step| step < 12 * HOUR),
-        // Its last line is from when it was last written, in some zone.
+        // The newest line matches the file's modification time, in some time zone.
         &|it| (it.newest() - written_at).abs() < 15 * HOUR,
     ];
     for fits in evidence {
@@ -47,11 +52,11 @@ pub fn order(messages: &[Observed], written_at: i64) -> Option<Choice<Order>> {
             readings.retain(fits);
         }
     }
-    // What is left is a matter of likelihood: logs have few gaps, and most are recent.
-    let of_layout = messages.iter().find_map(|it| it.head?.usual_order());
+    // Choose the likeliest of the remaining orders: logs have few gaps, and most logs are recent.
+    let layout_order = messages.iter().find_map(|it| it.head?.usual_order());
     let best = readings.iter().min_by_key(|it| {
         let age = written_at - it.newest();
-        let fits_layout = Some(it.order) == of_layout && age < 10 * YEAR;
+        let fits_layout = Some(it.order) == layout_order && age < 10 * YEAR;
         let year = first.read(it.order).and_then(|(year, ..)| year);
         let gaps = it.steps().fold(0, i64::saturating_add) / DAY;
         (gaps, !fits_layout, std::cmp::Reverse(year), it.order != first.usual_order())

@@ -1,13 +1,15 @@
-//! Puts a plan into words: where the time, the level and the text are, and then each assumption with its option.
+//! Describes a plan to the user: where the time, the level and the text are, and then each assumption together with the
+//! option that overrides it.
 use super::grouped;
 use crate::parse::plan::Plan;
 use crate::parse::read::Observed;
 use crate::parse::time::{TimeReader, Zone};
 use metlog_model::time::Hour;
 
-/// How many places are named for one column.
+/// The most positions that the description lists for one column.
 const PLACES_MAX: usize = 3;
 
+/// The lines of the description, given how the sample's `messages` were parsed with the plan.
 pub fn lines(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -> Vec<String> {
     if messages.is_empty() {
         return Vec::new();
@@ -35,7 +37,7 @@ pub fn lines(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -
     if let Some(order) = plan.order {
         lines.push(format!("{}: dates are {} (--time-format)", verb(order.is_guess), order.value.name()));
     }
-    let scales = messages.iter().filter_map(|it| it.number).filter_map(|it| Some((it.scale?, it.is_open)));
+    let scales = messages.iter().filter_map(|it| it.number).filter_map(|it| Some((it.scale?, it.scale_is_undecided)));
     for (scale, are_open) in grouped(scales) {
         let is_guess = are_open.contains(&true) && plan.scale.is_some_and(|it| it.is_guess);
         lines.push(format!("{}: levels are on the scale of {} (--severity-scale)", verb(is_guess), scale.describe()));
@@ -43,7 +45,7 @@ pub fn lines(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -
     lines
 }
 
-/// A key is the file's text, which must not reach a terminal as it is.
+/// Quotes and escapes a key, because text from a file must not reach a terminal unescaped.
 fn in_key(key: &str) -> String {
     format!("in {:?}", crate::parse::short(key))
 }

@@ -1,4 +1,5 @@
-//! Chooses keys for the structured lines that lack the usual ones, by their values and their names.
+//! Chooses the keys of the time, severity and text for structured lines that lack the usual keys. The choice depends on
+//! both the names of the keys and their values.
 use super::names::{self, Fit};
 use super::{Clock, are_in_order, grouped};
 use crate::parse::head::Head;
@@ -10,15 +11,15 @@ use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
 use std::cmp::Reverse;
 
-/// A file may mix the lines of this many programs with unusual keys.
+/// The most time keys in a plan. A file may mix the lines of several programs, each with its own key.
 const TIME_KEYS_MAX: usize = 4;
 
-/// Nothing is chosen for a column whose key the user has named.
+/// Stores the chosen keys in the plan. Skips any column whose key the user has named.
 pub(super) fn decide(plan: &mut Plan, messages: &[Observed], named: &Keys, clock: Clock<'_>) {
-    // What pino does not write itself is the application's data.
+    // pino's lines are left out: any key that pino does not write itself is the application's data.
     let lines = |lacks: fn(&Observed) -> bool| {
         let keyed = messages.iter().filter(|it| lacks(it)).filter_map(|it| it.keyed.as_ref());
-        Vec::from_iter(keyed.filter(|it| !columns::is_of_pino(&it.fields)))
+        Vec::from_iter(keyed.filter(|it| !columns::is_pino(&it.fields)))
     };
     let all = lines(|_| true);
     if named.time.is_none() {
@@ -32,13 +33,15 @@ pub(super) fn decide(plan: &mut Plan, messages: &[Observed], named: &Keys, clock
     }
     let has_inner_line = |line: &&Keyed| {
         let text = line.message_key.as_ref().and_then(|key| line.fields.get(key));
-        text.is_some_and(|text| text.starts_with("{\"") || Head::of(text, clock.times).is_some_and(|it| it.has_time()))
+        text.is_some_and(|text| {
+            text.starts_with("{\"") || Head::from_layouts(text, clock.times).is_some_and(|it| it.has_time())
+        })
     };
     plan.has_inner_lines = lines(|it| it.severity.is_none()).into_iter().filter(has_inner_line).count() * 2 > all.len();
 }
 
-/// The keys for lines of text whose only times are in pairs. A sentence may quote a pair, so its key must name a time,
-/// and most lines must have one unless that name is beyond doubt.
+/// Chooses the time keys for text lines whose only times are `key=TIME` pairs. A sentence may quote such a pair, so the
+/// key's name must suggest a time, and most lines must have the key unless its name is beyond doubt.
 pub(super) fn for_pairs(messages: &[Observed], clock: Clock<'_>) -> Vec<Choice<String>> {
     let undated = Vec::from_iter(messages.iter().filter_map(|it| it.pairs.as_ref()));
     let mut keys = for_time(undated.clone(), undated.len(), clock);
@@ -53,6 +56,8 @@ fn members<'l>(lines: &[&'l Keyed]) -> impl Iterator<Item = (&'l str, &'l str)> 
     lines.iter().flat_map(|line| line.fields.iter()).filter(|(key, _)| !key.contains('['))
 }
 
+/// Repeatedly chooses the best time key for the lines that are still `undated`. `all` is the number of structured
+/// lines.
 fn for_time(mut undated: Vec<&Keyed>, all: usize, clock: Clock<'_>) -> Vec<Choice<String>> {
     let mut chosen = Vec::new();
     while chosen.len() < TIME_KEYS_MAX {
@@ -79,15 +84,15 @@ fn for_time(mut undated: Vec<&Keyed>, all: usize, clock: Clock<'_>) -> Vec<Choic
     chosen
 }
 
-/// A number is a time only if its key says so, and it is too large for a duration.
+/// Reads a value as a time. A number counts only if its key suggests a time, and it is too large for a duration.
 fn read_time(key: &str, value: &str, clock: Clock<'_>) -> Option<i64> {
     const YEAR_2005: i64 = 1_104_537_600 * SECOND;
     let is_time = |time: i64| time >= YEAR_2005 && names::fit_for_time(key).is_some_and(|fit| fit != Fit::Unknown);
     clock.read(value).filter(|time| value.parse::<f64>().is_err() || is_time(*time))
 }
 
-/// The key whose values are levels. Unless its name says so too, nearly all must be, and among them `info` or
-/// `warning`: `error` is also an outcome.
+/// Chooses the key whose values are levels. Unless the key's name suggests a level, nearly all values must be levels,
+/// and one must be `info` or `warning`, because `error` is also an outcome.
 fn for_severity(lines: &[&Keyed], all: usize) -> Option<String> {
     let levels = members(lines).filter_map(|(key, value)| Some((key, (value, severity::from_word(value.trim())?))));
     let candidates = grouped(levels).into_iter().filter_map(|(key, levels)| {
@@ -101,7 +106,7 @@ fn for_severity(lines: &[&Keyed], all: usize) -> Option<String> {
     candidates.min_by_key(|(_, rank)| *rank).map(|(key, _)| key.to_owned())
 }
 
-/// The key with the name of a text that most lines have, in place of a usual one.
+/// Chooses a key whose name suggests a text, and which most lines have instead of a usual message key.
 fn for_text(all: &[&Keyed]) -> Option<String> {
     let lines = Vec::from_iter(all.iter().copied().filter(|line| !line.has_message));
     let texts = grouped(members(&lines).filter(|(_, value)| value.contains(char::is_alphabetic)));

@@ -1,5 +1,5 @@
-//! Makes the [`Plan`] of a file. It parses a sample as the file will be parsed, looks at what stayed unread, and
-//! chooses the places, keys, order of dates and scale of levels on which the lines agree.
+//! Makes the [`Plan`] of a file. A *survey* parses a sample of the file's lines, and looks at what was not recognised.
+//! It then chooses the places, keys, order of dates and scale of levels on which the lines agree.
 mod dates;
 mod describe;
 mod keys;
@@ -17,10 +17,10 @@ use std::path::Path;
 
 const LINES_MAX: usize = 256;
 const BYTES_MAX: usize = 128 << 10;
-/// More messages than this before the first time are a log without times, and no banner.
+/// The longest banner, in messages. A file with more messages before its first time counts as a log without times.
 const BANNER_MESSAGES_MAX: usize = 100;
 
-/// The first lines of a file, and perhaps its last.
+/// The first lines of a file, and possibly its last lines.
 #[derive(Debug, Default)]
 pub struct Sample {
     lines: Vec<String>,
@@ -35,21 +35,21 @@ impl Sample {
         }
     }
 
-    /// True once it has enough of the first lines.
+    /// Whether the sample has enough of the file's first lines.
     pub fn is_full(&self) -> bool {
         self.lines.len() >= LINES_MAX || self.bytes >= BYTES_MAX
     }
 }
 
-/// What a sample has shown.
+/// The result of surveying a sample.
 #[derive(Debug, Default)]
 pub struct Survey {
     pub plan: Plan,
-    /// The plan and its assumptions, for people.
+    /// The plan and its assumptions, described for the user.
     pub description: Vec<String>,
 }
 
-/// Reads the times of a sample while their order is unknown.
+/// Reads the times of a sample while the order of day, month and year is still unknown.
 #[derive(Clone, Copy)]
 struct Clock<'t> {
     times: &'t TimeReader,
@@ -57,7 +57,7 @@ struct Clock<'t> {
 }
 
 impl Clock<'_> {
-    /// `None` unless the file can have been written at this time.
+    /// Reads a time in the first order of dates that does not put it more than a day after the file was last written.
     fn read(self, text: &str) -> Option<i64> {
         let read = |order| self.times.stamp(text, Moment { order: Some(order), ..Moment::new(self.now) });
         let mut readings = Order::ALL.into_iter().map_while(read).map(|time| time.micros);
@@ -66,8 +66,8 @@ impl Clock<'_> {
 }
 
 impl Parser {
-    /// Surveys the file at `path` with this parser's settings, and counts nothing. The plan that was `kept` for it
-    /// stays if it is settled, and was made with the same settings.
+    /// Surveys the file at `path` with this parser's settings, without changing the parser's counts. The file's earlier
+    /// plan, `kept`, is reused if it is final and was made with the same settings.
     pub(crate) fn survey(&self, sample: &Sample, path: &Path, kept: &Plan, now: i64) -> Survey {
         if self.is_verbatim() {
             return Survey::default();
@@ -79,19 +79,21 @@ impl Parser {
         Survey { description: describe::lines(&plan, &messages, &self.times, now), plan }
     }
 
-    /// That of the settings on which a plan depends. If a release computes it differently, files are planned anew.
+    /// A checksum of the settings on which a plan depends. If a release computes it differently, files are planned
+    /// anew.
     fn checksum(&self) -> u32 {
         let Parser { format, multiline, pattern, keys, times, .. } = self;
         crc32c::crc32c(format!("{:?}", (format, multiline, pattern, keys, &times.format, times.zone)).as_bytes())
     }
 
-    /// A new plan, and how the sample is read with it.
+    /// Makes a new plan. Also returns how the sample's messages are parsed with that plan.
     fn plan(&self, sample: &Sample, path: &Path, now: i64) -> (Plan, Vec<Observed>) {
         let mut parser = self.with_same_settings();
         let clock = Clock { times: &self.times, now };
-        // Any order will do to find the dates.
+        // Start with an arbitrary order, which is enough to find the dates.
         let mut plan = Plan { order: Some(Choice { value: Order::Month, is_guess: true }), ..Plan::default() };
         let mut messages = parser.observe(sample, path, &plan, now);
+        // Applies one decision, and parses the sample again if the plan has changed.
         let mut observe_after = |plan: &mut Plan, decide: &dyn Fn(&mut Plan, &[Observed])| {
             let before = plan.clone();
             decide(plan, &messages);
@@ -99,7 +101,7 @@ impl Parser {
                 messages = parser.observe(sample, path, plan, now);
             }
         };
-        // A pattern says where everything is.
+        // A user's pattern already says where the time and the level are.
         if self.pattern.is_none() {
             observe_after(&mut plan, &|plan, messages| keys::decide(plan, messages, &self.keys, clock));
             observe_after(&mut plan, &|plan, messages| {
@@ -120,6 +122,7 @@ impl Parser {
         (plan, messages)
     }
 
+    /// Parses the sample with `plan`, and returns how each message was read.
     fn observe(&mut self, sample: &Sample, path: &Path, plan: &Plan, now: i64) -> Vec<Observed> {
         let mut joiner = Joiner::new(path);
         joiner.set_plan(plan);
@@ -135,22 +138,24 @@ impl Parser {
     }
 }
 
+/// The file's first time, if a short run of undated messages precedes it.
 fn time_after_banner(messages: &[Observed]) -> Option<i64> {
-    // A line with only a time of day is no banner.
+    // A line that has a time of day but no date is not part of a banner.
     let is_dated = |it: &Observed| it.time.is_some() || it.is_in_container || it.head.is_some_and(|it| it.has_time());
     let first = messages.iter().position(is_dated).filter(|first| (1..=BANNER_MESSAGES_MAX).contains(first))?;
     Some(messages[first].time?.micros)
 }
 
-/// False if times jump about, as those of bookings or birthdays do. An export may have its newest line first.
+/// Whether times are roughly sorted, unlike the times of bookings or birthdays. Either direction counts, because an
+/// export may have its newest line first.
 fn are_in_order(times: &[i64]) -> bool {
     let jumps = |sign: i64| times.windows(2).filter(|pair| (pair[1] - pair[0]) * sign > HOUR).count();
     jumps(1).min(jumps(-1)) <= 2 + times.len() / 8
 }
 
-/// The values for each key, in the order of their first appearance.
+/// Groups values by key, with the keys in the order of their first appearance.
 fn grouped<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
-    /// Keeps the search short if every line has other keys.
+    /// Keeps the linear search short if every line has different keys.
     const GROUPS_MAX: usize = 200;
     let mut groups = Vec::<(K, Vec<V>)>::new();
     for (key, value) in pairs {

@@ -1,18 +1,20 @@
-//! What a key, or the word before a time, says about its value.
+//! Judges from a name whether its value is the line's time, level or text. The name is a key, or the word before a
+//! time.
 
 /// The words that name a time.
 const TIME: [&str; 8] = ["timestamp", "time", "datetime", "ts", "date", "epoch", "stamp", "dt"];
-/// The words that go with those, or with `level` and `message`, when the value is that of the line itself.
+/// Words that can accompany a word for a time, level or message without changing its meaning, as `log` does in
+/// `log_time`.
 #[rustfmt::skip]
 const OWN: [&str; 32] = [
     "log", "logs", "logged", "event", "record", "entry", "message", "msg", "line", "req", "request", "meta", "metadata",
     "header", "attributes", "fields", "occurred", "emitted", "generated", "at", "utc", "gmt", "local", "iso", "unix",
     "sec", "seconds", "ms", "millis", "micros", "ns", "nanos",
 ];
-/// The words for a time that is often that of the line.
+/// Words that name a time which is often the time of the line.
 const LIKELY: [&str; 9] =
     ["created", "creation", "published", "when", "start", "started", "received", "detected", "observed"];
-/// The words for a time that is not.
+/// Words that name some other time, such as a deadline.
 #[rustfmt::skip]
 const OTHER: [&str; 27] = [
     "expires", "expired", "expiry", "expiration", "expire", "exp", "until", "since", "due", "deadline", "birth",
@@ -20,20 +22,20 @@ const OTHER: [&str; 27] = [
     "build", "built", "duration", "elapsed",
 ];
 
-/// How well a name fits the time of a line; the best first.
+/// How strongly a name suggests the time of the line itself. The strongest variant comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fit {
-    /// `log_timestamp`
+    /// The line's own time, as in `log_timestamp`.
     Own,
-    /// `created_at`
+    /// Probably the line's time, as in `created_at`.
     Likely,
-    /// `flow.endTime`
+    /// Some time, as in `flow.endTime`.
     Possible,
-    /// Only its value says that it is a time.
+    /// The name says nothing; only the value looks like a time.
     Unknown,
 }
 
-/// The words of `reqTimeSec`, `LOG_LEVEL` or `eventtime`, in lower case.
+/// Splits a name such as `reqTimeSec`, `LOG_LEVEL` or `eventtime` into lower-case words.
 fn words(name: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut follows_lower_case = false;
@@ -56,17 +58,17 @@ fn has_any(words: &[String], among: &[&str]) -> bool {
     words.iter().any(|word| among.contains(&word.as_str()))
 }
 
-/// True if it has one of these words, and nothing that would make it the name of something else.
+/// Whether `words` includes one of `among`, and otherwise only words from [`OWN`].
 fn is_own(words: &[String], among: &[&str]) -> bool {
     has_any(words, among) && words.iter().all(|word| among.contains(&word.as_str()) || OWN.contains(&word.as_str()))
 }
 
-/// `None` for the name of another time, such as `expires_at`.
+/// Rates a name as the key of the line's time. Returns `None` for the name of another time, such as `expires_at`.
 pub fn fit_for_time(name: &str) -> Option<Fit> {
     let words = words(name);
     Some(match () {
         () if has_any(&words, &OTHER) || words.last().is_some_and(|last| last == "id") => return None,
-        // These two are CEF's and LEEF's.
+        // `rt` is the time in CEF, and `devTime` in LEEF.
         () if matches!(name, "rt" | "devTime") => Fit::Own,
         () if is_own(&words, &TIME) || is_own(&words, &["at"]) => Fit::Own,
         () if has_any(&words, &LIKELY) || has_any(&words, &["timestamp"]) => Fit::Likely,

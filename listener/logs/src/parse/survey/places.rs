@@ -1,4 +1,5 @@
-//! Chooses the places in lines of text where enough of them have a time or a level.
+//! Chooses the positions of the time and the level in text lines, for files that match no known layout. A position is
+//! chosen if enough lines of the sample have a time or a level there.
 use super::{Clock, are_in_order, grouped, names};
 use crate::parse::head::examined;
 use crate::parse::head::places::{self, Level, LevelPlace, Places, TimePlace};
@@ -8,18 +9,19 @@ use metlog_model::wire::Severity;
 use std::cmp::Reverse;
 
 const TIME_PLACES_MAX: usize = 6;
-/// After these, a time is what a sentence is about.
+/// A time after one of these words is part of a sentence, as in `retry at 05:06:07`.
 const PREPOSITIONS: [&str; 8] = ["at", "on", "for", "of", "by", "is", "was", "in"];
 
-/// A time in a line.
+/// One occurrence of a time in a line of the sample.
 struct Sighting {
     /// The index of the message.
     message: usize,
-    /// `None` if the line cannot have been written then, or says that it is another time.
+    /// `None` if the line cannot have been written at that time, or if the preceding words name some other time.
     time: Option<i64>,
     follows_words: bool,
 }
 
+/// Chooses the positions of the time, for the messages that have no time yet. The most frequent position comes first.
 pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlace> {
     let is_open = |it: &Observed| {
         matches!(it.format, "text" | "logfmt" | "syslog")
@@ -38,25 +40,28 @@ pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlac
         sightings.retain(|it| !is_dated[it.message]);
         let times = Vec::from_iter(sightings.iter().filter_map(|it| it.time));
         let is_doubtful = place.is_number || sightings.iter().filter(|it| it.follows_words).count() * 2 > times.len();
-        // Entries of many lines have few times, but the file begins with one.
+        // A log of multi-line entries has few times per line, but its first line has one.
         let begins_file = !has_other_times && sightings.first().is_some_and(|it| it.message == 0);
         let is_common = match is_doubtful {
             true => times.len() >= 2 && times.len() * 2 > messages.len(),
-            // A log without times may state when its program was built.
+            // A single time proves nothing: a log without times may state when its program was built.
             false if times.len() < 2 && !has_other_times && !most_have_times => false,
             false => begins_file || times.len() * 10 >= messages.len(),
         };
         if is_common && times.len() * 10 > sightings.len() * 8 && are_in_order(&times) && chosen.len() < TIME_PLACES_MAX
         {
-            sightings.iter().for_each(|it| is_dated[it.message] = true);
+            for sighting in &sightings {
+                is_dated[sighting.message] = true;
+            }
             chosen.push(place);
         }
     }
     chosen
 }
 
+/// Finds all times in one line, and judges each by the words before it.
 fn sightings(message: usize, line: &str, clock: Clock<'_>) -> Vec<(TimePlace, Sighting)> {
-    // A time in JSON has its meaning from its key, and not from its place.
+    // Ignore any JSON in the line: there a time gets its meaning from its key, and not from its position.
     let text = examined(&line[..json::start_in(line).unwrap_or(line.len())]);
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphabetic());
     let all = places::times(&text, clock.times).map(|(place, span)| {
@@ -86,7 +91,7 @@ fn sightings(message: usize, line: &str, clock: Clock<'_>) -> Vec<(TimePlace, Si
     all.collect()
 }
 
-/// True if most lines are a header without a level, and then JSON.
+/// Whether most lines consist of a header without a level, followed by JSON.
 pub(super) fn have_json_after_header(messages: &[Observed]) -> bool {
     let has_json = |it: &&Observed| it.format == "text" && it.severity.is_none() && json::start_in(&it.line).is_some();
     messages.iter().filter(has_json).count() * 2 > messages.len()
@@ -98,7 +103,7 @@ pub(super) fn decide_level(places: &mut Places, messages: &[Observed]) {
     places.is_undated = is_undated && places.level.is_some();
 }
 
-/// `None` if the layouts find the levels already.
+/// Chooses the position of the level. Returns `None` if the layouts already find the levels, or no position fits.
 fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
     let texts = messages.iter().filter(|it| it.format == "text");
     let time = |it: &Observed| if is_undated { Some(places::NO_TIME) } else { it.head?.time };
@@ -108,12 +113,12 @@ fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
     }
     let levels =
         lines.iter().flat_map(|(text, time, known)| places::levels(text, *time).map(|it| (it.place, (it, *known))));
-    // The layouts judge a line's first word, since `panic:` and `Error:` begin stack traces.
+    // Leave a line's first word to the layouts, because `panic:` and `Error:` begin stack traces.
     let levels = levels.filter(|(place, _)| !is_undated || place.column > 0);
     let known = lines.iter().filter(|(.., severity)| severity.is_some()).count();
     let is_likely = |(_, found): &(LevelPlace, Vec<(Level<'_>, Option<u8>)>)| {
         let new = found.iter().filter(|(_, known)| known.is_none()).count();
-        // In a file of many layouts, any column has the level of some lines.
+        // In a file that mixes many layouts, any column holds the level of a few lines, so a few are not enough.
         let is_of_second_program = new * 2 > found.len() && found.len() * 5 >= lines.len();
         new > usize::from(is_undated)
             && new * 2 >= lines.len() - known
@@ -123,12 +128,12 @@ fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
     grouped(levels).into_iter().filter(is_likely).min_by_key(|(_, found)| Reverse(found.len())).map(|(place, _)| place)
 }
 
-/// False if the words in one place may be parts of sentences, as in `error rate is 0`.
+/// Whether the words found at one position are really levels, and not parts of sentences such as `error rate is 0`.
 fn are_levels(levels: &[Level<'_>]) -> bool {
     let is_info = |it: &Level<'_>| it.name.starts_with(['i', 'I']) || it.name == "LOG";
     let is_in_capitals =
         |it: &Level<'_>| !it.name.contains(char::is_lowercase) && (it.name.len() > 1 || "DNWEF".contains(it.name));
-    // Only the first word of a sentence has a capital.
+    // In a sentence only the first word has a capital, so a capital in a later column suggests a level.
     let is_set_apart = |it: &Level<'_>| {
         it.name.len() > 1 && (it.is_label || (it.place.column > 0 && it.name.starts_with(char::is_uppercase)))
     };

@@ -1,15 +1,17 @@
-//! Decides what levels mean that are numbers, where a line's keys do not show its logger.
+//! Infers the scale of numeric levels from the numbers in a sample, for lines whose keys do not reveal the logging
+//! library. For example, the levels -4, 0 and 8 are those of Go's slog.
 use crate::parse::plan::Choice;
 use crate::parse::read::Observed;
 use crate::parse::severity::Scale;
 
-/// `None` if the messages have no such numbers, or they fit no scale.
+/// Chooses the scale. Returns `None` if the messages have no numeric levels of unknown scale, or no scale fits.
 pub fn decide(messages: &[Observed]) -> Option<Choice<Scale>> {
-    let numbers = Vec::from_iter(messages.iter().filter_map(|it| it.number).filter(|it| it.is_open).map(|it| it.value));
+    let undecided = messages.iter().filter_map(|message| message.number).filter(|number| number.scale_is_undecided);
+    let numbers = Vec::from_iter(undecided.map(|number| number.value));
     let count = |wanted: i32| numbers.iter().filter(|number| **number == wanted).count();
     let has = |wanted: i32| count(wanted) > 0;
     let all = |fits: fn(i32) -> bool| numbers.iter().copied().all(fits);
-    // Most lines of most logs are information, and hardly any is an emergency.
+    // The guesses assume that most lines of a log are informational, and that emergencies are very rare.
     let (value, is_certain) = match () {
         () if numbers.is_empty() => return None,
         () if all(|it| matches!(it, -8 | -4 | 0 | 4 | 8 | 12)) && !all(|it| it == 4) => {

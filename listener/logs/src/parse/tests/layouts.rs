@@ -45,7 +45,7 @@ fn fields(record: &Record) -> String {
 fn each_layout_reads_its_samples() {
     let samples = messages();
     let times = TimeReader::new(None, Zone::default());
-    let layout = |sample: &Sample| Head::of(&sample.text, &times).map_or("", |head| head.layout.name);
+    let layout = |sample: &Sample| Head::from_layouts(&sample.text, &times).map_or("", |head| head.layout.name);
     let wrong = samples.iter().filter(|it| layout(it) != it.layout).map(|it| (layout(it), it.text.as_str()));
     assert_eq!(Vec::from_iter(wrong), []);
     for layout in &LAYOUTS {

@@ -1,10 +1,11 @@
-//! The one grammar of times, for the start of a line, any place in it, and the value of a key:
+//! The grammar of timestamps, used at the start of a line, within a line, and for the value of a key:
 //!
 //! ```text
 //! time = [zone] [weekday] date [zone] clock [am | pm] [zone] [year] [zone]  |  clock [[zone] date]
 //! ```
 //!
-//! It says what is written and where that ends. Whether such a day exists is for the reader to find out.
+//! A *clock* is a time of day. The grammar only finds the parts and the length of a timestamp. `TimeReader` checks
+//! whether the date exists.
 use super::order::{Unordered, with_century};
 use super::scanner::Scanner;
 use metlog_formats::syslog::zones;
@@ -18,19 +19,19 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 const AREAS: [&str; 9] = ["Africa", "America", "Asia", "Atlantic", "Australia", "Etc", "Europe", "Indian", "Pacific"];
-/// Apart from a clock, these are more often a name than a zone.
+/// Zone abbreviations that are more often ordinary names, unless they directly follow a clock.
 const ZONES_LIKE_WORDS: [&str; 5] = ["WEST", "WET", "CAT", "EAT", "AST"];
 /// No time zone is further from UTC.
 pub const OFFSET_HOURS_MAX: u8 = 14;
 
-/// A time as it is written.
+/// The parts of a timestamp as they are written, before any missing part is supplied.
 #[derive(Debug, Clone, Copy)]
 pub struct Written<'t> {
     pub date: Option<Date>,
-    /// µs since midnight; `None` for a clock such as `25:00:00`.
+    /// µs since midnight; `None` for an invalid clock such as `25:00:00`.
     pub clock: Option<i64>,
     pub zone: Option<WrittenZone<'t>>,
-    /// Its number of bytes.
+    /// The length of the timestamp in bytes.
     pub length: usize,
 }
 
@@ -47,7 +48,7 @@ pub enum WrittenZone<'t> {
     Name(&'t str),
 }
 
-/// How sure a date is by itself, which decides how loosely its clock may be written.
+/// The form of a date. The less ambiguous the form, the more loosely the clock after it may be written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Style {
     /// With separators and a year.
@@ -61,7 +62,7 @@ enum Style {
     WithoutYear,
 }
 
-/// The time at the start of a text.
+/// Scans the timestamp at the start of a text.
 pub fn scan(text: &str) -> Option<Written<'_>> {
     let mut scanner = Scanner { text, at: 0 };
     scanner
@@ -70,7 +71,7 @@ pub fn scan(text: &str) -> Option<Written<'_>> {
         .or_else(|| scanner.clock_alone())
 }
 
-/// The length of a number of seconds since 1970 at the start of a text, if its fraction shows that it is one.
+/// The length of a leading number of seconds since 1970. The number must have a fraction to count as a time.
 pub fn epoch_length(text: &str) -> Option<usize> {
     let mut scanner = Scanner { text, at: 0 };
     scanner.byte(b'1')?;
@@ -84,7 +85,7 @@ pub fn epoch_length(text: &str) -> Option<usize> {
     scanner.word_end().map(|()| scanner.at)
 }
 
-/// `20250304050607`. At the start of a line that could be any number, so [`scan`] does not take it.
+/// Scans `20250304050607`. At the start of a line that could be any number, so [`scan`] does not accept it.
 pub fn fourteen_digits(text: &str) -> Option<Written<'_>> {
     let (date, clock) = text.split_at_checked(8)?;
     let (date, _) = Scanner { text: date, at: 0 }.number_first().filter(|(_, style)| *style == Style::Compact)?;
@@ -138,7 +139,7 @@ impl<'t> Scanner<'t> {
         self.attempt(Scanner::weekday);
         let (date, _) = self.date().filter(|(_, style)| *style == Style::Full)?;
         let zone = zone.or_else(|| self.attempt(Scanner::zone));
-        // A date with a clock of its own belongs to the message.
+        // A date that is followed by another clock belongs to the message.
         let has_clock = self.has_digits_after_next(2) && self.text.as_bytes().get(self.at + 3) == Some(&b':');
         let is_whole = self.peek().is_none_or(|next| b" ]:|,\t\n".contains(&next));
         (is_whole && !has_clock).then_some(Written { date: Some(date), clock, zone, length: self.at })
@@ -164,7 +165,7 @@ impl<'t> Scanner<'t> {
         self.spaces()
     }
 
-    /// `2025-03-04`, `04/Mar/2025`, `04.03.25`, `03-04` or `20250304`.
+    /// Scans a date that begins with a number: `2025-03-04`, `04/Mar/2025`, `04.03.25`, `03-04` or `20250304`.
     fn number_first(&mut self) -> Option<(Date, Style)> {
         let start = self.at;
         let first = self.number(1..=8)?;
@@ -181,7 +182,7 @@ impl<'t> Scanner<'t> {
                 let is_number = separator != b' ' && self.peek()?.is_ascii_digit();
                 let month = if is_number { self.number(1..=2) } else { self.name(&MONTHS) }?;
                 self.repeated(separator)?;
-                // A line may begin with any number, and then with syslog's time.
+                // A line may begin with any number followed by syslog's time, so the number must be a plausible year.
                 let is_year = !matches!(separator, b' ' | b':') || (1990..2040).contains(&first);
                 is_year.then_some((ordered(Some(first), month, self.number(1..=2)?), Style::Full))
             }
@@ -226,7 +227,7 @@ impl<'t> Scanner<'t> {
         }
     }
 
-    /// `Mar  4`, `March 4th, 2025` or `Mar/04/2025`.
+    /// Scans a date that begins with a month's name: `Mar  4`, `March 4th, 2025` or `Mar/04/2025`.
     fn month_first(&mut self) -> Option<(Date, Style)> {
         let month = self.name(&MONTHS)?;
         self.byte(b'.');
@@ -245,7 +246,7 @@ impl<'t> Scanner<'t> {
         self.attempt(|it| it.number(4..=4)).or_else(|| short(self).map(with_century))
     }
 
-    /// What is between a date and its clock. True if that is a space or a `T`.
+    /// Skips the separator between a date and its clock. Returns whether the separator is a space or a `T`.
     fn separator(&mut self, style: Style) -> Option<bool> {
         let has_century = matches!(style, Style::Full | Style::Compact);
         match self.one_of(if has_century { b" Tt:-_,;|\t" } else { b" -|" })? {
@@ -254,7 +255,7 @@ impl<'t> Scanner<'t> {
             }
             b' ' | b'T' | b't' => (),
             b',' if self.peek() == Some(b' ') => (),
-            // Erlang writes two.
+            // Erlang writes two colons.
             b':' if self.peek() == Some(b':') => self.at += 1,
             _ => return Some(false),
         }
@@ -262,7 +263,7 @@ impl<'t> Scanner<'t> {
         Some(true)
     }
 
-    /// The inner `None` is that of [`Written::clock`].
+    /// Scans a time of day, as µs since midnight. Returns `Some(None)` for a well-formed but invalid clock.
     fn clock(&mut self, style: Style, is_spaced: bool) -> Option<Option<i64>> {
         let start = self.at;
         let first = self.number(1..=6)?;
@@ -286,7 +287,7 @@ impl<'t> Scanner<'t> {
                 } else {
                     may_end.then_some(None)?
                 };
-                // `2025-03-04 10.20.30.40` ends with an address.
+                // In `2025-03-04 10.20.30.40`, the date is followed by an IP address and not by a clock.
                 let is_address =
                     separator == b'.' && is_spaced && self.peek() == Some(b'.') && !self.has_digits_after_next(3);
                 (!is_address).then_some((first, minute, second))?
@@ -303,7 +304,8 @@ impl<'t> Scanner<'t> {
         Some(hour.map(|hour| i64::from(hour * 3_600 + minute * 60 + second) * SECOND + micros))
     }
 
-    /// In µs. Two digits after a colon could be anything, such as the frames of a video or the start of an address.
+    /// Scans a fraction of a second, as µs. Two digits after a colon are not accepted: they could be the frames of a
+    /// video, or the start of an address.
     fn fraction(&mut self) -> Option<i64> {
         let separator = self.one_of(b".,:")?;
         let digits = self.take(u8::is_ascii_digit);
@@ -315,7 +317,7 @@ impl<'t> Scanner<'t> {
         (is_fraction && !digits.is_empty()).then(|| six.fold(0, |micros, digit| micros * 10 + i64::from(digit - b'0')))
     }
 
-    /// 0 for `am`, and 12 for `pm`.
+    /// Scans `am` or `pm`, and returns the hours to add: 0 or 12.
     fn half_of_day(&mut self) -> Option<u32> {
         self.byte(b' ').or_else(|| self.literal("\u{202f}"));
         let half = self.one_of(b"aApP")?;
@@ -327,18 +329,13 @@ impl<'t> Scanner<'t> {
         self.word_end().map(|()| if half.eq_ignore_ascii_case(&b'p') { 12 } else { 0 })
     }
 
-    /// The end of `Tue Mar  4 05:06:07 CET 2025`. Without a weekday the number may begin the message instead, so 2000
-    /// and 2048 are no years then.
+    /// Scans the zone and year at the end of `Tue Mar  4 05:06:07 CET 2025`. Without a weekday, the number may begin
+    /// the message instead, so round numbers such as 2000 and 2048 are then not taken for years.
     fn year_last(&mut self, has_weekday: bool) -> Option<(Option<WrittenZone<'t>>, u32)> {
-        let unusual_zone = |it: &mut Self| {
-            it.byte(b' ').filter(|()| has_weekday)?;
-            it.attempt(|it| it.offset(2..=2)).or_else(|| {
-                Some(it.take(u8::is_ascii_uppercase))
-                    .filter(|name| (3..=5).contains(&name.len()))
-                    .map(WrittenZone::Name)
-            })
-        };
-        let zone = self.attempt(Scanner::zone).or_else(|| self.attempt(unusual_zone));
+        let mut zone = self.attempt(Scanner::zone);
+        if zone.is_none() && has_weekday {
+            zone = self.attempt(Scanner::unusual_zone);
+        }
         self.byte(b' ')?;
         let year = self.number(4..=4)?;
         let is_likely = |next: u8| {
@@ -347,7 +344,17 @@ impl<'t> Scanner<'t> {
         (has_weekday || self.peek().is_none_or(is_likely)).then_some((zone, year))
     }
 
-    /// A zone after a clock. ` +07` is none here, since it could begin a message.
+    /// Scans a zone that is only credible between a clock and its year: an offset in hours, or any short abbreviation.
+    fn unusual_zone(&mut self) -> Option<WrittenZone<'t>> {
+        self.byte(b' ')?;
+        if let Some(offset) = self.attempt(|scanner| scanner.offset(2..=2)) {
+            return Some(offset);
+        }
+        let name = self.take(u8::is_ascii_uppercase);
+        (3..=5).contains(&name.len()).then_some(WrittenZone::Name(name))
+    }
+
+    /// Scans a zone after a clock. ` +07` is not accepted here, because it could begin the message.
     fn zone(&mut self) -> Option<WrittenZone<'t>> {
         if self.byte(b'Z').is_some() {
             return Some(WrittenZone::Offset(0));
@@ -359,7 +366,9 @@ impl<'t> Scanner<'t> {
         let start = self.at;
         self.peek().filter(u8::is_ascii_uppercase)?;
         let name = self.take(u8::is_ascii_alphabetic);
-        if let Some(offset) = self.attempt(|it| matches!(name, "UTC" | "GMT").then(|| it.offset(1..=4))?) {
+        if matches!(name, "UTC" | "GMT")
+            && let Some(offset) = self.attempt(|it| it.offset(1..=4))
+        {
             return Some(offset);
         }
         if self.peek() == Some(b'/') && AREAS.contains(&name) {
@@ -370,7 +379,7 @@ impl<'t> Scanner<'t> {
         is_abbreviation(name).then_some(WrittenZone::Name(name))
     }
 
-    /// A zone and any punctuation, before a date or its clock.
+    /// Scans a zone and the punctuation after it, before a date or a clock.
     fn leading_zone(&mut self) -> Option<WrittenZone<'t>> {
         let zone = self.evident_zone()?;
         (!self.take(|byte| b" \t[]),:|".contains(byte)).is_empty()).then_some(zone)
@@ -383,7 +392,7 @@ impl<'t> Scanner<'t> {
         self.one_of(b")]").map(|_| zone)
     }
 
-    /// A zone in an unusual place, where it must not look like anything else.
+    /// Scans a zone in an unusual position, where only an unmistakable zone is accepted.
     fn evident_zone(&mut self) -> Option<WrittenZone<'t>> {
         let zone = match self.peek()? {
             b'+' | b'-' => self.offset(4..=4)?,
@@ -397,7 +406,7 @@ impl<'t> Scanner<'t> {
         is_likely.then_some(zone)
     }
 
-    /// `+2`, `+02`, `+0200` or `+02:00`, with this many digits in all.
+    /// Scans `+2`, `+02`, `+0200` or `+02:00`. `digits` is the allowed total number of digits.
     fn offset(&mut self, digits: RangeInclusive<usize>) -> Option<WrittenZone<'t>> {
         let sign_at = self.at;
         let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
@@ -413,12 +422,12 @@ impl<'t> Scanner<'t> {
             (hours @ 0..24, minutes @ 0..60) => {
                 WrittenZone::Offset(sign * (hours * 3_600 + minutes * 60).cast_signed())
             }
-            // The reader knows no such zone, and reports the time.
+            // Return an impossible offset as an unknown zone name, so that `TimeReader` reports the time as invalid.
             _ => WrittenZone::Name(&self.text[sign_at..self.at]),
         })
     }
 
-    /// Db2 ends `05.06.07.123456` with `+060`.
+    /// Scans an offset in minutes, such as the `+060` that Db2 appends to `05.06.07.123456`.
     fn offset_in_minutes(&mut self) -> Option<WrittenZone<'t>> {
         let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
         Some(WrittenZone::Offset(sign * 60 * self.number(3..=3)?.cast_signed()))
@@ -426,6 +435,6 @@ impl<'t> Scanner<'t> {
 }
 
 fn is_abbreviation(name: &str) -> bool {
-    // Most words after a clock are levels.
+    // Most words after a clock are levels, so rule out the commonest before searching.
     matches!(name.len(), 3 | 4) && !matches!(name, "INFO" | "WARN") && zones::abbreviations().any(|known| known == name)
 }

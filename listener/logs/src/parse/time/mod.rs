@@ -1,4 +1,4 @@
-//! Reads times: by the user's format, or else by the `grammar`. Supplies the year and the zone where they are missing.
+//! Parses timestamps, with the user's format or else with the `grammar`. Supplies a missing year or zone.
 mod grammar;
 mod order;
 mod scanner;
@@ -20,11 +20,11 @@ use std::str::FromStr;
 const SECOND_MICROSECONDS: i64 = 1_000_000;
 /// How far in the future a date without a year may be before it is assigned to the previous year.
 const AHEAD_MICROSECONDS: i64 = 24 * 3_600 * SECOND_MICROSECONDS;
-/// How far a line's time may be behind that of the previous line without the clocks having been set back.
+/// How far a line's time may be behind the previous line's before the clocks are assumed to have been set back.
 const DISORDER_MICROSECONDS: i64 = 300 * SECOND_MICROSECONDS;
 /// Maximum number of years between leap days.
 const YEARS_BACK: i32 = 8;
-/// September 2001, since when a number of seconds has had ten digits.
+/// September 2001, when the number of seconds since 1970 reached ten digits.
 const TEN_DIGITS_SINCE: i64 = 1_000_000_000 * SECOND_MICROSECONDS;
 /// The end of the year 9999, in µs since 1970: the latest time a listener accepts.
 const LATEST: i64 = 253_402_300_799_999_999;
@@ -44,7 +44,7 @@ impl Default for Zone {
     }
 }
 
-/// The text is not a [`Zone`].
+/// The error for a text that names no [`Zone`].
 #[derive(Debug, thiserror::Error)]
 #[error("expected utc, an offset such as +02:00, or a name such as Europe/Berlin")]
 pub struct UnknownZone;
@@ -58,22 +58,22 @@ impl FromStr for Zone {
     }
 }
 
-/// The time that a line states.
+/// The timestamp of a line.
 #[derive(Debug, Clone, Copy)]
 pub struct Time {
-    /// Since 1970 UTC.
+    /// Microseconds since 1970 UTC.
     pub micros: i64,
-    /// It has no zone, so the reader's own was assumed.
+    /// Whether the timestamp had no zone, so that the reader's zone was assumed.
     pub is_local: bool,
 }
 
-/// A [`Time`], and what else was assumed for it.
+/// A [`Time`], together with the assumptions that were made to read it.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Stamp {
     pub micros: i64,
     pub is_local: bool,
     pub lacks_year: bool,
-    /// Its date and its µs since midnight, if the date's numbers have no order of their own.
+    /// The date as written and the µs since midnight, if the order of day, month and year is ambiguous.
     pub unordered: Option<(Unordered, i64)>,
 }
 
@@ -83,16 +83,16 @@ impl Stamp {
     }
 }
 
-/// What helps to read a time that is incomplete.
+/// The context that is needed to read an incomplete timestamp.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
     pub now: i64,
-    /// The time of the line before, which decides in the hour that repeats when clocks are set back.
+    /// The previous line's time, which disambiguates the hour that repeats when clocks are set back.
     pub previous: Option<i64>,
-    /// What a time without a zone yields instead.
+    /// A more reliable time, such as a container runtime's, to return instead of a timestamp without a zone.
     pub better: Option<i64>,
     pub order: Option<Order>,
-    /// The log's times are in UTC, wherever it was written.
+    /// Whether the log's format defines its times as UTC, whatever the reader's zone.
     pub is_utc: bool,
 }
 
@@ -102,12 +102,12 @@ impl Moment {
     }
 }
 
-/// Where a time is in a text.
+/// The byte range of a timestamp in a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Span {
     pub start: usize,
     pub end: usize,
-    /// False for a mere time of day.
+    /// False for a time of day without a date.
     pub has_date: bool,
 }
 
@@ -115,25 +115,26 @@ pub struct Span {
 #[derive(Debug, Clone)]
 pub struct TimeReader {
     pub(super) format: Option<Vec<Item<'static>>>,
-    /// For timestamps without a zone.
+    /// The zone of timestamps that are written without one.
     pub(super) zone: Zone,
-    /// When the file was last written, if the lines are a file's.
+    /// When the file was last written, if the lines come from a file.
     pub(crate) written_at: Option<i64>,
 }
 
 impl TimeReader {
-    /// `format` is in strftime syntax. An invalid one matches nothing.
+    /// Creates a reader. `format` is in strftime syntax; an invalid format matches nothing.
     pub fn new(format: Option<&str>, zone: Zone) -> TimeReader {
         let compile = |format: &str| StrftimeItems::new(format).parse_to_owned().unwrap_or_else(|_| vec![Item::Error]);
         TimeReader { format: format.map(compile), zone, written_at: None }
     }
 
-    /// When the last line was written. Some archives and images date all their files 1970 or 1980.
+    /// When the file was last written, or else `now`. Ignores the dates of 1970 or 1980 that some archives and images
+    /// give all their files.
     pub(super) fn last_written(&self, now: i64) -> i64 {
         self.written_at.filter(|at| (TEN_DIGITS_SINCE..now).contains(at)).unwrap_or(now)
     }
 
-    /// The latest that a date without a year can be.
+    /// The latest time that a date without a year can stand for.
     pub(super) fn latest(&self, now: i64) -> i64 {
         self.last_written(now).saturating_add(AHEAD_MICROSECONDS)
     }
@@ -150,7 +151,7 @@ impl TimeReader {
         Some(Time { micros, is_local })
     }
 
-    /// Reads a text that is a time and nothing else.
+    /// Parses a text that consists only of a timestamp.
     pub(super) fn stamp(&self, text: &str, moment: Moment) -> Option<Stamp> {
         let text = text.trim();
         let stamp = match &self.format {
@@ -160,7 +161,7 @@ impl TimeReader {
         stamp.filter(|it| storable(it.micros).is_some())
     }
 
-    /// The time that begins at an offset of a text.
+    /// Finds the timestamp that begins at offset `start` of the text.
     pub(super) fn find_at(&self, text: &str, start: usize) -> Option<Span> {
         let rest = &text[start..];
         let span = |length: usize, has_date: bool| Span { start, end: start + length, has_date };
@@ -205,23 +206,24 @@ impl TimeReader {
         Some(Stamp::new(micros))
     }
 
-    /// The time of a syslog line, by the rules of [`TimeReader::read`]. Those of a socket assume that it was just sent.
+    /// Resolves the time of a syslog line by the rules of [`TimeReader::read`]. The rules for a syslog socket differ:
+    /// they assume that the line was just sent.
     pub fn read_syslog(&self, time: syslog::Time, now: i64, previous: Option<i64>) -> Option<Time> {
         let Some(local) = time.local(self.latest(now)) else {
             return Some(Time { micros: time.resolve(&Utc, self.last_written(now))?, is_local: false });
         };
-        // The first line of a request has none before it, but may have been written just now.
+        // The first line of a request has no previous line, so `now` stands in if the line was written just now.
         let is_fresh = |found: &i64| previous.is_some() || (now - *found).abs() <= DISORDER_MICROSECONDS;
         let near = |previous| in_zone(local, self.zone, previous);
         let micros = match (near(previous.or(Some(now))).filter(is_fresh).or_else(|| near(None)), self.zone) {
-            // The clocks skipped it.
+            // The local time does not exist, because the clocks were set forward.
             (None, Zone::Named(zone)) => time.resolve(&zone, self.last_written(now)),
             (found, _) => found,
         }?;
         Some(Time { micros, is_local: true })
     }
 
-    /// The length of a time in the given format at the start of the text; `None` if no format was given.
+    /// The length of a timestamp in the user's format at the start of the text. `None` if the reader has no format.
     pub fn length_of_own(&self, text: &str) -> Option<usize> {
         let format = self.format.as_ref()?;
         Some(text.len() - fields(format, text)?.2.len()).filter(|length| *length > 0)
@@ -262,7 +264,8 @@ impl TimeReader {
     }
 }
 
-/// A date with a clock in µs. A missing year is the last that does not put it after `latest`.
+/// Combines a date with a time of day in µs. A missing year becomes the last year that keeps the result at or before
+/// `latest`.
 #[inline]
 pub fn local_time((year, month, day): order::Reading, clock: i64, latest: i64) -> Option<NaiveDateTime> {
     let in_year = |year: i32| {
@@ -276,7 +279,8 @@ pub fn local_time((year, month, day): order::Reading, clock: i64, latest: i64) -
     (0..=YEARS_BACK).filter_map(|back| in_year(latest.year() - back)).find(|time| *time <= latest)
 }
 
-/// The zone of a value that goes on after its time. Unlike a line, it has no message that the rest could belong to.
+/// Finds the zone of a value that has more text after its timestamp. Unlike a line, a value has no message, so all of
+/// `rest` must describe the zone.
 fn zone_with_rest<'t>(zone: Option<WrittenZone<'t>>, rest: &'t str) -> Option<WrittenZone<'t>> {
     let mut words = rest.split_whitespace();
     let zone = zone.or_else(|| words.next().map(WrittenZone::Name))?;
@@ -292,9 +296,9 @@ fn zone_with_rest<'t>(zone: Option<WrittenZone<'t>>, rest: &'t str) -> Option<Wr
     words.all(|word| has_offset && (is_enclosed || is_remark(word))).then_some(zone)
 }
 
-/// Like [`since_1970`], unless the digits are rather a date: as a number, `202503040506` is in 1976.
+/// Like [`since_1970`], unless the digits are more likely a calendar date: as a number, `202503040506` is in 1976.
 fn as_number(text: &str, now: i64) -> Option<i64> {
-    // This is how .NET and PowerShell write a time in JSON. An offset after the number does not change it.
+    // .NET and PowerShell write a time in JSON as `/Date(…)/`. An offset after the number does not change the instant.
     let text = text.strip_prefix("/Date(").and_then(|rest| rest.split([')', '+', '-']).next()).unwrap_or(text);
     let likely = TEN_DIGITS_SINCE..=now.saturating_add(AHEAD_MICROSECONDS);
     since_1970(text).filter(|time| likely.contains(time) || !is_like_calendar(text))
@@ -310,7 +314,7 @@ fn is_like_calendar(text: &str) -> bool {
     odd.is_empty() && (has_century || matches!(numbers[..], [_, 1..=12, 1..=31, 0..=23, 0..=59, ..]))
 }
 
-/// `None` for a time that a listener would reject.
+/// Returns the time if it is in the range that a listener accepts.
 pub(super) fn storable(time: i64) -> Option<i64> {
     (0..=LATEST).contains(&time).then_some(time)
 }
@@ -338,15 +342,18 @@ fn fields<'t>(format: &[Item<'static>], mut text: &'t str) -> Option<(Parsed, Op
     Some((parsed, zone, text))
 }
 
-/// True for the end of `05:06:07:123`. Two digits there could be anything, such as the frames of a video.
+/// Whether the text is like the `:123` of `05:06:07:123`. Two digits there could be the frames of a video instead.
 fn has_milliseconds_after_colon(text: &str) -> bool {
     text.strip_prefix(':').is_some_and(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() >= 3)
 }
 
 fn fraction<'t>(text: &'t str, parsed: &mut Parsed) -> Option<&'t str> {
     let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    if digits.is_empty() {
+        return None;
+    }
     let nine = digits.bytes().chain(std::iter::repeat(b'0')).take(9);
-    let nanoseconds = (!digits.is_empty()).then(|| nine.fold(0, |all, digit| all * 10 + i64::from(digit - b'0')))?;
+    let nanoseconds = nine.fold(0, |all, digit| all * 10 + i64::from(digit - b'0'));
     parsed.set_nanosecond(nanoseconds).ok().map(|()| rest)
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// A year that has every date.
 const LEAP_YEAR: u32 = 2000;
 
-/// What a date begins with.
+/// The part with which a date begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
@@ -14,9 +14,10 @@ pub enum Order {
     Year,
 }
 
-/// The year if there is one, the month and the day.
+/// One interpretation of a date: the year if there is one, the month and the day.
 pub type Reading = (Option<u32>, u32, u32);
 
+/// The numbers of a date in the order in which they are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unordered {
     pub first: u32,
@@ -38,7 +39,7 @@ impl Order {
 }
 
 impl Unordered {
-    /// `None` if there is no such day.
+    /// Interprets the date in the given order. Returns `None` if no such day exists.
     pub fn read(self, order: Order) -> Option<Reading> {
         let year = self.third.map(|year| if year < 100 { with_century(year) } else { year });
         let (year, month, day) = match order {
@@ -53,18 +54,18 @@ impl Unordered {
         Order::ALL.into_iter().filter_map(move |order| self.read(order))
     }
 
-    /// The day that it is in any file: its only reading, or that of `04.03.2025`.
+    /// The interpretation that holds in any file: the only valid one, or day first for a date like `04.03.2025`.
     pub fn certain(self) -> Option<Reading> {
         let only = self.readings().next().filter(|first| self.readings().all(|other| other == *first));
         only.or_else(|| self.read(Order::Day).filter(|_| self.is_european()))
     }
 
-    /// Hardly anybody who writes dots and a whole year begins with the month.
+    /// Whether the date has dots and a four-digit year. Such dates hardly ever begin with the month.
     pub fn is_european(self) -> bool {
         self.separator == b'.' && self.third >= Some(100)
     }
 
-    /// The order in which most programs mean such a date.
+    /// The order that most programs use for a date written like this one.
     pub fn usual_order(self) -> Order {
         if self.separator == b'/' || self.third.is_none() { Order::Month } else { Order::Day }
     }

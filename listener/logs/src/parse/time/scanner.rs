@@ -1,14 +1,15 @@
-//! Takes the numbers, names and punctuation of which times are made.
+//! A cursor over text, which consumes the numbers, names and punctuation of a timestamp.
 use std::ops::RangeInclusive;
 
-/// A method that fails may have moved on, unless it takes a single byte or literal, or runs in an `attempt`.
+/// A position in a text. A method that fails may still have advanced the position, unless it consumes a single byte or
+/// literal. Use [`Scanner::attempt`] to backtrack.
 pub struct Scanner<'t> {
     pub text: &'t str,
     pub at: usize,
 }
 
 impl<'t> Scanner<'t> {
-    /// The number, from 1, of the name that is there in any case, whole or shortened to three letters or more.
+    /// Consumes one of `names`, in any case, whole or shortened to three letters or more. Returns its index, from 1.
     pub fn name(&mut self, names: &[&str]) -> Option<u32> {
         let word = self.take(u8::is_ascii_alphabetic).as_bytes();
         let start = word.first_chunk::<3>()?.map(|letter| letter.to_ascii_lowercase());
@@ -16,7 +17,7 @@ impl<'t> Scanner<'t> {
         name.as_bytes().get(..word.len())?.eq_ignore_ascii_case(word).then_some(number)
     }
 
-    /// All digits that are there, if they are this many.
+    /// Consumes a run of digits. Returns its value if the number of digits is in the given range.
     #[inline]
     pub fn number(&mut self, digits: RangeInclusive<usize>) -> Option<u32> {
         let start = self.at;
@@ -28,7 +29,7 @@ impl<'t> Scanner<'t> {
         digits.contains(&(self.at - start)).then_some(number)
     }
 
-    /// A separator again. A space may be doubled, to pad a day.
+    /// Consumes the second separator of a date. A space may be repeated, to pad the day.
     pub fn repeated(&mut self, separator: u8) -> Option<()> {
         if separator == b' ' { self.spaces() } else { self.byte(separator) }
     }
@@ -43,7 +44,7 @@ impl<'t> Scanner<'t> {
         self.peek().is_none_or(|byte| !byte.is_ascii_alphanumeric() && byte != b'_').then_some(())
     }
 
-    /// `matches` must take only ASCII.
+    /// Consumes the bytes for which `matches` is true. `matches` must accept only ASCII.
     #[inline]
     pub fn take(&mut self, matches: impl Fn(&u8) -> bool) -> &'t str {
         let start = self.at;
@@ -79,7 +80,7 @@ impl<'t> Scanner<'t> {
         self.text.as_bytes().get(self.at + 1..=self.at + count).is_some_and(|it| it.iter().all(u8::is_ascii_digit))
     }
 
-    /// Goes back if `read` fails.
+    /// Runs `read`, and restores the position if `read` fails.
     #[inline]
     pub fn attempt<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         let start = self.at;

@@ -1,0 +1,118 @@
+//! The first and last steps of parsing a message: recognises Metlog JSON, and then completes any record with the logger
+//! and the fields of its source.
+use crate::docker;
+use crate::lines::LINE_BYTES_MAX;
+use crate::parse::compose::Prefix;
+use crate::parse::metlog::Kind;
+use crate::parse::shared::Given;
+use crate::parse::{Format, Parsed, Parser, Previous, Source, Text, short};
+use crate::record::{RECORD_BYTES_MAX, Record};
+use metlog_model::wire::limits::NAME_BYTES_MAX;
+
+impl Parser {
+    /// Parses joined lines as Metlog JSON, or else as any other text.
+    pub(in crate::parse) fn parse<'p>(
+        &'p mut self,
+        text: &'p Text,
+        source: &Source,
+        previous: &mut Previous,
+        now: i64,
+    ) -> Parsed<'p> {
+        self.counts.lossy += u64::from(text.is_lossy);
+        self.counts.truncated += u64::from(text.is_truncated);
+        self.counts.carriage_returns += u64::from(memchr::memchr(b'\r', text.lines.as_bytes()).is_some());
+        let trimmed = text.lines.trim_ascii_end();
+        let written_at = text.runtime_time().unwrap_or(now);
+        let kind = match self.keys.names_any() && trimmed.starts_with('{') && self.keys.may_be_in(trimmed) {
+            true => None,
+            false => self.metlog.read(trimmed, self.format != Format::Lines, written_at, &mut self.record),
+        };
+        self.format_name = "Metlog JSON";
+        match kind {
+            Some(Kind::Message | Kind::Statistic) => self.counts.json += 1,
+            Some(Kind::Invalid) | None => {
+                self.counts.invalid_json += u64::from(kind.is_some());
+                self.counts.texts += 1;
+                self.read(text, source, previous, written_at);
+            }
+        }
+        if let Some(list) = source.list {
+            self.name_item(list, text, source);
+        }
+        self.complete(kind, text, source, now)
+    }
+
+    /// Completes one of the records that were decoded from a line of OTLP.
+    pub(in crate::parse) fn adopt<'p>(
+        &'p mut self,
+        record: Record,
+        text: &'p Text,
+        source: &Source,
+        now: i64,
+    ) -> Parsed<'p> {
+        self.record = record;
+        self.counts.texts += 1;
+        self.format_name = "OTLP";
+        let named = self.logger.as_deref().or(Some(source.name.as_str()).filter(|_| self.record.logger.is_empty()));
+        if let Some(logger) = named {
+            short(logger).clone_into(&mut self.record.logger);
+        }
+        self.assign_to(text.container(source));
+        self.name_otlp_item(text, source);
+        self.complete(None, text, source, now)
+    }
+
+    /// Counts the record, and adds the fields and logger from its source. `kind` is set for Metlog JSON.
+    fn complete<'p>(&'p mut self, kind: Option<Kind>, text: &'p Text, source: &Source, now: i64) -> Parsed<'p> {
+        let trimmed = text.lines.trim_ascii_end();
+        let envelope = text.envelope.as_ref();
+        let record = &mut self.record;
+        if kind == Some(Kind::Statistic) {
+            self.seen.add(self.format_name, None);
+            return Parsed::Statistic(trimmed);
+        }
+        let is_undated = text.runtime_time().is_none() && record.timestamp == now;
+        self.more.undated += u64::from(is_undated);
+        self.seen.add(self.format_name, (!is_undated).then_some(record.timestamp));
+        if record.bytes(NAME_BYTES_MAX) > RECORD_BYTES_MAX - (64 << 10) {
+            // The record is too large. Keep only the line, which contains everything that the fields do.
+            record.fields.clear();
+            record.tokens.clear();
+            record.payload.clone_from(&text.lines);
+            // Decoding at most triples a line's size, so this is an OTLP batch that could not be read as OTLP.
+            if record.payload.len() > 3 * LINE_BYTES_MAX {
+                record.payload.truncate(text.lines.floor_char_boundary(LINE_BYTES_MAX));
+                self.counts.truncated += u64::from(!text.is_truncated);
+            }
+        }
+        let is_verbatim = self.format == Format::Lines;
+        let mut keeps_origin = kind == Some(Kind::Message);
+        // Any program may log objects with `type` and `payload`, and the rules for its logger must still apply.
+        if keeps_origin && !is_verbatim {
+            let container = text.container(source);
+            let logger = short(self.logger.as_deref().or(container).unwrap_or(&source.name));
+            if container.is_some() {
+                record.assign(logger, None);
+                keeps_origin = false;
+            } else if record.logger.is_empty() && !logger.is_empty() {
+                logger.clone_into(&mut record.logger);
+                record.hostname.take_if(|name| name.is_empty());
+                keeps_origin = false;
+            }
+        }
+        if let Some(prefix) = &text.prefix {
+            record.fields.push_preferred("container", &prefix.container);
+            record.fields.push_preferred(docker::SERVICE, prefix.service());
+        }
+        let service =
+            self.service.as_deref().or(source.service.as_deref()).or(text.prefix.as_ref().map(Prefix::service));
+        let given = Given {
+            envelope,
+            fields: Some(&source.fields).filter(|_| !is_verbatim),
+            path: source.path.as_deref().filter(|_| !keeps_origin || envelope.is_some()),
+            service: service.filter(|_| !keeps_origin).map(short),
+        };
+        self.shared.add(given, &mut record.fields);
+        if keeps_origin && envelope.is_none() { Parsed::Json(record, trimmed) } else { Parsed::Text(record) }
+    }
+}
