@@ -1,4 +1,4 @@
-//! The messages of one request, and the limits on them.
+//! Collects the messages of one request, and enforces the limits on a request's size.
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::Parsed;
 use metlog_logs::record::Fields;
@@ -7,20 +7,20 @@ use std::borrow::Cow;
 
 /// The most entries or items in a request.
 const ITEMS_MAX: u64 = 1_000_000;
-/// The most that a request may become. A reader gets the labels with each message, so short lines grow manyfold.
+/// The largest decoded size of a request. Each message is read back with its labels, so short lines grow many times.
 const BYTES_MAX: usize = 64 << 20;
 /// Memory is reserved in steps of this size.
 const STEP_BYTES: usize = 64 << 10;
-/// How much of a rejected item is kept to show.
+/// How much of a rejected item is kept as an example for the user.
 const SAMPLE_BYTES: usize = 256;
 
-/// Why no part of a request is accepted.
+/// Why a whole request is refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It is not in the protocol's format.
+    /// The body is not in the protocol's format.
     #[error("the body cannot be read: {0}")]
     Unreadable(String),
-    /// It is past a limit.
+    /// The request exceeds the limit on its items or its decoded size.
     #[error("the body has too many lines: send smaller batches")]
     TooLarge,
     /// The caller refused to reserve more memory.
@@ -31,24 +31,24 @@ pub enum Error {
 /// The items that were rejected for one reason.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// As in the ledger.
+    /// The reason, as it is named in the listener's counts of rejected messages.
     pub reason: &'static str,
-    /// How many.
+    /// The number of rejected items.
     pub count: u64,
-    /// The start of the first.
+    /// The start of the first rejected item.
     pub sample: String,
 }
 
-/// What a request has become.
+/// The result of decoding a request.
 #[derive(Debug)]
 pub struct Decoded {
-    /// The accepted messages.
+    /// The accepted messages, encoded as datagrams.
     pub datagrams: Vec<Vec<u8>>,
-    /// The others.
+    /// The rejected items, grouped by reason.
     pub rejected: Vec<Rejection>,
-    /// How many messages got the time of receipt.
+    /// How many messages were given the time of receipt.
     pub undated: u64,
-    /// How many lines were cut.
+    /// How many lines were truncated.
     pub truncated: u64,
 }
 
@@ -60,10 +60,11 @@ pub struct Batch<'r> {
     received_at: i64,
     items: u64,
     undated: u64,
-    /// The labels of all lines so far, including those that became no field.
+    /// The total size of the labels of all lines so far, including labels that did not become fields.
     label_bytes: usize,
-    /// The labels of the lines that follow, and their size.
+    /// The labels of the current stream, which apply to the following lines.
     stream: StreamLabels,
+    /// The size of the current stream's labels.
     stream_bytes: usize,
     response_bytes: usize,
     reserved: usize,
@@ -71,9 +72,10 @@ pub struct Batch<'r> {
 }
 
 impl<'r> Batch<'r> {
-    /// `received_at` is in µs since 1970 UTC. `reserve` is told the size of the batch as it grows, and may refuse it.
+    /// Creates an empty batch. `received_at` is in µs since 1970 UTC. As the batch grows, `reserve` is called with its
+    /// total size, and may refuse the memory by returning false.
     pub fn new(received_at: i64, reserve: &'r mut dyn FnMut(usize) -> bool) -> Batch<'r> {
-        // The listener's host is not that of these lines.
+        // No default host name, because the lines do not come from the listener's host.
         let bulk = Bulk::with_streams("");
         Batch {
             relay: Relay::default(),
@@ -91,7 +93,7 @@ impl<'r> Batch<'r> {
         }
     }
 
-    /// Adds what the caller's own parser has made of a line.
+    /// Adds a line that the caller has already parsed.
     ///
     /// # Errors
     /// [`Error::TooLarge`] or [`Error::Busy`].
@@ -107,7 +109,7 @@ impl<'r> Batch<'r> {
         Decoded { datagrams, rejected: self.rejected, undated: self.undated, truncated }
     }
 
-    /// The time for an item that has none. Such items keep their order.
+    /// The timestamp for an item that has none. It grows by 1 µs per item, so that such items keep their order.
     fn now(&self) -> i64 {
         self.received_at + self.items as i64
     }
@@ -118,7 +120,7 @@ impl<'r> Batch<'r> {
         self.stream_bytes = bytes_of(labels);
     }
 
-    /// Adds a line. Its metadata comes before the labels of its stream.
+    /// Adds a line. The line's `metadata` takes precedence over the labels of its stream.
     pub(crate) fn line(&mut self, line: &str, time: Option<i64>, metadata: &Fields) -> Result<(), Error> {
         let now = self.now();
         self.label_bytes += bytes_of(metadata) + self.stream_bytes;
@@ -128,7 +130,7 @@ impl<'r> Batch<'r> {
         self.count()
     }
 
-    /// Adds a document; false, with nothing added, if it is no JSON object.
+    /// Adds a document. Returns false, and adds nothing, if the text is not a JSON object.
     pub(crate) fn document(&mut self, text: &str, index: &str) -> Result<bool, Error> {
         let now = self.now();
         let Some(parsed) = self.relay.document(text, index, now) else { return Ok(false) };
@@ -151,11 +153,12 @@ impl<'r> Batch<'r> {
         self.count()
     }
 
-    /// Notes the size of the response so far, which counts like the messages.
+    /// Records the size of the response so far, which counts towards the same limit as the messages.
     pub(crate) fn set_response_bytes(&mut self, bytes: usize) {
         self.response_bytes = bytes;
     }
 
+    /// Counts one more item, checks the limits, and reserves more memory if needed.
     fn count(&mut self) -> Result<(), Error> {
         self.items += 1;
         let bytes = self.bulk.bytes() + self.response_bytes;
@@ -164,7 +167,9 @@ impl<'r> Batch<'r> {
         }
         if bytes > self.reserved {
             self.reserved = bytes.next_multiple_of(STEP_BYTES);
-            (self.reserve)(self.reserved).then_some(()).ok_or(Error::Busy)?;
+            if !(self.reserve)(self.reserved) {
+                return Err(Error::Busy);
+            }
         }
         Ok(())
     }
@@ -174,7 +179,7 @@ fn bytes_of(labels: &Fields) -> usize {
     labels.iter().map(|(key, value)| key.len() + value.len()).sum()
 }
 
-/// Returns the time of a message; `None` for a counter or timer.
+/// Adds a parsed line to `bulk`. Returns the message's time, or `None` for a counter or timer.
 fn pack(bulk: &mut Bulk, parsed: Parsed<'_>) -> Option<i64> {
     match parsed {
         Parsed::Text(record) | Parsed::Json(record, _) => {
@@ -188,13 +193,13 @@ fn pack(bulk: &mut Bulk, parsed: Parsed<'_>) -> Option<i64> {
     }
 }
 
-/// A body of text, without its byte order mark.
+/// Decodes a text body, without its byte order mark.
 pub(crate) fn text_of_body(body: &[u8]) -> Cow<'_, str> {
     text_of(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body))
 }
 
-/// A line is not worth losing over a byte that is not UTF-8.
+/// Decodes UTF-8, replacing invalid bytes, because one bad byte should not cost a whole line.
 pub(crate) fn text_of(bytes: &[u8]) -> Cow<'_, str> {
-    // Checking alone is much quicker than the lossy conversion.
+    // Validating first is much quicker than the lossy conversion.
     str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }

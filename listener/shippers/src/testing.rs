@@ -1,4 +1,4 @@
-//! What the tests of both protocols share: running a decoder, and damaging its input.
+//! Helpers for the tests of both protocols: running a decoder, and damaging its input.
 use crate::{Batch, Error};
 use metlog_formats::streams::Reader;
 use metlog_model::wire::Message;
@@ -9,7 +9,7 @@ use proptest::sample::Index;
 /// 2025-03-04T05:06:07Z.
 pub const NOW: i64 = 1_741_064_767_000_000;
 
-/// What a request gave.
+/// The messages, rejections and response that a request produced.
 #[derive(Debug, PartialEq)]
 pub struct DecodedRequest<T> {
     pub messages: Vec<Message>,
@@ -17,7 +17,7 @@ pub struct DecodedRequest<T> {
     pub response: T,
 }
 
-/// Runs a decoder, and reads its datagrams as a listener does, which must accept each message.
+/// Runs a decoder, and reads its datagrams as a listener would. Panics if a listener would reject any message.
 pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Result<DecodedRequest<T>, Error> {
     let mut reserve = |_| true;
     let mut batch = Batch::new(NOW, &mut reserve);

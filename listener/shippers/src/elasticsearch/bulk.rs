@@ -1,4 +1,10 @@
-//! Reads documents, alone or after the action lines of `_bulk`, and writes the result of each.
+//! Reads Elasticsearch documents, singly or from a `_bulk` request, and builds the response with each document's
+//! result. In a `_bulk` request, each document follows an *action* line:
+//!
+//! ```text
+//! {"create":{"_index":"cart"}}
+//! {"@timestamp":"2025-03-04T05:06:07Z","message":"paid"}
+//! ```
 use super::index::logger_of;
 use crate::batch::text_of_body;
 use crate::{Batch, Error};
@@ -6,18 +12,18 @@ use jiter::{Jiter, Peek};
 use serde_json::{Value, json};
 use std::fmt::Write;
 
-/// A longer document could outgrow the largest message of a log.
+/// The size limit of a document. A longer document could exceed the size limit of a log record.
 const DOCUMENT_BYTES_MAX: usize = 6 << 20;
-/// As in Elasticsearch.
+/// The length limit of an index name, as in Elasticsearch.
 const INDEX_BYTES_MAX: usize = 255;
 const ACTIONS: [&str; 4] = ["index", "create", "update", "delete"];
-/// The most that the items of [`Listing::Brief`] take.
+/// The size limit of the items in a [`Listing::Brief`] response.
 const BRIEF_BYTES_MAX: usize = 64 << 10;
 
 /// Why an item is rejected.
 #[derive(Debug, Clone, Copy)]
 struct ItemError {
-    /// As in the ledger.
+    /// The reason, as it is named in the listener's counts of rejected messages.
     reason: &'static str,
     /// Elasticsearch's type of error.
     kind: &'static str,
@@ -42,10 +48,10 @@ const BAD_INDEX: ItemError = ItemError {
 /// Which items a response lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Listing {
-    /// One for each action. Most senders match them by position.
+    /// One item for each action. Most senders match items to actions by position.
     Whole,
-    /// The first ones, and one success if there is any. That is all that Fluent Bit looks for, and it sends a request
-    /// again if the response exceeds its buffer of 512,000 bytes.
+    /// Only the first items, plus one success if there is any. Fluent Bit looks for nothing more, and resends a request
+    /// if the response exceeds its buffer of 512,000 bytes.
     Brief,
 }
 
@@ -55,9 +61,9 @@ struct Action<'b> {
     line: &'b str,
     name: &'static str,
     index: String,
-    /// The `_id` member of its result, if it has one.
+    /// The `_id` member for the action's result, as JSON text. Empty if the action has no ID.
     id: String,
-    /// It has winston-elasticsearch's key `attempts`.
+    /// Whether the action has the key `attempts`, which identifies winston-elasticsearch.
     counts_attempts: bool,
 }
 
@@ -79,15 +85,17 @@ impl<'b> Action<'b> {
             let value = line.get(start..jiter.current_index())?;
             match peek {
                 Peek::String if is_id => action.id = format!("\"_id\":{value},"),
-                // Typed clients expect a string.
+                // Quote a numeric ID, because typed clients expect a string.
                 _ if is_id && peek.is_num() => action.id = format!("\"_id\":\"{value}\","),
                 _ => (),
             }
             next = jiter.next_key().ok()?.map(kind_of);
         }
-        // Elasticsearch 8 ignores further keys.
+        // Elasticsearch 8 ignores further keys after the action.
         while let Some(key) = jiter.next_key().ok()? {
-            (!ACTIONS.contains(&key)).then_some(())?;
+            if ACTIONS.contains(&key) {
+                return None;
+            }
             action.counts_attempts |= key == "attempts";
             jiter.next_skip().ok()?;
         }
@@ -95,13 +103,13 @@ impl<'b> Action<'b> {
     }
 }
 
-/// Where documents go.
+/// The index that documents are sent to.
 #[derive(Debug)]
 struct Index {
     name: String,
-    /// The name as JSON.
+    /// The name as a JSON string.
     quoted: String,
-    /// `None` if the name is too long.
+    /// The logger for the index's documents, or `None` if the name is too long.
     logger: Option<String>,
 }
 
@@ -112,7 +120,7 @@ impl Index {
     }
 }
 
-/// The response to `_bulk`, while it is written.
+/// The response to a `_bulk` request, while it is being built.
 #[derive(Debug)]
 struct Results {
     listing: Listing,
@@ -144,10 +152,10 @@ impl Results {
     }
 }
 
-/// Adds the documents of a `_bulk` request, and returns the response. `index` is for actions that name none.
+/// Adds the documents of a `_bulk` request, and returns the response. `index` is the default for actions without one.
 ///
 /// # Errors
-/// [`Error`]. After an invalid action, documents could not be told from actions.
+/// [`Error`]. An invalid action fails the whole request, because later documents could not be told from actions.
 pub fn read_bulk(body: &[u8], index: &str, listing: Listing, batch: &mut Batch<'_>) -> Result<String, Error> {
     let text = text_of_body(body);
     let mut lines = text.lines().zip(1..);
@@ -155,7 +163,7 @@ pub fn read_bulk(body: &[u8], index: &str, listing: Listing, batch: &mut Batch<'
     let mut current = Index::new(index);
     let mut results = Results { listing, items: String::new(), has_success: false, has_error: false, is_cut: false };
     while let Some((line, number)) = lines.find(|(line, _)| !line.trim_ascii().is_empty()) {
-        // Most senders repeat one action, or at least its index.
+        // Most senders repeat the same action line, or at least the same index, so reuse the previous results.
         if line != action.line {
             let expected = "must be an action, such as {\"create\":{}}, and its document the next line";
             let invalid = || Error::Unreadable(format!("line {number} {expected}"));
@@ -176,7 +184,7 @@ pub fn read_bulk(body: &[u8], index: &str, listing: Listing, batch: &mut Batch<'
     if !has_success && !has_error {
         return Err(Error::Unreadable("it is empty".to_owned()));
     }
-    // Told of any error, winston-elasticsearch sends the accepted documents again too, 400 times.
+    // Hide partial errors from winston-elasticsearch, which would resend the accepted documents too, 400 times.
     let has_errors = has_error && !(has_success && action.counts_attempts);
     // Fluent Bit and Vector search the text for these keys, in this order and without spaces.
     Ok(format!(r#"{{"took":0,"errors":{has_errors},"items":[{items}]}}"#))

@@ -1,7 +1,8 @@
-//! The logger for an index: its name without a date or version, which would make a new logger every day.
+//! Derives a logger from the name of an index by removing any date or version, which would create a new logger every
+//! day. For example, `filebeat-9.1.0-2025.03.04` becomes `filebeat`.
 
 const SEPARATORS: [char; 3] = ['-', '_', '.'];
-/// Layouts of days, in the order in which they are tried. `-` stands for any separator.
+/// Layouts of dates with a day, in the order in which they are tried. `-` stands for any separator.
 const DAYS: [&str; 9] = [
     "YYYY-MM-DD-hh",
     "YYYY-MM-DD",
@@ -13,12 +14,12 @@ const DAYS: [&str; 9] = [
     "YYYY-M-DD",
     "YYYY-M-D",
 ];
-/// Months, and logstash's weeks. Other numbers often look like them, so they count only at the end.
+/// Layouts of months, and of Logstash's weeks. Other numbers often look the same, so these count only at a name's end.
 const PERIODS: [&str; 4] = ["YYYY-MM", "YYYY.ww", "YYYY.w", "YYYYMM"];
 /// The digits of the number that Elasticsearch appends when it rolls an index over.
 const GENERATION_DIGITS: usize = 6;
 
-/// Other numbers stay, and so does a name that has nothing else.
+/// The index's name without its date and version. Other numbers are kept. A name that is only a date is kept whole.
 pub fn logger_of(index: &str) -> String {
     let found = DAYS.iter().chain(&PERIODS).find_map(|layout| around_date(index, layout));
     let (before, after) = found.unwrap_or((index, ""));
@@ -29,7 +30,7 @@ pub fn logger_of(index: &str) -> String {
     if logger.is_empty() { index.to_owned() } else { logger }
 }
 
-/// The text before a date in this layout, and that after the date and its generation.
+/// Finds a date in this layout. Returns the text before the date, and the text after the date and any rollover number.
 fn around_date<'i>(index: &'i str, layout: &str) -> Option<(&'i str, &'i str)> {
     let is_day = layout.contains('D');
     index.match_indices(|c: char| c.is_ascii_digit()).find_map(|(at, _)| {
@@ -64,7 +65,7 @@ fn is_date(text: &str, layout: &str) -> bool {
     fits && limits.iter().all(|(letter, range)| part(*letter).is_none_or(|number| range.contains(&number)))
 }
 
-/// Beats add their version: `filebeat-9.1.0`.
+/// Removes the version that Beats append, as in `filebeat-9.1.0`.
 fn without_version(name: &str) -> &str {
     let is_version = |text: &str| {
         text.split('.').count() == 3 && text.split('.').all(|number| is_number(number) && number.len() <= 2)

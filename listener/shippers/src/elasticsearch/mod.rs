@@ -1,4 +1,4 @@
-//! Elasticsearch's API, as far as log shippers use it: adding documents, and the calls that they make before.
+//! The part of Elasticsearch's API that log shippers use: adding documents, and the setup calls that come first.
 mod bulk;
 mod index;
 #[cfg(test)]
@@ -8,38 +8,38 @@ pub use bulk::{Listing, read_bulk, read_document};
 
 use serde_json::{Value, json};
 
-/// The version that senders are told. Those of the major versions 7, 8 and 9 all write to it.
+/// The version that is reported to senders. Senders of the major versions 7, 8 and 9 all accept it.
 const VERSION: &str = "8.19.0";
-/// For the dates that clients require.
+/// A placeholder for the dates that clients require in responses.
 const EPOCH: &str = "1970-01-01T00:00:00Z";
 
 /// What a request asks for.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Call<'p> {
-    /// See [`read_bulk`].
+    /// A `_bulk` request; see [`read_bulk`].
     Bulk {
-        /// For actions that name none; may be empty.
+        /// The default index for actions without one. May be empty.
         index: &'p str,
     },
-    /// See [`read_document`].
+    /// A single document; see [`read_document`].
     Document {
-        /// Where it goes.
+        /// The document's index.
         index: &'p str,
-        /// It is only returned.
+        /// The document's ID, which is only echoed in the response.
         id: Option<&'p str>,
     },
-    /// A handshake, or the setup of something that metlog does not need. This is the response.
+    /// A handshake, or the setup of something that metlog does not need. Holds the response to send.
     Fixed(Value),
     /// Anything else, such as a search.
     Unsupported,
 }
 
-/// `path` has the parts of the path below the API's root.
+/// Classifies a request. `path` holds the segments of the path below the API's root.
 pub fn call<'p>(method: &str, path: &[&'p str]) -> Call<'p> {
     let reads = matches!(method, "GET" | "HEAD");
     let writes = matches!(method, "POST" | "PUT");
     let is_index = |name: &str| !name.starts_with('_');
-    // Whatever is looked for exists, so that senders skip most of their setup.
+    // Pretend that every template, policy and index exists, so that senders skip most of their setup.
     let setup = || Call::Fixed(if reads { json!({}) } else { json!({"acknowledged": true}) });
     match *path {
         _ if !reads && !writes => Call::Unsupported,
@@ -55,7 +55,7 @@ pub fn call<'p>(method: &str, path: &[&'p str]) -> Call<'p> {
         }})),
         ["_xpack"] if reads => Call::Fixed(json!({"features": {"ilm": {"available": true, "enabled": true}}})),
         ["_cluster", "health"] | ["_cluster", "health", _] if reads => Call::Fixed(health()),
-        // Rows can be queried as soon as they are accepted.
+        // Nothing to refresh: rows can be queried as soon as they are accepted.
         ["_refresh" | "_flush"] | [_, "_refresh" | "_flush"] => {
             Call::Fixed(json!({"_shards": {"total": 1, "successful": 1, "failed": 0}}))
         }
@@ -68,7 +68,7 @@ pub fn call<'p>(method: &str, path: &[&'p str]) -> Call<'p> {
         | ["_cat", "templates", _] => setup(),
         [index, "_mapping" | "_settings"] | [index, "_alias" | "_aliases", _] if is_index(index) => setup(),
         [index] if is_index(index) && reads => setup(),
-        // A document that is posted here must not seem to be stored.
+        // Only PUT, which creates an index. A document that is sent here by POST must not seem to be stored.
         [index] if is_index(index) && method == "PUT" => {
             Call::Fixed(json!({"acknowledged": true, "shards_acknowledged": true, "index": index}))
         }
@@ -76,7 +76,7 @@ pub fn call<'p>(method: &str, path: &[&'p str]) -> Call<'p> {
     }
 }
 
-/// The Java client throws an exception if any of these keys is missing.
+/// The response for the API's root. The Java client throws an exception if any of these keys is missing.
 fn info() -> Value {
     let version = json!({
         "number": VERSION, "build_flavor": "default", "build_type": "metlog", "build_hash": "metlog",

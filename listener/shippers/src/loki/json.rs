@@ -31,10 +31,10 @@ pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
         next = jiter.next_key()?.map(|key| key == "streams");
     }
     jiter.finish()?;
-    has_streams.then_some(()).ok_or_else(|| Error::Unreadable("it has no `streams`".to_owned()))
+    if has_streams { Ok(()) } else { Err(Error::Unreadable("it has no `streams`".to_owned())) }
 }
 
-/// Go writes an empty list as null.
+/// Calls `each` for every element of an array. Null counts as empty, because Go writes an empty list that way.
 fn elements<'j>(jiter: &mut Jiter<'j>, mut each: impl FnMut(&mut Jiter<'j>) -> Result<(), Error>) -> Result<(), Error> {
     if jiter.peek()? == Peek::Null {
         return Ok(jiter.known_null()?);
@@ -47,6 +47,7 @@ fn elements<'j>(jiter: &mut Jiter<'j>, mut each: impl FnMut(&mut Jiter<'j>) -> R
     Ok(())
 }
 
+/// Reads one stream. Values that precede the labels are skipped at first, and read once the labels are known.
 fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
     let kind_of = |key: &str| (key == "stream", key == "values");
     let mut has_labels = false;
@@ -63,7 +64,9 @@ fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
         } else {
             let start = jiter.current_index();
             jiter.next_skip()?;
-            early.extend(is_values.then(|| jiter.slice_to_current(start)));
+            if is_values {
+                early.push(jiter.slice_to_current(start));
+            }
         }
         has_labels = has_labels || is_labels;
         has_values = has_values || is_values;
@@ -72,10 +75,10 @@ fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
     for values in early {
         elements(&mut Jiter::new(values), |jiter| entry(jiter, push, &mut line))?;
     }
-    has_values.then_some(()).ok_or_else(|| Error::Unreadable("a stream has no `values`".to_owned()))
+    if has_values { Ok(()) } else { Err(Error::Unreadable("a stream has no `values`".to_owned())) }
 }
 
-/// `line` is scratch space.
+/// Reads one entry. `line` is scratch space.
 fn entry(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>, line: &mut String) -> Result<(), Error> {
     let wrong = || Error::Unreadable("an entry must be [timestamp, line] or [timestamp, line, metadata]".to_owned());
     jiter.next_array()?.ok_or_else(wrong)?;
@@ -85,7 +88,9 @@ fn entry(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>, line: &mut String) -> R
     push.metadata.clear();
     if jiter.array_step()?.is_some() {
         labels(jiter, &mut push.metadata)?;
-        jiter.array_step()?.is_none().then_some(()).ok_or_else(wrong)?;
+        if jiter.array_step()?.is_some() {
+            return Err(wrong());
+        }
     }
     push.entry(time, line)
 }
@@ -105,7 +110,7 @@ fn labels(jiter: &mut Jiter<'_>, labels: &mut Labels) -> Result<(), Error> {
     Ok(())
 }
 
-/// A string, or any other value as it is written: senders copy numbers into labels. Null is empty.
+/// Reads a string, or any other value as its JSON text, because senders copy numbers into labels. Null gives "".
 fn text<'j>(jiter: &'j mut Jiter<'_>) -> Result<&'j str, JiterError> {
     let peek = jiter.peek()?;
     let start = jiter.current_index();

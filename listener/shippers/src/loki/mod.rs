@@ -17,7 +17,7 @@ const LABELS_MAX: usize = 256;
 const BAD_TIMESTAMP: &str = "bad_timestamp";
 const BAD_LABELS: &str = "loki_bad_labels";
 
-/// Tells the sender which entries were rejected; `None` if there are none.
+/// Describes the rejected entries for the sender. Returns `None` if no entry was rejected.
 pub fn describe(rejected: &[Rejection]) -> Option<String> {
     let describe = |rejection: &Rejection| match rejection.reason {
         BAD_TIMESTAMP => {
@@ -34,7 +34,7 @@ pub fn describe(rejected: &[Rejection]) -> Option<String> {
 struct Labels {
     fields: Fields,
     is_invalid: bool,
-    /// They have changed since the batch was told of them.
+    /// Whether the labels have changed since they were last given to the batch.
     is_new: bool,
     /// Scratch space for a name.
     name: String,
@@ -47,7 +47,7 @@ impl Labels {
         self.is_new = true;
     }
 
-    /// A label without a value is the same as none.
+    /// Adds a label. A label with an empty value is the same as no label.
     fn push(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             self.is_invalid |= self.fields.len() == LABELS_MAX;
@@ -69,13 +69,14 @@ enum Time {
 }
 
 impl Time {
-    /// Senders mistake the unit. As nanoseconds, their times would be in 1970, and retention would delete the rows.
+    /// Reads a timestamp in the unit that its number of digits suggests. Senders often use the wrong unit: read as
+    /// nanoseconds, their times would be in 1970, and retention would delete the rows.
     fn in_any_unit(number: &str) -> Time {
         since_1970(number).map_or(Time::Invalid, Time::At)
     }
 }
 
-/// What both encodings are read into.
+/// A push request that is being decoded, from JSON or from protobuf.
 struct Push<'b, 'r> {
     batch: &'b mut Batch<'r>,
     labels: Labels,

@@ -12,10 +12,10 @@ use crate::{Batch, Error};
 use prost::encoding::{WireType, decode_key, decode_varint};
 use std::ops::Range;
 
-/// The seconds since 1970 that can be in no other unit.
+/// The range of values that are plausible only as seconds since 1970.
 const SECONDS: Range<u64> = 100_000_000..10_000_000_000;
 
-/// Adds the entries of a request in protobuf that is no longer compressed.
+/// Adds the entries of a protobuf request that has already been decompressed.
 ///
 /// # Errors
 /// [`Error`].
@@ -26,7 +26,7 @@ pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
 
 fn stream(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
     push.labels.clear();
-    // The labels may follow the entries.
+    // Read the labels in a first pass, because they may follow the entries.
     let [labels] = texts(message)?;
     if selector::read(&text_of(labels), &mut push.labels).is_none() {
         push.labels.is_invalid = true;
@@ -65,17 +65,17 @@ fn timestamp(message: &[u8]) -> Result<Time, Error> {
         }
         Ok(())
     })?;
-    // Negative numbers are huge here.
+    // A negative number is read as a huge unsigned one, and so is invalid.
     Ok(match seconds {
         _ if nanoseconds >= 1_000_000_000 => Time::Invalid,
         _ if SECONDS.contains(&seconds) => Time::At((seconds * 1_000_000 + nanoseconds / 1_000) as i64),
-        // The sender has taken a larger unit for nanoseconds, or a smaller one for seconds.
+        // The sender used the wrong unit: a larger one instead of nanoseconds, or a smaller one instead of seconds.
         _ if seconds < SECONDS.start => Time::in_any_unit(&(seconds * 1_000_000_000 + nanoseconds).to_string()),
         _ => Time::in_any_unit(&seconds.to_string()),
     })
 }
 
-/// The strings with the numbers 1 to `N`.
+/// The string fields with the numbers 1 to `N`. A missing field is empty.
 fn texts<const N: usize>(message: &[u8]) -> Result<[&[u8]; N], Error> {
     let mut texts = [&[][..]; N];
     fields(message, |number, value| {
@@ -100,7 +100,7 @@ impl<'m> Value<'m> {
     }
 }
 
-/// Passes on each field of a message, with its number, which is at least 1.
+/// Calls `each` with the number and the value of every field in a message. Field numbers are at least 1.
 fn fields<'m>(mut rest: &'m [u8], mut each: impl FnMut(u32, Value<'m>) -> Result<(), Error>) -> Result<(), Error> {
     while !rest.is_empty() {
         let (number, value) = field(&mut rest).ok_or_else(invalid)?;

@@ -1,7 +1,7 @@
-//! Reads the labels of a stream in protobuf, which are one string: `{job="cart", user="a \"b\""}`.
+//! Parses a stream's labels, which a protobuf request has as one string: `{job="cart", user="a \"b\""}`.
 use super::Labels;
 
-/// Adds the labels; `None` if the text is malformed.
+/// Adds the labels in `text`. Returns `None` if the text is malformed.
 pub fn read(text: &str, labels: &mut Labels) -> Option<()> {
     let mut rest = match text.trim_ascii() {
         "" => "",
@@ -20,8 +20,10 @@ pub fn read(text: &str, labels: &mut Labels) -> Option<()> {
     Some(())
 }
 
-/// A string in Go's syntax, and what follows the `separator` after it. winston-loki escapes nothing, so other quotes and
-/// unknown escapes stand for themselves.
+/// Reads a quoted string in Go's syntax. Returns its value, and the text after the following `separator`.
+///
+/// winston-loki escapes nothing, so a quote only closes the string before the separator or at the end of the text, and
+/// unknown escapes are kept as they are.
 fn unquote(text: &str, separator: char) -> Option<(String, &str)> {
     let mut rest = text.strip_prefix('"')?;
     let mut value = Vec::new();
@@ -41,7 +43,7 @@ fn unquote(text: &str, separator: char) -> Option<(String, &str)> {
     }
 }
 
-/// Adds what the text after a backslash stands for, and returns how much of it that took.
+/// Decodes the escape that follows a backslash into `value`. Returns the number of bytes of `text` that were consumed.
 fn unescape(text: &str, value: &mut Vec<u8>) -> usize {
     let number = |from: usize, to: usize, radix: u32| {
         text.get(from..to)?.chars().try_fold(0, |number: u32, digit| Some(number * radix + digit.to_digit(radix)?))
