@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// A sink's destination in a test.
 pub trait Place {
-    /// The sink that writes to it.
+    /// The kind of sink that writes to this destination.
     type Sink: Sink;
     /// Creates a sink for this destination, as a freshly started process would.
     fn sink(&self) -> Self::Sink;
@@ -159,7 +159,7 @@ pub struct BlackHole {
 const QUEUE_MAX: usize = 64;
 
 impl BlackHole {
-    /// Opens one on this machine.
+    /// Opens a black hole on the loopback interface.
     ///
     /// # Errors
     /// If no socket is available.
@@ -173,7 +173,7 @@ impl BlackHole {
         Ok(BlackHole { _listener: listener, _queue: queue, address })
     }
 
-    /// Its address.
+    /// The address at which connections hang.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -229,7 +229,7 @@ pub fn sample_rows(table: Table) -> Result<RecordBatch, ArrowError> {
     reader.flush()?.ok_or_else(|| ArrowError::JsonError("no rows".into()))
 }
 
-/// In the form that Arrow's JSON reader accepts.
+/// A sample value of a column's type, in the form that Arrow's JSON reader accepts.
 fn sample_value(of: &DataType, hour: i64) -> Value {
     match of {
         DataType::Timestamp(..) => rfc3339(START + hour * HOUR).into(),
@@ -248,7 +248,7 @@ fn sample_value(of: &DataType, hour: i64) -> Value {
     }
 }
 
-/// The window from etsy's own example: a timer with eight values in ten seconds.
+/// The window from the example in Etsy's statsd: a timer with eight values in ten seconds.
 fn sample_window(end: i64) -> Arc<Window> {
     let timer = Timer {
         count: 8.0,

@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// How a write fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
-    /// Nothing was written.
+    /// The write fails before anything is written.
     Before(Next),
-    /// All of it was written, and the response got lost.
+    /// The whole batch is written, but the response is lost.
     After(Next),
 }
 
-/// Fails according to a schedule with one entry per write; `None` lets a write succeed. Once it runs out, all writes
-/// succeed.
+/// A sink that fails according to a schedule with one entry per write; `None` lets that write succeed. Once the
+/// schedule runs out, all writes succeed.
 #[derive(Debug)]
 pub struct Fail<S> {
     inner: S,
@@ -29,7 +29,7 @@ impl<S: Sink> Fail<S> {
         Fail { inner, schedule: schedule.into_iter().collect(), attempts: 0 }
     }
 
-    /// Writes so far, including failed ones.
+    /// The number of writes so far, including failed ones.
     pub fn attempts(&self) -> u64 {
         self.attempts
     }
@@ -71,7 +71,7 @@ impl<S: Sink> Sink for Fail<S> {
     }
 }
 
-/// By listener and segment.
+/// Batches, keyed by listener and segment.
 type Batches = BTreeMap<(Arc<str>, u64), Batch>;
 
 /// An in-memory destination, keyed by listener and segment. Clones share their contents.
@@ -81,7 +81,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Its batches, sorted by listener and segment.
+    /// The stored batches, sorted by listener and segment.
     pub fn batches(&self) -> Vec<Batch> {
         self.batches.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }

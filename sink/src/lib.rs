@@ -1,7 +1,7 @@
 //! Sinks: destinations for batches. A sink knows its own destination and nothing of the journal, SQL or other sinks.
 //!
-//! `parquet`, `forward`, `graphite`, `http` and `kafka` are sinks; `probe` checks them before the first batch; `fail` injects failures;
-//! `conformance` is the contract of [`Sink`] as checks.
+//! `parquet`, `forward`, `graphite`, `http` and `kafka` are sinks; `probe` checks them before the first batch; `fail`
+//! injects failures; `conformance` is the contract of [`Sink`] as checks.
 //!
 //! A listener gives each sink one [`Batch`] at a time, and keeps the batch's journal segment until the sink has
 //! returned a [`Receipt`]. After an error or a crash it sends the same batch again. So a sink needs no queue of its
@@ -44,20 +44,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The names of the sinks that can be a listener's store. One continues where another left off.
+/// The names of the sinks that can be a listener's store. After a switch, the new store continues where the old one
+/// left off.
 pub const STORES: &[&str] = &["parquet", forward::NAME];
 
-/// The content of one journal segment. The same id always has the same content.
+/// The content of one journal segment. The same listener and segment always give the same content.
 #[derive(Debug, Clone)]
 pub struct Batch {
-    /// The listener that received it; safe in a path (`metlog_model::object_path::is_listener_name`).
+    /// The listener that received the segment. The name is safe in a path
+    /// (`metlog_model::object_path::is_listener_name`).
     pub listener: Arc<str>,
-    /// The journal segment that it was built from.
+    /// The number of the journal segment that the batch was built from.
     pub segment: u64,
     /// Rows of each table, in the order of arrival.
     pub rows: TableMap<Vec<RecordBatch>>,
-    /// The windows that closed in this segment, oldest first, for sinks that do not take tables. Their `metrics` rows
-    /// are already included in the rows.
+    /// The statsd windows that closed in this segment, oldest first, for sinks that do not take tables. `rows` already
+    /// includes the windows' `metrics` rows.
     pub windows: Vec<Arc<Window>>,
 }
 
@@ -67,16 +69,17 @@ impl Batch {
         self.rows[table].iter().map(|rows| rows.num_rows() as u64).sum()
     }
 
-    /// Number of rows that are facts in the ledger: all but those built from its windows, whose values are the facts.
-    /// A metric point with its own time is one, although it shares their table.
+    /// The number of rows that the ledger counts as messages. Rows built from windows are excluded, because the ledger
+    /// counts the windows' statsd values instead. A metric point with its own timestamp does count, although it is in
+    /// the same table.
     pub fn fact_rows(&self) -> u64 {
         let rows: u64 = Table::ALL.into_iter().map(|table| table.definition().counted(self.row_count(table))).sum();
         let of_windows = self.windows.iter().flat_map(|window| &window.rows).filter(|row| row.fresh).count() as u64;
-        // A sink that takes windows is not given their rows.
+        // A sink that takes windows is not given the windows' rows, so never subtract more rows than the table has.
         rows - of_windows.min(self.row_count(Table::Metrics))
     }
 
-    /// Number of statsd values in its windows.
+    /// The number of statsd values in the batch's windows.
     pub fn value_count(&self) -> u64 {
         self.windows.iter().map(|window| window.values).sum()
     }
@@ -95,7 +98,7 @@ pub enum Next {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
 pub struct SinkError {
-    /// What to do about it.
+    /// What the caller should do about the error.
     pub next: Next,
     /// What happened, for an operator.
     pub message: String,
@@ -113,36 +116,37 @@ impl SinkError {
     }
 }
 
-/// What a sink did with a batch, counted as the ledger counts: in messages, where each statsd value is one.
+/// What a sink did with a batch. Like the ledger, a receipt counts messages, and each statsd value is one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Receipt {
-    /// Delivered, counting only what this sink handles: messages, values, or both.
+    /// How many messages were delivered, counting only the kinds that this sink handles: messages, values, or both.
     pub written: u64,
-    /// Refused for good, and kept in the sink's folder of refused documents.
+    /// How many messages were permanently refused, and kept in the sink's folder of refused documents.
     pub set_aside: u64,
 }
 
-/// What a sink is given, and what its receipt means.
+/// Which batches a sink is given, and what its receipt means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Whole segments; with its receipt a message is *stored*. A listener has exactly one.
+    /// The sink gets whole segments, and its receipt means that a message is *stored*. A listener has exactly one
+    /// store.
     Store,
-    /// Whole segments.
+    /// The sink gets whole segments, as an extra copy beside the store.
     Copy,
-    /// Windows as they close, without messages; several batches may have the same segment. A segment's last batch has
-    /// its statsd values with their own timestamp, as rows.
+    /// The sink gets statsd windows as they close, and no messages, so several batches may have the same segment. A
+    /// segment's last batch also has, as rows, the statsd values that carry their own timestamp.
     Windows,
 }
 
-/// Where a sink's segments go, which decides what it needs besides their rows.
+/// The kind of destination that a sink has, which decides what the sink needs besides a segment's rows.
 #[doc(hidden)]
 #[derive(Debug)]
 pub enum Destination<'s> {
-    /// It takes segments as the journal has them, instead of batches.
+    /// The sink takes segments in the journal's encoding, instead of batches.
     Gateways(&'s mut forward::Forward),
-    /// It is the store of a data directory, and checks segments against those that its name has.
+    /// The sink is a data directory's store, and checks each segment against those already stored under its name.
     Parquet(&'s mut parquet::Parquet),
-    /// It takes batches.
+    /// The sink only needs batches.
     Other,
 }
 
@@ -152,42 +156,43 @@ pub enum Destination<'s> {
 /// * `Err`: part of it may be delivered; writing the same batch again is safe and adds nothing twice.
 /// * A sink never blocks the thread and gives up in bounded time: what takes longer is an error to retry.
 pub trait Sink: Send {
-    /// Its name in the configuration, in metrics and in receipts.
+    /// The sink's name in the configuration, in metrics and in receipts.
     fn name(&self) -> &'static str;
-    /// What it is given.
+    /// Which batches the sink is given.
     fn role(&self) -> Role {
         Role::Copy
     }
-    /// Hands a batch over.
+    /// Delivers a batch.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>>;
-    /// Checks that the destination can be reached and grants the permissions that writing needs, and leaves nothing
-    /// there that a reader would see. It may take long if there is no response: [`probe::probe`] bounds it.
+    /// Checks that the destination is reachable and grants the permissions that writing needs. Leaves nothing there
+    /// that a reader would see. The check may take long if there is no response; [`probe::probe`] adds a time limit.
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
         Box::pin(std::future::ready(Ok(())))
     }
-    /// Sends the documents that this sink set aside for `listener` again, and removes those that are delivered.
+    /// Resends the documents that this sink set aside for `listener`, and removes the ones that are delivered.
     fn redeliver<'a>(&'a mut self, _listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
-    /// Lets a sink keep up to `bytes_max` of undelivered windows in a data directory. If it returns a queue, the caller
-    /// must run [`graphite::Queue::deliver`]: from then on, `write` only waits until the batch is safe in that queue.
+    /// Lets the sink keep up to `bytes_max` of undelivered windows in a data directory. If a queue is returned, the
+    /// caller must run [`graphite::Queue::deliver`]. From then on, `write` only waits until the batch is safe in that
+    /// queue.
     ///
     /// # Errors
     /// If the queue that an earlier process left cannot be listed.
     fn open_queue(&mut self, _data: &Path, _bytes_max: u64) -> io::Result<Option<Arc<graphite::Queue>>> {
         Ok(None)
     }
-    /// Set for the sink that takes segments as the journal has them, instead of batches.
+    /// Returns `Some` for the forward sink, which takes segments in the journal's encoding instead of batches.
     #[doc(hidden)]
     fn as_forward(&mut self) -> Option<&mut forward::Forward> {
         None
     }
-    /// How it is given segments.
+    /// How the sink must be given segments.
     #[doc(hidden)]
     fn destination(&mut self) -> Destination<'_> {
         self.as_forward().map_or(Destination::Other, Destination::Gateways)
     }
-    /// Set for a store that can also take the batches of other listeners.
+    /// Returns `Some` for a store that can also take the batches of other listeners, as a gateway's store does.
     #[doc(hidden)]
     fn relay(&self) -> Option<parquet::Relay> {
         None

@@ -1,18 +1,19 @@
-//! The folder of documents that a destination cannot take: `<id>.<extension>` and, beside it, `<id>.reason.txt`.
+//! The folder of documents that a destination has refused. Each document is a file `<id>.<extension>`, with the reason
+//! beside it in `<id>.reason.txt`.
 use crate::SinkError;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// Writes a document, synced to the disk, since the journal forgets it afterwards. The same document again
-/// replaces itself.
+/// Writes a document and syncs it to the disk, because the journal discards the data afterwards. Writing the same
+/// document again replaces the file.
 pub(crate) fn set_aside(folder: &Path, id: &str, extension: &str, body: &[u8], reason: &str) -> io::Result<()> {
     std::fs::create_dir_all(folder)?;
     write_synced(folder, &format!("{id}.reason.txt"), reason.as_bytes())?;
     write_synced(folder, &format!("{id}.{extension}"), body)
 }
 
-/// Writes a file so that a power cut leaves all of it or nothing under its name.
+/// Writes a file atomically and durably: after a power cut, the name has either the whole content or none of it.
 pub(crate) fn write_synced(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let unfinished = folder.join(format!(".{name}.part"));
     let mut file = File::create(&unfinished)?;
@@ -45,7 +46,7 @@ fn documents(directory: &Path) -> io::Result<Vec<PathBuf>> {
 /// The outcome of sending one document again.
 #[derive(Debug, Clone)]
 pub struct Redelivery {
-    /// The document.
+    /// The document's file.
     pub file: PathBuf,
     /// How many rows were delivered, or why the document is still set aside.
     pub result: Result<u64, SinkError>,
@@ -57,7 +58,7 @@ impl Redelivery {
         let remove = |rows| {
             let kept = |error| SinkError::retry(format!("it was delivered, but cannot be removed: {error}"));
             std::fs::remove_file(&file).map_err(kept)?;
-            // A reason without its document is never read.
+            // Ignore a failure, because a reason without its document is never read.
             let _ = std::fs::remove_file(file.with_extension("reason.txt"));
             Ok(rows)
         };

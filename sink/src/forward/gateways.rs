@@ -1,4 +1,4 @@
-//! A host's connections to its gateways: a request goes to one after the other, until one has done it.
+//! A host's connections to its gateways. Each request is tried on one gateway after another, until one succeeds.
 use super::Config;
 use super::protocol::{self, Done, Kind, PATH};
 use crate::http::{HeaderError, secret_header};
@@ -20,28 +20,28 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How much of a response is read.
+/// The most bytes of a response that are read.
 const RESPONSE_BYTES_MAX: usize = checkpoint::DIRECTORIES_MAX * protocol::Checkpoint::BYTES_MAX;
 const NO_GATEWAY: &str = "it is not a gateway: upgrade it, give it [[listener.gateway.tokens]], and use the address of \
                           its `listener.http`";
-/// How `rustls` refuses a certificate that is marked as an authority's.
+/// The text by which `rustls` reports a server certificate that is marked as a certificate authority's.
 const AUTHORITY_ERROR: &str = "CaUsedAsEndEntity";
 const AUTHORITY: &str = "its certificate is marked as an authority's, as `openssl req -x509` does by default, and cannot \
                          identify a server: make it with `-addext basicConstraints=CA:FALSE`";
 
-/// What a check has found out about one gateway.
+/// The result of checking one gateway.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Checked {
-    /// It accepts the token, and has the warehouse of the others.
+    /// The gateway accepts the token, and has the same warehouse as the others.
     #[error("reachable and usable")]
     Usable,
-    /// It accepts the token.
+    /// The gateway accepts the token, but did not identify its warehouse.
     #[error("reachable, but its warehouse is unknown: it is of an earlier release, or its store is unavailable")]
     UnknownWarehouse,
-    /// It has another warehouse than the gateway with this URL.
+    /// The gateway's warehouse differs from that of the gateway with this URL.
     #[error("it has another warehouse than {0}")]
     OtherWarehouse(String),
-    /// It does not respond, or refuses.
+    /// The gateway does not respond, or refuses the request.
     #[error("{0}")]
     Unusable(String),
 }
@@ -53,32 +53,32 @@ impl Checked {
     }
 }
 
-/// Why no gateway did what was asked.
+/// The error for a request that failed at every gateway that was tried.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
 pub struct Refused {
     /// The kind of each gateway's refusal.
     pub kinds: Vec<Kind>,
-    /// What each said, without credentials.
+    /// The gateways' error messages, without credentials.
     pub message: String,
 }
 
-/// The token that a host sends to its gateways. Clones share it.
+/// The token that a host sends to its gateways. Clones share one value, so a replacement affects them all.
 #[derive(Debug, Clone)]
 pub struct Token(watch::Sender<HeaderValue>);
 
 impl Token {
-    /// A token that no sink sends yet.
+    /// Creates a token that no sink uses yet.
     ///
     /// # Errors
-    /// If it cannot be sent in a header.
+    /// If the token cannot be sent in a header.
     pub fn new(token: &str) -> Result<Token, super::SetupError> {
         register(token);
         let (_, value) = secret_header("authorization", &format!("Bearer {token}")).map_err(SetupCause::Token)?;
         Ok(Token(watch::Sender::new(value)))
     }
 
-    /// Sends another from the next request on.
+    /// Replaces this token's value with that of `other`, starting with the next request.
     pub fn replace(&self, other: &Token) {
         self.0.send_replace(other.value());
     }
@@ -100,7 +100,7 @@ pub(super) struct Gateways {
     patience: Arc<Patience>,
 }
 
-/// Why one gateway did not do what was asked.
+/// Why a request failed at one gateway.
 struct Failure {
     kind: Kind,
     message: String,
@@ -114,7 +114,7 @@ impl From<reqwest::Error> for Failure {
     }
 }
 
-/// What a [`super::SetupError`] was caused by.
+/// The cause of a [`super::SetupError`].
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SetupCause {
     #[error("there is no gateway")]
@@ -140,15 +140,16 @@ impl Gateways {
         let client = Client::builder()
             .user_agent(concat!("metlog/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
-            // A gateway serves only so many connections, and most hosts send once a minute.
+            // Keep no idle connections: a gateway serves a limited number, and most hosts send only once a minute.
             .pool_max_idle_per_host(0)
             .redirect(redirect::Policy::none());
-        // A proxy that buffers for a slow link takes nothing for a long time, and the kernel would end the connection.
+        // Turn off TCP_USER_TIMEOUT. A proxy that buffers for a slow link accepts no data for a long time, and the
+        // kernel would then end the connection.
         #[cfg(target_os = "linux")]
         let client = client.tcp_user_timeout(None);
         let client = client.build().map_err(SetupCause::Client)?;
         let urls: Arc<[String]> = config.gateways.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
-        // Hosts with the same list spread over it.
+        // Start at a random gateway, so that hosts with the same list spread their load.
         let first = Arc::new(rand::random_range(0..urls.len()).into());
         let patience = Arc::new(Patience::new(config.timeout));
         Ok(Gateways { client, token, urls, name: name.to_owned(), timeout: config.timeout, first, patience })
@@ -159,7 +160,7 @@ impl Gateways {
         self.client.request(method, url).header(AUTHORIZATION, self.token.value())
     }
 
-    /// Fails if no gateway accepts the token, or if a change of gateway would change the warehouse.
+    /// Fails if no gateway accepts the token, or if the gateways do not all have the same warehouse.
     pub(super) async fn check(&self) -> Result<(), Refused> {
         let checked = self.check_each().await;
         let is_split = checked.iter().any(|(_, checked)| matches!(checked, Checked::OtherWarehouse(_)));
@@ -179,7 +180,8 @@ impl Gateways {
             join_all((0..self.urls.len()).map(ask))
         };
         let mut checked = self.compare(ask_all().await);
-        // Gateways of a warehouse without an ID each give it one, and know each other's only afterwards.
+        // Ask again after a mismatch. If the warehouse had no ID, each gateway has just created one, and only now sees
+        // the IDs of the others.
         if checked.iter().any(|(_, checked)| matches!(checked, Checked::OtherWarehouse(_))) {
             checked = self.compare(ask_all().await);
         }
@@ -206,7 +208,7 @@ impl Gateways {
         all
     }
 
-    /// Posts a segment, until a gateway says that it has stored this many messages.
+    /// Posts a segment to one gateway after another, until one confirms that it has stored `messages` messages.
     pub(super) async fn store(&self, id: &str, body: Bytes, messages: u64) -> Result<(), Refused> {
         let path = format!("/{id}/segment");
         let has_stalled = &AtomicBool::new(false);
@@ -221,15 +223,14 @@ impl Gateways {
             }
         };
         let stored = self.in_turn(attempt).await;
-        // The wait grows only when all have failed: as long as another gateway takes over, it is not the link that is
-        // slow.
+        // Raise the time limit only if all gateways have failed. If another gateway succeeded, the link is not slow.
         if stored.is_err() && has_stalled.load(Ordering::Relaxed) {
             self.patience.grow(body.len());
         }
         stored.map(drop)
     }
 
-    /// Posts JSON. `limit` is for each gateway.
+    /// Posts a JSON body. The time `limit` applies to each gateway separately.
     pub(super) async fn post(
         &self,
         id: &str,
@@ -251,7 +252,7 @@ impl Gateways {
         let mut messages = Vec::new();
         for nth in 0..self.urls.len() {
             let at = (first + nth) % self.urls.len();
-            // If the caller gives up on this one, its next request does not begin here again.
+            // If the caller cancels this attempt, its next request starts at the next gateway.
             self.first.store(at + 1, Ordering::Relaxed);
             let Failure { kind, message } = match attempt(at).await {
                 Ok(done) => {
@@ -262,7 +263,7 @@ impl Gateways {
             };
             kinds.push(kind);
             messages.push(format!("{}: {message}", self.urls[at]));
-            // The next gateway may be of a release that would overwrite those rows.
+            // Do not try the next gateway: it may run a release that would overwrite the rows under this number.
             if kind == Kind::Reused {
                 self.first.store(at, Ordering::Relaxed);
                 break;
@@ -277,7 +278,7 @@ fn printable(message: &str) -> String {
     redact(&message.replace(char::is_control, " "))
 }
 
-/// Sends a request that is to store this many messages.
+/// Sends a request to one gateway. Succeeds only if the response confirms that `stored` messages were stored.
 async fn exchange(request: RequestBuilder, stored: u64) -> Result<Done, Failure> {
     let mut response = request.send().await?;
     let mut body = Vec::new();
@@ -301,7 +302,8 @@ async fn exchange(request: RequestBuilder, stored: u64) -> Result<Done, Failure>
 }
 
 impl Registry for Gateways {
-    /// This name does not depend on the list of gateways: they check the claim with every segment anyway.
+    /// A constant, so that changing the list of gateways needs no new claim. Gateways check the claim with every
+    /// segment anyway.
     fn warehouse(&self) -> String {
         "gateways".to_owned()
     }

@@ -1,6 +1,8 @@
-//! The forward sink: the store of a host without credentials. It sends sealed segments to gateways, which write their
-//! objects under the host's name and segment number before they respond, so a retry through any of them overwrites
-//! what an earlier attempt left. They refuse a number that is used for other rows; the host then takes a new name.
+//! The forward sink, which is the store of a host that has no credentials for the warehouse.
+//!
+//! The sink sends sealed segments to *gateways*. A gateway writes a segment's objects under the host's name and the
+//! segment's number before it responds, so a retry through any gateway overwrites what an earlier attempt left.
+//! Gateways refuse a number that is already used for other rows; the host then takes a new name.
 mod gateways;
 #[doc(hidden)]
 pub mod protocol;
@@ -25,28 +27,29 @@ use tokio::sync::watch;
 pub const NAME: &str = "forward";
 /// How long one gateway may take to write a report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A host counts as down after it has missed this many reports, and [`LISTING_SECONDS`] more.
+/// A host counts as down once it has missed this many reports, and [`LISTING_SECONDS`] have passed on top.
 const REPORTS_MISSED_MAX: u32 = 3;
-/// How much longer a host may be silent, since servers do not list the announcements for every query.
+/// Extra time that a host may be silent, because servers do not list the announcements for every query.
 const LISTING_SECONDS: u32 = 15;
 const NOT_SETTLED: &str = "the listener's name is not settled";
 
-/// Where segments go.
+/// The gateways to which segments are sent, and how.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Config {
     /// The URLs of the gateways' `listener.http`. All must have the same warehouse.
     pub gateways: Vec<String>,
-    /// Valid at each of them for this host's name.
+    /// The bearer token, which must be valid for this host's name at every gateway.
     pub token: String,
-    /// How long one gateway may go without taking more of a segment, or responding. It is raised for a slow link.
+    /// How long a gateway may go without accepting more of a segment or responding. The sink raises this limit for a
+    /// slow link.
     pub timeout: Duration,
-    /// How often the fleet is told this host's ledger; `None` for never.
+    /// How often this host reports its ledger to the fleet; `None` for never.
     pub report_interval: Option<Duration>,
 }
 
 impl Config {
-    /// The defaults.
+    /// Creates a configuration with the default timeout and report interval.
     pub fn new(gateways: Vec<String>, token: String) -> Config {
         Config { gateways, token, timeout: Duration::from_secs(120), report_interval: Some(Duration::from_secs(60)) }
     }
@@ -59,7 +62,7 @@ impl fmt::Debug for Config {
     }
 }
 
-/// Why the sink cannot be made.
+/// Why the sink cannot be created.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct SetupError(gateways::SetupCause);
@@ -71,14 +74,15 @@ pub struct Forward {
     name: String,
     report_interval: Option<Duration>,
     owner: Option<Owner>,
-    /// The owner as of its last change of name, for the reporter.
+    /// A copy of the owner for the [`Reporter`], updated whenever the name changes.
     reported: watch::Sender<Option<Owner>>,
-    /// False once every gateway has turned out to be of a release without checkpoints.
+    /// False once every gateway has turned out to run a release without checkpoints.
     saves_checkpoints: bool,
 }
 
 impl Forward {
-    /// A sink for the listener that is configured as `name`. Until it is [settled](Forward::settle), it can only be probed.
+    /// Creates a sink for the listener that is configured as `name`. Until [`Forward::settle`] is called, the sink can
+    /// only be probed.
     ///
     /// # Errors
     /// If there is no gateway, the token cannot be sent, or TLS setup fails.
@@ -94,7 +98,7 @@ impl Forward {
         })
     }
 
-    /// Settles the data directory's name in the warehouse as [`Owner::settle`] does, and returns it.
+    /// Settles the data directory's name in the warehouse as [`Owner::settle`] does, and returns the name.
     ///
     /// # Errors
     /// If the data directory cannot be read or written.
@@ -104,19 +108,19 @@ impl Forward {
         Ok(self.owner.insert(owner).name())
     }
 
-    /// Its token, which can be replaced while it runs.
+    /// The sink's token, which can be replaced while the sink runs.
     pub fn token(&self) -> Token {
         self.gateways.token.clone()
     }
 
-    /// The data directory whose segments it sends.
+    /// The data directory whose segments this sink sends.
     #[doc(hidden)]
     pub fn owner(&self) -> Option<&Owner> {
         self.owner.as_ref()
     }
 
-    /// Asks a gateway to keep the checkpoint of a stored segment. Only a restore needs it, so a failure holds nothing
-    /// up.
+    /// Asks a gateway to keep the checkpoint of a stored segment. Only a restore needs the checkpoint, so a failure is
+    /// just logged.
     #[doc(hidden)]
     pub async fn save_checkpoint(&mut self, checkpoint: String) {
         let is_taken = self.saves_checkpoints && checkpoint.len() <= checkpoint::BYTES_MAX;
@@ -128,7 +132,7 @@ impl Forward {
         }
     }
 
-    /// The checkpoints that the owner and its twins have stored last.
+    /// The latest checkpoints of this data directory and its twins (restored or cloned copies).
     ///
     /// # Errors
     /// If no gateway sends them.
@@ -139,7 +143,8 @@ impl Forward {
         done.map(|done| done.checkpoints).map_err(SinkError::retry)
     }
 
-    /// Leaves the name to a twin, and returns the new one. `last_segment` is the newest in the journal.
+    /// Gives up the current name to a twin, and returns the new name. `last_segment` is the newest segment in the
+    /// journal.
     ///
     /// # Errors
     /// If the name is not settled, or the data directory cannot be written.
@@ -147,24 +152,24 @@ impl Forward {
     pub async fn rename(&mut self, last_segment: u64) -> Result<&str, SinkError> {
         let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(NOT_SETTLED))?;
         owner.rename(last_segment).await?;
-        // The former name's announcement is withdrawn, or it would look like a host that is down. A twin that is still
-        // running announces itself again.
+        // Withdraw the former name's announcement, which would otherwise look like a host that is down. A twin that is
+        // still running announces itself again.
         if let Some(former) = self.reported.send_replace(Some(owner.clone())) {
             self.gateways.withdraw(former.name(), former.id()).await;
         }
         Ok(owner.name())
     }
 
-    /// Tries every gateway.
+    /// Checks every gateway, and returns each URL with its result.
     #[doc(hidden)]
     pub async fn check_each(&self) -> Vec<(String, Checked)> {
         self.gateways.check_each().await
     }
 
-    /// Sends a packed segment with this many messages. `Ok` means that they are in the store.
+    /// Sends a packed segment that holds `messages` messages. `Ok` means that the messages are in the store.
     ///
     /// # Errors
-    /// If no gateway has said so. Part of it may be stored, and it is safe to send it again.
+    /// If no gateway has confirmed the segment. Part of the segment may be stored, and sending it again is safe.
     #[doc(hidden)]
     pub async fn send(&mut self, segment: Bytes, messages: u64) -> Result<(), Refused> {
         let unsent = |message: String| Refused { kinds: vec![Kind::Other], message };
@@ -177,7 +182,7 @@ impl Forward {
         sent
     }
 
-    /// What keeps the fleet informed, if it is to be.
+    /// The reporter that keeps the fleet informed about this host, or `None` if reports are turned off.
     #[doc(hidden)]
     pub fn reporter(&self) -> Option<Reporter> {
         Some(Reporter {
@@ -239,7 +244,7 @@ impl Reporter {
     }
 }
 
-/// Stands in for the warehouse in a process that has none.
+/// An empty in-memory store, which stands in for the warehouse in a process that has none.
 #[doc(hidden)]
 pub fn empty_store() -> metlog_store::Store {
     let objects = std::sync::Arc::new(object_store::memory::InMemory::new());

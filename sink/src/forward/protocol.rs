@@ -1,5 +1,5 @@
-//! What hosts and gateways agree on, apart from the bytes of a segment. Fields may be added; any other change needs a
-//! new version in the path.
+//! The protocol between hosts and gateways, apart from the encoding of a segment. Fields may be added; any other change
+//! needs a new version in the path.
 //!
 //! A request goes to `<PATH>/<name>/<id>/<action>`, with the host's configured name and its data directory's ID. The
 //! response to each is a [`Done`], or `{"error": {"kind": …, "message": …}}`.
@@ -26,25 +26,26 @@ pub struct Withdraw {
 /// The body of `checkpoint`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// How far the host had read its logs in the segment that it has just had stored.
+    /// How far the host had read its logs at the end of the segment that was just stored.
     pub checkpoint: String,
 }
 
 impl Checkpoint {
-    /// The most that a body can have.
+    /// The size limit of this request's body.
     pub const BYTES_MAX: usize = crate::parquet::checkpoint::BYTES_MAX + 64;
 }
 
-/// The response to a request that has succeeded. `stored` is required, so that a 200 from anything but a gateway
+/// The response to a successful request. `stored` is required, so that a 200 from a server that is not a gateway
 /// acknowledges nothing.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Done {
-    /// The messages that this request put into the store.
+    /// The number of messages that this request put into the store.
     pub stored: u64,
-    /// In the response to a check, the IDs of the gateway's warehouse. Two gateways have the same one if they share an ID.
+    /// In the response to a check: the IDs of the gateway's warehouse. Two gateways have the same warehouse if they
+    /// share an ID.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warehouse: Vec<String>,
-    /// In the response to `checkpoints`, those that hosts with this name have stored last.
+    /// In the response to `checkpoints`: the latest checkpoints of the hosts with this name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checkpoints: Vec<String>,
 }
@@ -55,23 +56,23 @@ pub struct Done {
 pub enum Kind {
     /// The token is missing, expired, or not for this name.
     Token,
-    /// The host's data directory does not have the claim to the name.
+    /// The host's data directory does not hold the claim to the name.
     Name,
     /// The segment's name and number are used for other rows.
     Reused,
     /// The request is malformed or cut off.
     Damaged,
-    /// It would not fit into the gateway's memory at any time.
+    /// The request is too large ever to fit into the gateway's memory.
     TooLarge,
     /// The request does not fit into the gateway's memory at the moment.
     Busy,
-    /// The gateway finds other counts in the segment than the host did.
+    /// The gateway's counts for the segment differ from the host's.
     Undecodable,
     /// The store is unavailable.
     Store,
-    /// The store will never take these rows.
+    /// The store permanently refuses these rows.
     Unstorable,
-    /// No gateway responded, or one of a later release.
+    /// No gateway responded, or a gateway of a later release sent an unknown kind.
     #[serde(other)]
     Other,
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use url::Url;
 use uuid::Uuid;
 
-/// Where documents go and how.
+/// The HTTP sink's settings.
 #[derive(Clone)]
 pub struct Config {
     /// Where each document is sent. Its placeholders, such as `{uuid}`, are filled in for each document.
     pub url: UrlTemplate,
-    /// Sent with each document.
+    /// Extra headers that are sent with each document.
     pub headers: Vec<(String, String)>,
     /// Sent as `Authorization: Bearer …`.
     pub bearer_token: Option<String>,
@@ -31,7 +31,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// The defaults.
+    /// Creates a configuration with the default settings.
     pub fn new(url: UrlTemplate, set_aside: impl Into<PathBuf>) -> Config {
         Config {
             url,
@@ -61,8 +61,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// A URL containing `{uuid}` and optionally `{logger}`, `{type}` and `{listener}`.
 ///
-/// Values are percent-encoded so that they cannot escape their path segment. An empty value becomes `none`. In an
-/// all-dot value, which a URL would treat as a folder, each dot becomes `_`.
+/// Values are percent-encoded so that they cannot escape their path segment. An empty value becomes `none`. In a value
+/// that is all dots, which a URL would treat as a folder, each dot becomes `_`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UrlTemplate(String);
 
@@ -75,11 +75,11 @@ impl fmt::Debug for UrlTemplate {
 const PLACES: [&str; 4] = ["{uuid}", "{logger}", "{type}", "{listener}"];
 
 impl UrlTemplate {
-    /// Reads a template.
+    /// Parses a template.
     ///
     /// # Errors
-    /// A description, if it is not an http or https URL, has an unknown placeholder, or lacks `{uuid}`: without it a
-    /// retry would create a second document.
+    /// A description of the problem, if the text is not an http or https URL, has an unknown placeholder, or lacks
+    /// `{uuid}`. Without the UUID, a retry would create a second document.
     pub fn parse(text: &str) -> Result<UrlTemplate, String> {
         register_url(text);
         let shown = redact(text);
@@ -100,7 +100,7 @@ impl UrlTemplate {
         }
     }
 
-    /// The template with `{listener}` filled in, whatever name the batches have.
+    /// The template with `{listener}` fixed to `name`, regardless of the listener's name in each batch.
     #[must_use]
     pub fn with_listener(&self, name: &str) -> UrlTemplate {
         UrlTemplate(self.0.replace("{listener}", &escaped(name)))
@@ -118,7 +118,7 @@ impl UrlTemplate {
 
     /// The URL of a document.
     pub(super) fn fill(&self, uuid: Uuid, logger: &str, r#type: &str, listener: &str) -> String {
-        // Piece by piece, so that a value that looks like a placeholder is not expanded in turn.
+        // Fill in one pass, so that a value that looks like a placeholder is not expanded in turn.
         let mut url = String::with_capacity(self.0.len() + 64);
         let mut rest = self.0.as_str();
         while let Some((before, behind)) = rest.split_once('{') {

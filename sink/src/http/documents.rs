@@ -12,14 +12,14 @@ use std::io::Write;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The messages for one request. They share a logger and a type, if the URL includes them.
+/// The messages for one request. All have the same logger and type, if the URL contains those placeholders.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Document {
-    /// Empty if the URL does not include it.
+    /// The messages' logger, or empty if the URL has no `{logger}`.
     pub logger: String,
-    /// Empty if the URL does not include it.
+    /// The messages' type, or empty if the URL has no `{type}`.
     pub r#type: String,
-    /// Indices of the batch part and row, in arrival order.
+    /// For each message, the index of its record batch and its row there, in arrival order.
     pub rows: Vec<(usize, usize)>,
 }
 
@@ -52,8 +52,8 @@ pub fn documents(batch: &Batch, columns: &[Columns], config: &Config) -> Vec<Doc
     documents
 }
 
-/// A document's id, derived from its origin, start position and content, so that it is unique but stable across
-/// retries.
+/// A document's UUID. It is derived from the listener, the segment, the first row's position and the body, so it is
+/// unique but stable across retries.
 pub fn uuid(batch: &Batch, document: &Document, body: &[u8]) -> Uuid {
     let (part, row) = document.rows.first().copied().unwrap_or_default();
     let begin = batch.rows[Table::Messages].iter().take(part).map(RecordBatch::num_rows).sum::<usize>() + row;
@@ -62,7 +62,7 @@ pub fn uuid(batch: &Batch, document: &Document, body: &[u8]) -> Uuid {
     Uuid::new_v5(&Uuid::NAMESPACE_OID, &name)
 }
 
-/// The columns of one part of a batch.
+/// The typed columns of one record batch of `messages`.
 #[derive(Debug, Clone)]
 pub struct Columns {
     timestamp: Arc<[i64]>,
@@ -97,7 +97,7 @@ impl Columns {
     }
 }
 
-/// A document as a JSON array of Metlog 0.8 messages, plus `tokens`.
+/// Encodes a document as a JSON array of Metlog 0.8 messages, with the extra key `tokens`.
 pub fn body(document: &Document, columns: &[Columns]) -> serde_json::Result<Vec<u8>> {
     let mut json = Vec::with_capacity(document.rows.len() * 512);
     for (nth, (part, row)) in document.rows.iter().enumerate() {

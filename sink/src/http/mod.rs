@@ -58,6 +58,8 @@ enum Fate {
 }
 
 impl Http {
+    /// Creates the sink.
+    ///
     /// # Errors
     /// A message for the operator, if a header or the token cannot be sent or TLS setup fails.
     pub fn new(config: Config) -> Result<Http, String> {
@@ -83,7 +85,7 @@ impl Http {
                     self.progress.fates.insert(parcel.uuid, *fate);
                 }
             }
-            // In reverse, so that the halves end up at the front in order.
+            // Iterate in reverse, so that the halves of split documents end up at the front of the queue in order.
             for (parcel, fate) in parcels.into_iter().zip(fates).rev() {
                 match fate? {
                     Fate::Written => receipt.written += parcel.document.rows.len() as u64,
@@ -98,7 +100,7 @@ impl Http {
         Ok(receipt)
     }
 
-    /// Names and encodes documents, off the runtime's threads.
+    /// Encodes documents and computes their UUIDs and URLs, on a blocking thread.
     async fn parcels(
         &self,
         batch: &Batch,

@@ -22,23 +22,23 @@ const REFUSAL_CHARS_MAX: usize = 200;
 /// The server's response to a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PostOutcome {
-    /// It was accepted.
+    /// The document was accepted.
     Taken,
-    /// It exceeds the server's size limit.
+    /// The document exceeds the server's size limit.
     TooLarge,
-    /// It was permanently refused, for this reason.
+    /// The document was permanently refused, for this reason.
     Refused(String),
 }
 
-/// Builds a header for sending; its value is never printed.
+/// Builds a header whose value is never printed.
 ///
 /// # Errors
-/// A message for the operator, if it cannot be sent.
+/// A message for the operator, if the name or the value is not valid in a header.
 pub fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
     secret_header(name, value).map_err(|error| error.to_string())
 }
 
-/// Why a header cannot be sent. It holds the header's name, and never its value.
+/// Why a header cannot be sent. The error holds the header's name, and never its value.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HeaderError {
     #[error("header `{}`: the name cannot be sent", .0.escape_debug())]
@@ -47,7 +47,7 @@ pub(crate) enum HeaderError {
     Value(String),
 }
 
-/// Builds a header, and has its value masked wherever it would be printed.
+/// Builds a header, and registers its value as a secret that is masked in all output.
 pub(crate) fn secret_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), HeaderError> {
     register_header(name, value);
     let header = HeaderName::try_from(name).map_err(|_| HeaderError::Name(name.to_owned()))?;
@@ -63,7 +63,7 @@ pub struct Poster {
     gzip: bool,
 }
 
-/// Why a [`Poster`] cannot be made.
+/// Why a [`Poster`] cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PosterError {
     #[error(transparent)]
@@ -106,8 +106,9 @@ impl Poster {
         judge(url, response).await
     }
 
-    /// Sends OPTIONS to a URL, which is harmless. Most servers do not support it, and any response shows that they are
-    /// reachable; only a proxy's report that they are not, and a refusal of the token, count as failures.
+    /// Checks the server with an OPTIONS request, which has no side effects. Most servers do not support OPTIONS, but
+    /// any response shows that the server is reachable. The only statuses that fail are a proxy's report that the
+    /// server is down, and a refusal of the token.
     pub async fn probe(&self, url: &str) -> Result<(), SinkError> {
         let request = self.client.request(Method::OPTIONS, url);
         let failed = |error: reqwest::Error| SinkError::retry(format!("{url}: {}", with_causes(&error.without_url())));
@@ -133,8 +134,8 @@ impl Poster {
     }
 }
 
-/// What a status means. Only those that blame the document are permanent. Gateways also send 403, 404, 405 and others for
-/// an expired token or during a deployment, so with those the batch waits.
+/// Classifies a response. Only statuses that blame the document are permanent. API gateways also send 403, 404, 405 and
+/// others for an expired token or during a deployment, so those statuses are retried.
 async fn judge(url: &str, response: Response) -> Result<PostOutcome, SinkError> {
     let status = response.status();
     match status {
@@ -146,7 +147,7 @@ async fn judge(url: &str, response: Response) -> Result<PostOutcome, SinkError> 
         | StatusCode::URI_TOO_LONG
         | StatusCode::UNPROCESSABLE_ENTITY
         | StatusCode::UNAVAILABLE_FOR_LEGAL_REASONS => {
-            // The text is redacted before it is cut, since cutting could leave a part of a credential.
+            // Redact before truncating, because truncating first could leave part of a credential.
             let said = redact(&response.text().await.unwrap_or_default());
             let said: String = said.chars().take(REFUSAL_CHARS_MAX).collect();
             Ok(PostOutcome::Refused(format!("{}: {status}: {said}", redact(url))))
@@ -173,17 +174,17 @@ pub fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
     Some(wait.min(RETRY_AFTER_MAX))
 }
 
-/// A URL and body ready to go.
+/// A document that is encoded and ready to send.
 #[derive(Debug, Clone)]
 pub struct Parcel {
-    /// Which document this is.
+    /// The document's UUID.
     pub uuid: Uuid,
-    /// Where it goes.
+    /// The URL to post the document to.
     pub url: String,
     /// The document itself.
     pub document: Document,
-    /// Its JSON.
+    /// The document as uncompressed JSON.
     pub body: Bytes,
-    /// The bytes to send.
+    /// The bytes to send: `body`, compressed if so configured.
     pub packed: Bytes,
 }

@@ -1,4 +1,4 @@
-//! Posts the documents that were set aside again, under their original UUIDs and with the current configuration.
+//! Posts the set-aside documents again, under their original UUIDs and with the current configuration.
 use super::config::Config;
 use super::post::{PostOutcome, Poster};
 use crate::set_aside::{Redelivery, to_redeliver};
@@ -8,17 +8,17 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// The parts of a message that its URL can contain.
+/// The parts of a message that can appear in its URL.
 #[derive(Deserialize)]
 struct Route {
     logger: String,
     r#type: String,
 }
 
-/// A document that was read back.
+/// A set-aside document that was read from disk and is ready to send.
 struct Request {
     url: String,
-    /// The URL without the UUID.
+    /// The URL with a nil UUID, which is the same for all documents that go to one endpoint.
     route: String,
     body: Vec<u8>,
     messages: u64,

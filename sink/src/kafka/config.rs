@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The default key of a table is the first of these whose columns it has.
+/// Candidates for a topic's default key. The first candidate whose columns all exist in the table is used.
 const KEYS: [&[&str]; 4] = [&["trace_id"], &["source", "target"], &["logger", "hostname"], &["name"]];
 /// Kafka's limit for the name of a topic.
 const NAME_BYTES_MAX: usize = 249;
@@ -14,15 +14,16 @@ const NAME_BYTES_MAX: usize = 249;
 pub struct Config {
     /// Bootstrap servers, `host:port`.
     pub brokers: Vec<String>,
-    /// Their names must be distinct, because progress is recorded per topic.
+    /// The topics to write. Their names must be distinct, because progress is recorded per topic.
     pub topics: Vec<Topic>,
-    /// The client ID. `<group>.<listener>` is the transactional ID, and the consumer group that records progress.
+    /// The client ID. `<group>.<listener>` is both the transactional ID and the consumer group that records progress.
     pub group: String,
-    /// True: exactly once for `read_committed` consumers. False: at least once.
+    /// Whether to use transactions. With them, delivery is exactly once for `read_committed` consumers; without them,
+    /// at least once.
     pub transactions: bool,
-    /// Limit for connecting, and for each transaction.
+    /// The time limit for connecting, and for each transaction.
     pub timeout: Duration,
-    /// Largest record or record batch, before compression.
+    /// The size limit of a record or record batch, before compression.
     pub record_bytes: usize,
     /// librdkafka properties.
     pub properties: Vec<(String, String)>,
@@ -48,7 +49,7 @@ impl fmt::Debug for Config {
 }
 
 impl Config {
-    /// The defaults, without brokers and topics.
+    /// Creates a configuration with the default settings, and no brokers or topics.
     pub fn new(set_aside: PathBuf) -> Config {
         Config {
             brokers: Vec::new(),
@@ -81,16 +82,16 @@ impl Format {
     }
 }
 
-/// One table that goes to one topic.
+/// A topic, and the table whose rows are sent to it.
 #[derive(Debug, Clone)]
 pub struct Topic {
-    /// Its name in Kafka.
+    /// The topic's name in Kafka.
     pub name: String,
-    /// The source of its rows.
+    /// The table whose rows are sent.
     pub table: Table,
-    /// The encoding of its records.
+    /// The encoding of the records.
     pub format: Format,
-    /// Columns whose values, joined by `/`, are the key. Empty: records have no key.
+    /// The columns whose values, joined by `/`, form a record's key. If empty, records have no key.
     pub key: Vec<String>,
 }
 
@@ -107,10 +108,10 @@ impl Topic {
     }
 }
 
-/// Returns a name if Kafka allows it for a topic.
+/// Returns the name unchanged if Kafka allows it for a topic.
 ///
 /// # Errors
-/// The rule for names.
+/// A message that states the rule for names.
 pub fn check_name(name: String) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if name.len() <= NAME_BYTES_MAX && name.bytes().all(is_allowed) && !["", ".", ".."].contains(&name.as_str()) {

@@ -5,9 +5,9 @@
 //! was restored, reverted or cloned has a *twin*: another directory, or its own lost future, that uses the same name
 //! and numbers. Nothing on its own disk need show that, so the warehouse decides.
 //!
-//! Each name has a *register* there, with an entry for each recent segment: its number, and a fingerprint of its journal
-//! file. A writer adds its entry, and then lists the register again. Of two writers with one number, at least the later
-//! one sees the other, and goes on under a new name.
+//! Each name has a *register* there, with an entry for each recent segment: its number, and a fingerprint of its
+//! journal file. A writer adds its entry, and then lists the register again. Of two writers with one number, at least
+//! the later one sees the other, and goes on under a new name.
 //!
 //! For a segment that was never set aside, the register decides like this:
 //!
@@ -43,37 +43,39 @@ use crate::{Batch, SinkError};
 use metlog_model::object_path::ObjectPath;
 use serde::{Deserialize, Serialize};
 
-/// What else may have happened to a segment.
+/// What a segment's data directory knows about earlier attempts to store the segment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum History {
-    /// Nothing has happened that its data directory knows of.
+    /// Nothing unusual is known.
     #[default]
     Own,
-    /// It began when the directory had this name, which a twin has too.
+    /// The segment was begun while the directory had this former name, which a twin has too.
     Inherited(String),
-    /// It was set aside, so later segments are stored already. Its readable part may be stored too, and is then
-    /// replaced.
+    /// The segment was set aside, so later segments are already stored. The segment's readable part may be stored too,
+    /// and is then replaced.
     SetAside,
-    /// It was set aside, and has a name of its own because its usual keys are not known to be free.
+    /// The segment was set aside, and is stored under a separate name because its usual keys may be in use.
     Recovered,
 }
 
 /// The journal segment that a batch was built from.
 #[derive(Debug, Clone)]
 pub struct Origin {
-    /// Identifies its content.
+    /// Identifies the segment's content.
     pub fingerprint: Fingerprint,
-    /// True if it ends where its process was killed or its file was copied, which may be in the middle of a window.
+    /// Whether the segment ends where its process was killed or its file was copied, which may be in the middle of a
+    /// statsd window.
     pub is_cut: bool,
-    /// What else may have happened to it.
+    /// What is known about earlier attempts to store the segment.
     pub history: History,
-    /// How far logs were read at its end.
+    /// How far the logs had been read at the end of the segment.
     pub checkpoint: Option<String>,
 }
 
 impl Origin {
-    /// An origin that equals no other, for rows whose journal file is lost, so that no other attempt can have them.
+    /// An origin that equals no other. Used for rows whose journal file is lost, which no other attempt can have
+    /// stored.
     pub fn unique() -> Origin {
         let fingerprint = Fingerprint { salt: rand::random(), bytes: 0, checksum: 0 };
         Origin { fingerprint, is_cut: false, history: History::Own, checkpoint: None }
@@ -83,7 +85,7 @@ impl Origin {
 /// Why a segment is not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum Unstored {
-    /// The data directory must store it under another name.
+    /// The data directory must store the segment under another name.
     #[error("its name and number are used for other rows: the data directory was restored, reverted or cloned")]
     Reused,
     /// A request to the store failed, as it can for any batch.
@@ -91,15 +93,16 @@ pub enum Unstored {
     Failed(#[from] SinkError),
 }
 
-/// What to store of a segment.
+/// Which rows of a segment to store.
 #[derive(Debug)]
 pub(super) enum Admitted {
-    /// All of it, over any earlier attempt.
+    /// All rows, overwriting any earlier attempt.
     Whole,
-    /// The rows that the warehouse lacks. An earlier attempt stays, since a twin may have left out its rows in turn.
+    /// Only the rows that the warehouse lacks. An earlier attempt's objects are kept, because a twin may have omitted
+    /// rows that it found in them.
     Rest(Box<Batch>),
-    /// The rows that the warehouse lacks, of a segment that was set aside. They overwrite an earlier attempt, which has
-    /// been found to hold no others.
+    /// Only the rows that the warehouse lacks, for a segment that was set aside. The rows overwrite any earlier
+    /// attempt, which has been checked to hold no other rows.
     Recovered(Box<Batch>),
 }
 
@@ -107,7 +110,7 @@ pub(super) enum Admitted {
 pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin) -> Result<Admitted, Unstored> {
     let register = Register { writer, name: &batch.listener };
     let Some(entries) = register.around(batch.segment).await? else {
-        // The start-up check reports the missing permission.
+        // The register may not be listed, so only check the keys. The start-up check reports the missing permission.
         let has_others = at_keys(register, batch, Match::Row).await?.has_others;
         return if has_others { Err(Unstored::Reused) } else { Ok(Admitted::Whole) };
     };
@@ -130,13 +133,14 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
         let former = Register { writer, name: former };
         entries = former.around(batch.segment).await?.unwrap_or_default();
         may_be_shared |= !is_other_file(&own, &entries);
-        // Tells a twin that has yet to store its copy.
+        // Leave a note in the old register for any twin that has yet to store its copy of the segment.
         former.enter(&Entry { is_elsewhere: true, ..own }).await?;
     }
     if !may_be_shared {
         return Ok(Admitted::Whole);
     }
-    // A longer copy has the whole of the window that this one ends in, and a shorter one only a part.
+    // If this copy ends within a window, a longer copy has the whole window, so match by series. A shorter copy has
+    // only a part of the window, so then match whole rows.
     let is_longer = copies(&own, &entries).any(|entry| entry.fingerprint.bytes < own.fingerprint.bytes);
     let by = if origin.is_cut && !is_longer { Match::Series } else { Match::Row };
     Ok(Admitted::Rest(stored_rows::rest(writer, batch, by).await?.into()))
@@ -170,7 +174,8 @@ async fn reserve(
     Ok(entries)
 }
 
-/// Earlier releases made no entries, and a backup may have objects that are newer than its entries.
+/// Whether stored objects show that the segment's number is used, although the register does not. Earlier releases made
+/// no entries, and a backup may have objects that are newer than its entries.
 async fn is_used_without_entry(register: Register<'_>, entries: &[Entry], batch: &Batch) -> Result<bool, SinkError> {
     if highest(entries).is_none() {
         match register.writer.in_time(register.finds_objects_above(batch.segment)).await? {
@@ -182,19 +187,20 @@ async fn is_used_without_entry(register: Register<'_>, entries: &[Entry], batch:
     Ok(at_keys(register, batch, Match::Row).await?.has_others)
 }
 
-/// True if a segment that was set aside can take its usual keys without losing rows, or being hidden by a merged object.
+/// Whether a set-aside segment can be stored under its usual keys without overwriting other rows, and without being
+/// hidden by a merged object.
 async fn may_replace(register: Register<'_>, own: &Entry, entries: &[Entry], batch: &Batch) -> Result<bool, SinkError> {
     if is_other_file(own, entries) {
         return Ok(false);
     }
     let is_entered = copies(own, entries).next().is_some();
     let is_unused = !is_entered && highest(entries) <= Some(own.segment.saturating_add(KEPT));
-    // Windows of the readable part lack the values of the damaged one.
+    // Match by series, because windows that were built from the readable part lack the damaged part's values.
     let found = at_keys(register, batch, if is_entered { Match::Series } else { Match::Row }).await?;
     Ok(!found.has_others && (is_unused || !found.has_gaps))
 }
 
-/// What the keys of a batch hold.
+/// What the warehouse already holds under the keys that a batch would write.
 #[derive(Default)]
 struct AtKeys {
     /// True if some of the objects have rows that the batch does not.
@@ -218,12 +224,12 @@ async fn at_keys(register: Register<'_>, batch: &Batch, by: Match) -> Result<AtK
     Ok(found)
 }
 
-/// The entries for copies of the same file.
+/// The entries for copies of the same journal file as `own`.
 fn copies<'e>(own: &'e Entry, entries: &'e [Entry]) -> impl Iterator<Item = &'e Entry> {
     entries.iter().filter(|entry| entry.segment == own.segment && entry.fingerprint.salt == own.fingerprint.salt)
 }
 
-/// True if the number is known to be used, but not for a copy of this file.
+/// Whether the segment's number is used, and only by journal files that are not copies of `own`.
 fn is_other_file(own: &Entry, entries: &[Entry]) -> bool {
     let is_used = entries.iter().any(|entry| entry.segment == own.segment && !entry.is_elsewhere);
     is_used && copies(own, entries).next().is_none()

@@ -1,8 +1,9 @@
-//! Checkpoints: how far a listener had read its logs in the segments that are stored. A restored data directory goes on
-//! from there. Their content is opaque here.
+//! Stores *checkpoints*, which record how far a listener had read its logs in the stored segments. A restored data
+//! directory resumes reading from there. This module treats a checkpoint as opaque text.
 //!
-//! The newest of each data directory is written after its segment's objects. A copy of a warehouse directory may have
-//! that file from before or after the objects, so there the objects carry their checkpoint as well.
+//! Each data directory's newest checkpoint is written to a file after its segment's objects. A copy of a local
+//! warehouse may have that file from before or after the objects, so in a local warehouse the objects also carry their
+//! checkpoint in their footers.
 use super::put::ObjectWriter;
 use crate::SinkError;
 use futures::TryStreamExt;
@@ -15,11 +16,11 @@ use std::cmp::Reverse;
 
 const DIRECTORY: &str = "_owners/.checkpoints";
 const FOOTER_KEY: &str = "metlog.checkpoint";
-/// Every query reads an object's footer, so a larger checkpoint is not put there.
+/// The largest checkpoint that is put into a footer. The limit is low because every query reads the footers.
 const FOOTER_BYTES_MAX: usize = 64 << 10;
 /// How much of an object's end is read, which is enough for a footer with the largest checkpoint.
 const TAIL_BYTES: u64 = 1 << 20;
-/// Of how many data directories with one name the checkpoints are read. Each restore adds one.
+/// The most data directories with one name whose checkpoints are read. Each restore adds a directory.
 pub const DIRECTORIES_MAX: usize = 4;
 /// A larger checkpoint is not kept. It takes about 20,000 followed files to reach this size.
 pub const BYTES_MAX: usize = 2 << 20;
@@ -27,7 +28,7 @@ pub const BYTES_MAX: usize = 2 << 20;
 #[derive(Serialize, Deserialize)]
 struct Saved {
     checkpoint: String,
-    /// The key of an object of its segment.
+    /// The key of one object of the checkpoint's segment, used to check that the warehouse has that segment.
     object: Option<String>,
 }
 
@@ -43,7 +44,7 @@ pub async fn save(
     writer.put(&format!("{DIRECTORY}/{name}/{id}.json"), encode_json(&saved)).await
 }
 
-/// The checkpoints of the data directories with this configured name that have stored last.
+/// The checkpoints of the data directories with this configured name, for the most recently active directories.
 pub async fn newest(writer: &ObjectWriter, name: &str) -> Result<Vec<String>, SinkError> {
     let mut objects = list(writer, &format!("{DIRECTORY}/{name}")).await?;
     objects.sort_by_key(|object| Reverse(object.last_modified));
@@ -62,7 +63,8 @@ pub async fn newest(writer: &ObjectWriter, name: &str) -> Result<Vec<String>, Si
     Ok(checkpoints)
 }
 
-/// False for a checkpoint that is ahead of its warehouse: going on from there would skip lines.
+/// Whether the warehouse has the object `key`, or a merged object that may have replaced it. If not, the checkpoint is
+/// ahead of the warehouse, and resuming from it would skip lines.
 async fn has_rows_of(writer: &ObjectWriter, key: Option<&str>) -> Result<bool, SinkError> {
     let Some((key, (directory, _))) = key.and_then(|key| Some((key, key.rsplit_once('/')?))) else { return Ok(true) };
     if writer.head(key).await?.is_some() {
@@ -72,12 +74,12 @@ async fn has_rows_of(writer: &ObjectWriter, key: Option<&str>) -> Result<bool, S
     Ok(list(writer, directory).await?.iter().any(is_merged))
 }
 
-/// The checkpoint as it goes into an object's footer, if it fits there.
+/// The checkpoint as a key and value for an object's footer, or `None` if the checkpoint is too large.
 pub fn key_value(checkpoint: &str) -> Option<(&str, &str)> {
     (checkpoint.len() <= FOOTER_BYTES_MAX).then_some((FOOTER_KEY, checkpoint))
 }
 
-/// The checkpoint in the last segment that is stored under this name, and has not been merged.
+/// The checkpoint in the footer of the last unmerged segment that is stored under this name.
 pub async fn in_last_object(writer: &ObjectWriter, listener: &str) -> Result<Option<String>, SinkError> {
     let store = writer.store();
     let mut listing = store.objects.list(Some(&store.path(Table::Messages.name())));

@@ -1,4 +1,4 @@
-//! Writes what compactors need to know: that a warehouse is new, that an object is late (see `metlog_store::late`),
+//! Writes the markers that compactors need: that a warehouse is new, that an object is late (see `metlog_store::late`),
 //! and which objects a segment has (see `metlog_store::stored`).
 use super::put::ObjectWriter;
 use crate::SinkError;
@@ -13,12 +13,13 @@ use object_store::ObjectStoreExt;
 use std::sync::Once;
 use std::time::Duration;
 
-/// How long storing waits to learn whether the warehouse is new.
+/// How long a write waits for the listing that shows whether the warehouse is new.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Marks a warehouse that has no table yet. Rows are stored whether or not that succeeds.
+/// Marks the warehouse as new if it has no table yet. A failure is only logged, and does not stop rows from being
+/// stored.
 pub(super) async fn try_to_mark_if_new(writer: &ObjectWriter) {
-    // While the store is down, every attempt to store the first segment ends up here.
+    // Warn only once: while the store is down, every attempt to store the first segment fails here.
     static WARNING: Once = Once::new();
     if let Err(error) = mark_if_new(writer).await {
         WARNING.call_once(|| {
@@ -46,11 +47,12 @@ async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> {
     Ok(())
 }
 
-/// Writes the marker for an object that was just stored, if it needs one.
+/// Writes the marker that tells compactors about an object that was just stored, if the object is late.
 pub(super) async fn announce(writer: &ObjectWriter, path: &ObjectPath) -> Result<(), SinkError> {
     let store = writer.store();
     let mut marker = key(path, chrono::Utc::now().timestamp_micros());
-    // This host's clock may be slow. In a directory, readers notice a change without a marker.
+    // Also check the store's own time, because this host's clock may be slow. A local warehouse needs no such check,
+    // because readers notice its changes without a marker.
     if marker.is_none() && store.folder.is_none() {
         let object = writer.head(&path.key()).await?;
         marker = object.and_then(|object| key(path, object.last_modified.timestamp_micros()));
@@ -58,13 +60,12 @@ pub(super) async fn announce(writer: &ObjectWriter, path: &ObjectPath) -> Result
     let Some(marker) = marker else { return Ok(()) };
     match tokio::time::timeout(writer.timeout(), store.objects.head(&store.path(COMPACTOR_KEY))).await {
         Ok(Err(object_store::Error::NotFound { .. })) => Ok(()),
-        // The marker is also written if the store does not say whether a compactor exists: a needless one costs only a
-        // listing.
+        // Also write the marker if it is unknown whether a compactor exists: a needless marker costs only a listing.
         _ => writer.put(&marker, Bytes::new()).await,
     }
 }
 
-/// Writes the notes for the objects of one segment. They are stored whether or not that succeeds.
+/// Writes the notes that list the objects of one segment. A failure is only logged, and the segment stays stored.
 pub(super) async fn note_objects(writer: &ObjectWriter, paths: &[ObjectPath]) {
     let Some(first) = paths.first() else { return };
     let places: Vec<_> = paths.iter().map(|path| (path.table, path.partition)).collect();

@@ -1,13 +1,15 @@
 //! The Parquet sink: writes the tables as warehouse objects that any engine can read.
 //!
-//! One object per table and hour in a batch, named after the batch's id (`metlog_model::object_path`), so a retried
-//! batch overwrites itself. `metlog_writer` sorts, encodes and indexes it. A late event goes into an object for its own hour; if
-//! many hours have few rows, they share one object. With the first batch, each table without stored objects gets an
-//! empty one, so that engines can infer its columns from the files.
+//! A batch becomes one object per table and hour. Objects are named after the batch's listener and segment
+//! (`metlog_model::object_path`), so a retried batch overwrites its own objects. `metlog_writer` sorts, encodes and
+//! indexes each object. A late event goes into an object for its own hour; if many hours have few rows, those hours
+//! share one object. With the first batch, each table without stored objects gets an empty object, so that engines can
+//! infer the table's columns from the files.
 //!
-//! A listener [stores](Parquet::store) segments instead, which never overwrites other rows than their own.
+//! A listener calls [`Parquet::store`] instead of `write`. That method first checks that the segment would not
+//! overwrite the rows of a *twin*: a restored or cloned data directory with the same name (see `admit`).
 //!
-//! `Ok` means that every object is complete, and for a folder that it is synced to the disk.
+//! `Ok` means that every object is complete and, in a local folder, synced to the disk.
 mod admit;
 pub(crate) mod checkpoint;
 mod marker;
@@ -62,7 +64,7 @@ pub struct Parquet {
 }
 
 impl Parquet {
-    /// Writes under `store`.
+    /// Creates a sink that writes into `store`.
     pub fn new(config: Config, store: Store) -> Parquet {
         Parquet {
             writer: ObjectWriter::new(store, config.put_timeout),
@@ -76,19 +78,20 @@ impl Parquet {
         }
     }
 
-    /// Stores nothing while the name of `owner` may be another listener's. Batches must carry that name.
+    /// Makes the sink store nothing until the name of `owner` is confirmed. Batches must carry that name.
     #[must_use]
     pub fn owned_by(self, owner: Owner) -> Parquet {
         Parquet { probe: Probe::new(owner.name()), owner: Some(owner), ..self }
     }
 
-    /// If the warehouse has no table yet, tells its compactors to keep each row once by default.
+    /// Makes the sink mark a warehouse that has no table yet, so that its compactors keep one copy of each row by
+    /// default.
     #[must_use]
     pub fn marking_new_warehouse(self) -> Parquet {
         Parquet { marks_new: true, ..self }
     }
 
-    /// Merges objects of the trace index only up to this size, which takes twice as much memory.
+    /// Limits merges of the trace index to inputs of this total size. A merge takes twice that much memory.
     #[must_use]
     pub fn merging_index_up_to(mut self, bytes: u64) -> Parquet {
         self.index.bytes_max = Some(bytes);
@@ -103,7 +106,7 @@ impl Parquet {
     pub async fn store(&mut self, batch: &Batch, origin: &Origin) -> Result<Receipt, Unstored> {
         if has_rows(batch) {
             self.confirm_owner().await?;
-            // This segment's entry in the register would hide that earlier ones have none.
+            // Report first, because this segment's entry in the register would hide that earlier segments have none.
             self.report_missing().await?;
             let in_footer = origin.checkpoint.as_deref().filter(|_| self.is_local());
             let paths = match admit::admit(&self.writer, batch, origin).await? {
@@ -119,13 +122,13 @@ impl Parquet {
         Ok(receipt(batch))
     }
 
-    /// The data directory whose segments it stores.
+    /// The data directory whose segments this sink stores.
     #[doc(hidden)]
     pub fn owner(&self) -> Option<&Owner> {
         self.owner.as_ref()
     }
 
-    /// The checkpoints that the owner and its twins have stored last.
+    /// The latest checkpoints of this data directory and its twins.
     ///
     /// # Errors
     /// If the store fails.
@@ -139,7 +142,8 @@ impl Parquet {
         Ok(checkpoints)
     }
 
-    /// Reports the objects that the owner has stored, and that a restored warehouse has never seen, unless that is done.
+    /// Reports the objects that this data directory has stored but that a restored warehouse lacks. Does nothing after
+    /// the first successful call.
     ///
     /// # Errors
     /// If the store fails.
@@ -152,7 +156,7 @@ impl Parquet {
         Ok(())
     }
 
-    /// True if a twin has used this number or a higher one, which the owner has yet to store.
+    /// Whether a twin has used the number `segment` or a higher one. The owner must not have stored `segment` yet.
     ///
     /// # Errors
     /// If the store fails.
@@ -163,7 +167,8 @@ impl Parquet {
         Ok(register::highest(&entries.unwrap_or_default()) >= Some(segment))
     }
 
-    /// Leaves the owner's name to its twin, and returns the new one. `last_segment` is the newest in the journal.
+    /// Gives up the current name to a twin, and returns the new name. `last_segment` is the newest segment in the
+    /// journal.
     ///
     /// # Errors
     /// If there is no owner, or its data directory cannot be written.
@@ -175,7 +180,7 @@ impl Parquet {
         Ok(owner.name())
     }
 
-    /// True if the warehouse is a directory, where requests cost nothing.
+    /// Whether the warehouse is a local directory, where requests cost nothing.
     #[doc(hidden)]
     pub fn is_local(&self) -> bool {
         self.writer.store().folder.is_some()
@@ -188,8 +193,8 @@ impl Parquet {
         }
     }
 
-    /// Stores a batch, and returns the paths of the objects with its rows. The objects of `messages` get the
-    /// checkpoint.
+    /// Stores a batch, and returns the paths of the objects that hold its rows. The checkpoint goes into the footer of
+    /// the `messages` object.
     async fn write_all(
         &mut self,
         batch: &Batch,
@@ -208,7 +213,7 @@ impl Parquet {
         let mut paths = Vec::new();
         for rows in ordered.await?.into_iter().map(Arc::new) {
             first = first.or(rows.first_partition());
-            // A backup may have only one of several objects.
+            // Only a sole object carries the checkpoint, because a backup may have just one of several objects.
             let checkpoint = checkpoint.filter(|_| rows.len() == 1 && rows.table() == Table::Messages);
             // Sequentially, so that only one encoded object is in memory at a time.
             for at in 0..rows.len() {
@@ -254,8 +259,8 @@ impl Parquet {
         Ok(())
     }
 
-    /// Once per process: tables without stored objects get an object without rows. Nothing is lost if that fails, so it
-    /// is not an error.
+    /// Writes an empty object for each table that has no stored objects, once per process. A failure loses no rows, so
+    /// it is only logged.
     async fn introduce(&mut self, partition: Partition, batch: &Batch) {
         if std::mem::replace(&mut self.has_introduced, true) {
             return;
@@ -280,7 +285,7 @@ impl Parquet {
     }
 }
 
-/// What becomes of the objects that an earlier attempt has left.
+/// What to do with the objects that an earlier attempt has left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Existing {
     Overwrite,

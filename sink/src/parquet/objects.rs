@@ -30,13 +30,13 @@ pub struct OrderedRows {
     table: Table,
     definition: &'static Definition,
     batches: Vec<RecordBatch>,
-    /// False if the rows have another definition than their table's, for which no search index can be built.
+    /// False if the rows use a custom definition instead of their table's, so that no search index can be built.
     may_be_indexed: bool,
     separate_hours: SeparateHours,
     parts: Vec<(Partition, Vec<Run>)>,
 }
 
-/// The tables of a batch; those without rows are left out.
+/// Sorts and partitions the rows of each table in a batch. Tables without rows are left out.
 ///
 /// # Errors
 /// Only if Arrow refuses the columns, which would be a bug.
@@ -54,7 +54,7 @@ impl OrderedRows {
         Ok(OrderedRows { may_be_indexed: true, ..OrderedRows::defined(table, table.definition(), batches)? })
     }
 
-    /// Sorts rows for any definition; `table` only determines their folder. Their objects get no search index.
+    /// Sorts rows by a custom definition; `table` only determines the folder. The objects get no search index.
     ///
     /// # Errors
     /// Only if a sort column is missing or has the wrong type, which would be a bug.
@@ -102,7 +102,7 @@ impl OrderedRows {
         }
     }
 
-    /// The partition of its first object.
+    /// The partition of the first object.
     pub fn first_partition(&self) -> Option<Partition> {
         self.parts.first().map(|(partition, _)| *partition)
     }

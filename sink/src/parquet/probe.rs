@@ -1,7 +1,7 @@
 //! Checks a store by writing, listing, reading and deleting a probe object.
 //!
-//! The object is in a folder beside the tables, where no reader looks: the readers of this project list only the folders
-//! of tables, and Hive and Spark skip names that begin with `_`.
+//! The object is in a folder beside the tables, where no reader looks: the readers of this project list only the
+//! folders of tables, and Hive and Spark skip names that begin with `_`.
 use super::put::ObjectWriter;
 use crate::SinkError;
 use bytes::Bytes;
@@ -14,19 +14,20 @@ const FOLDER: &str = "_probe";
 /// A second folder that is probed. Credentials may be limited to some prefixes, and restores are only noticed if
 /// `_owners` can be used.
 const OWNERS: &str = "_owners/.probe";
-/// The content of such an object, for anyone who finds one.
+/// The content of a probe object, which explains the object to anyone who finds it.
 const CONTENT: &[u8] = b"Written by metlog to test this store. It can be deleted.\n";
 
-/// One sink's check. It always uses the same key, so a store that permits no deletes keeps one object.
+/// The store check of one sink. The key is always the same, so a store that forbids deletes keeps only one object.
 #[derive(Debug)]
 pub struct Probe {
     name: String,
-    /// The folder in which the last check failed only to delete. Writing again would add a version in a versioned bucket.
+    /// The folder in which the last check passed except for the delete. The next check only retries the delete there,
+    /// because writing again would add a version in a versioned bucket.
     left_over: Option<&'static str>,
 }
 
 impl Probe {
-    /// No two sinks that run at the same time may have the same `name`.
+    /// Creates a check. No two sinks that run at the same time may have the same `name`.
     pub fn new(name: &str) -> Probe {
         Probe { name: name.to_owned(), left_over: None }
     }
@@ -58,13 +59,13 @@ impl Probe {
             written.map_err(|error| refused("written", error.message))?;
             found = find(&*store.objects, &store.path(folder), &path).await;
         }
-        // Delete it even if it could not be read, so that nothing is left behind.
+        // Delete the object even if it could not be read, so that nothing is left behind.
         self.left_over = found.is_ok().then_some(folder);
         let deleted = writer.delete(&key).await.map_err(|error| refused("deleted", error));
         self.left_over.take_if(|_| deleted.is_ok());
         if let Some(warehouse) = &store.folder {
             let folder = warehouse.join(folder);
-            // It stays if another listener has an object in it.
+            // Removing the folder fails harmlessly if another listener has an object in it.
             let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir(folder)).await;
         }
         found.and(deleted)

@@ -21,7 +21,7 @@ const PART_BYTES: usize = 16 * 1024 * 1024;
 /// An upload that is slower than this on average counts as stalled.
 const SLOWEST_BYTES_PER_SECOND: u64 = 100;
 
-/// The number in the unfinished files of a writer that has its keys to itself.
+/// The suffix of temporary files for a writer whose keys no other writer uses.
 const ONLY_WRITER: u32 = 1;
 
 /// Puts objects into a store.
@@ -31,18 +31,18 @@ pub struct ObjectWriter {
     timeout: Duration,
     /// Held while writing a file, since an abandoned write may still be running when it is retried.
     writing: Arc<Mutex<()>>,
-    /// Ends the names of its unfinished files.
+    /// The suffix of this writer's temporary files.
     number: u32,
 }
 
 impl ObjectWriter {
-    /// `timeout` applies per object, except to large uploads.
+    /// Creates a writer. `timeout` applies to each object, except that large uploads get longer.
     pub fn new(store: Store, timeout: Duration) -> ObjectWriter {
         ObjectWriter { store, timeout, writing: Arc::default(), number: ONLY_WRITER }
     }
 
-    /// A writer for keys that another writer may put at the same time. It has unfinished files of its own, since
-    /// sharing one would mix their bytes.
+    /// Creates a writer for keys that another writer may put at the same time. Each such writer has its own temporary
+    /// files, because sharing one would mix their bytes.
     pub fn among_others(store: Store, timeout: Duration) -> ObjectWriter {
         ObjectWriter { number: rand::random_range(ONLY_WRITER + 1..=u32::MAX), ..ObjectWriter::new(store, timeout) }
     }
@@ -68,7 +68,7 @@ impl ObjectWriter {
         self.timeout
     }
 
-    /// Gives a request the time limit for one object.
+    /// Runs a request with the time limit for one object.
     pub async fn in_time<T>(&self, request: impl Future<Output = T>) -> Result<T, SinkError> {
         let late = |_| SinkError::retry(format!("the store did not respond within {:?}", self.timeout));
         tokio::time::timeout(self.timeout, request).await.map_err(late)
@@ -114,8 +114,9 @@ impl ObjectWriter {
         Err(SinkError { message: format!("{key}: {}", error.message), ..error })
     }
 
-    /// A remote store's own client ends a large upload as soon as it stalls. The limit here must only outlast the
-    /// slowest link, and is what ends an upload to a store that has no such client.
+    /// The time limit for putting an object of this size. A remote store's client already ends a large upload as soon
+    /// as it stalls, so this limit only has to outlast the slowest link. The limit is the fallback for stores without
+    /// such a client.
     fn time_limit(&self, bytes: usize) -> Duration {
         if self.store.folder.is_some() || bytes < UNHURRIED_BYTES_MIN {
             return self.timeout;
@@ -123,7 +124,7 @@ impl ObjectWriter {
         self.timeout.saturating_add(Duration::from_secs(bytes as u64 / SLOWEST_BYTES_PER_SECOND))
     }
 
-    /// Puts an empty object at `key`, unless the credentials may write only to the tables.
+    /// Puts an empty object at `key`. Ignores a denied permission, because credentials may be limited to the tables.
     pub async fn put_if_allowed(&self, key: &str) -> Result<(), SinkError> {
         if self.store.folder.is_some() {
             return self.put(key, Bytes::new()).await;
@@ -162,7 +163,8 @@ async fn put_object(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> Resul
     Ok(())
 }
 
-/// Aborts an upload that failed, timed out or was cancelled. The store would otherwise keep its parts and charge for them.
+/// A guard that aborts a multipart upload which failed, timed out or was cancelled. The store would otherwise keep the
+/// parts and charge for them.
 struct Unfinished(Option<Box<dyn MultipartUpload>>);
 
 impl Drop for Unfinished {
@@ -177,7 +179,7 @@ impl Drop for Unfinished {
     }
 }
 
-/// True if a permission is missing. For a listing, only the wording says so.
+/// Whether an error means that a permission is missing. For a listing, only the error's text shows that.
 pub fn is_denied(error: &Error) -> bool {
     matches!(error, Error::PermissionDenied { .. }) || error.to_string().contains("403 Forbidden")
 }
@@ -193,9 +195,9 @@ fn sink_error(error: Error) -> SinkError {
     }
 }
 
-/// Writes a file under a temporary name, and then renames it. That name starts with a dot, which Spark and Hive skip,
-/// and lacks the extension that readers expect; `object_store` does not list names ending in `#` and a number. A key's
-/// only writer always uses the same name, so a killed process's leftovers are reused by the next.
+/// Writes a file under a temporary name, and then renames it. The temporary name starts with a dot, which Spark and
+/// Hive skip, and ends in `#` and a number, which `object_store` does not list and readers do not expect. A key's only
+/// writer always uses the same temporary name, so the next process reuses a killed process's leftovers.
 fn put_file(path: &std::path::Path, number: u32, bytes: &[u8]) -> io::Result<()> {
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());

@@ -1,8 +1,9 @@
-//! The register of a listener name: which of its latest segment numbers are used, and for what content.
+//! The *register* of a listener name: which of the name's latest segment numbers are used, and for what content.
+//! `admit` explains how the register protects stored rows.
 //!
 //! An entry is an empty object, `_owners/.segments/<name>/<number>-<fingerprint>`, that is written before the segment's
-//! objects. It outlives them, so a number stays used after they are merged. Entries are never overwritten with other
-//! content, so the store needs no conditional writes.
+//! objects. The entry outlives those objects, so a number stays used after they are merged. Entries are never
+//! overwritten with other content, so the store needs no conditional writes.
 use super::put::{ObjectWriter, is_denied};
 use crate::SinkError;
 use futures::{TryStreamExt, stream};
@@ -15,11 +16,11 @@ use std::time::Duration;
 
 /// The directory of the registers. It cannot clash with a listener's claim, since no listener's name begins with a dot.
 const DIRECTORY: &str = "_owners/.segments";
-/// Ends an entry for a segment that a copy of the data directory stores under another name.
+/// The suffix of an entry for a segment that a copy of the data directory stores under another name.
 const ELSEWHERE: &str = ".elsewhere";
 /// Entries are kept for this many numbers below the highest.
 pub const KEPT: u64 = 64;
-/// The most entries that are deleted after one segment. It is more than one, so that a backlog shrinks.
+/// The most entries that are deleted after storing one segment. More than one, so that a backlog shrinks.
 const DELETES_MAX: usize = 4;
 /// How long whole tables are searched for a name's objects. A large warehouse is searched only in part.
 const SEARCH_TIME: Duration = Duration::from_millis(1_500);
@@ -27,11 +28,11 @@ const SEARCH_TIME: Duration = Duration::from_millis(1_500);
 /// Identifies the content of a journal segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fingerprint {
-    /// Random for each file, so only a segment and its copies share it, however far each has got.
+    /// A random number for each journal file. Only copies of the same file share it, whatever their lengths.
     pub salt: u64,
     /// The file's length.
     pub bytes: u64,
-    /// The checksum of all that determines its rows.
+    /// The checksum of everything that determines the segment's rows.
     pub checksum: u32,
 }
 
@@ -40,7 +41,7 @@ pub struct Fingerprint {
 pub struct Entry {
     pub segment: u64,
     pub fingerprint: Fingerprint,
-    /// True if it is stored under another name, and so does not use up its number.
+    /// Whether the segment is stored under another name, and so does not use up its number under this name.
     pub is_elsewhere: bool,
 }
 
@@ -62,7 +63,7 @@ impl Entry {
     }
 }
 
-/// The highest number that these entries use up.
+/// The highest segment number that these entries mark as used.
 pub fn highest(entries: &[Entry]) -> Option<u64> {
     entries.iter().filter(|entry| !entry.is_elsewhere).map(|entry| entry.segment).max()
 }
@@ -79,11 +80,11 @@ impl Register<'_> {
         format!("{DIRECTORY}/{}/{file_name}", self.name)
     }
 
-    /// The entries from shortly before `segment` on. `None` if the credentials may not list them.
+    /// Lists the entries from shortly before `segment` onwards. Returns `None` if the credentials may not list them.
     pub async fn around(&self, segment: u64) -> Result<Option<Vec<Entry>>, SinkError> {
         let store = self.writer.store();
         let directory = store.path(&format!("{DIRECTORY}/{}", self.name));
-        // Where deletes are denied, earlier entries pile up.
+        // Start the listing at an offset, because old entries pile up where deletes are denied.
         let first = store.path(&self.key(&format!("{:020}", segment.saturating_sub(2 * KEPT))));
         let listing = store.objects.list_with_offset(Some(&directory), &first);
         let entries = listing.try_filter_map(async |object| Ok(object.location.filename().and_then(Entry::parse)));
@@ -94,12 +95,12 @@ impl Register<'_> {
         }
     }
 
-    /// Adds an entry, unless the credentials may write only to the tables.
+    /// Adds an entry. Does nothing if the credentials may write only to the tables.
     pub async fn enter(&self, entry: &Entry) -> Result<(), SinkError> {
         self.writer.put_if_allowed(&self.key(&entry.file_name())).await
     }
 
-    /// Tries to delete those of `entries` that are no longer kept.
+    /// Tries to delete the `entries` that are more than [`KEPT`] below the highest.
     pub async fn prune(&self, entries: &[Entry]) {
         let first_kept = highest(entries).unwrap_or_default().saturating_sub(KEPT);
         for entry in entries.iter().filter(|entry| entry.segment < first_kept).take(DELETES_MAX) {
@@ -110,7 +111,8 @@ impl Register<'_> {
         }
     }
 
-    /// Searches the tables for a segment above `last`, for a short time. Earlier releases made no entries.
+    /// Searches the tables, for a limited time, for this name's objects with a segment above `last`. The search is
+    /// needed because earlier releases made no entries.
     pub async fn finds_objects_above(&self, last: u64) -> Result<bool, Error> {
         if self.has_recent_objects_above(last).await? {
             return Ok(true);
@@ -118,14 +120,14 @@ impl Register<'_> {
         tokio::time::timeout(SEARCH_TIME, self.has_objects_above(last)).await.unwrap_or(Ok(false))
     }
 
-    /// Searches this hour and the previous one.
+    /// Like [`Register::has_objects_above`], but searches only the current hour and the previous one.
     pub async fn has_recent_objects_above(&self, last: u64) -> Result<bool, Error> {
         let now = Hour::of(chrono::Utc::now().timestamp_micros());
         let in_hour = |hour| Table::ALL.map(|table| format!("{}/{}", table.name(), Partition::Hour(hour).folder()));
         self.search(last, &[in_hour(now), in_hour(Hour(now.0 - 1))].concat()).await
     }
 
-    /// Searches the whole of every table.
+    /// Whether any table has an object of this name with a segment above `last`.
     pub async fn has_objects_above(&self, last: u64) -> Result<bool, Error> {
         self.search(last, &Table::ALL.map(|table| table.name().to_owned())).await
     }

@@ -1,7 +1,8 @@
-//! What a gateway does in its warehouse for a forwarding host: it claims its name, stores its batches and announces it.
+//! A gateway's work in its warehouse on behalf of a forwarding host: claiming the host's name, storing the host's
+//! batches, and announcing the host to the fleet.
 //!
-//! Nothing about a host is remembered, since its next request may go to another gateway. An attempt that the host has
-//! given up on may also still be running there.
+//! The gateway keeps no state about a host, because the host's next request may go to another gateway. An attempt that
+//! the host has abandoned may also still be running on another gateway.
 use super::owner::{Claim, ClaimError, Stored, is_id, unique_name, visible_to_hive};
 use super::put::ObjectWriter;
 use super::{Origin, Parquet, Unstored, checkpoint};
@@ -20,50 +21,53 @@ use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Holds an empty object with a random name, by which gateways show that they have the same warehouse.
+/// The directory of the warehouse's ID: an empty object with a random name. Gateways compare this ID to show that they
+/// have the same warehouse.
 const WAREHOUSE_IDS: &str = "_owners/.warehouse";
 
 /// The data directory of a forwarding host.
 #[derive(Debug, Clone)]
 pub struct Host {
-    /// The name that it has if its claim succeeds.
+    /// The name that the host gets if its claim succeeds.
     wanted: String,
     id: String,
 }
 
 impl Host {
-    /// `name` is the configured one. `None` unless both are well formed, and so safe in a key.
+    /// Identifies a host by its configured `name` and its `id`. Returns `None` unless both are well formed, and so safe
+    /// in a key.
     pub fn new(name: &str, id: &str) -> Option<Host> {
         (is_listener_name(name) && is_id(id)).then(|| Host { wanted: visible_to_hive(name), id: id.to_owned() })
     }
 
-    /// Whether storing as `listener` needs the claim to its name; `None` if it may never do so.
+    /// Whether the host must hold the claim to its name in order to store as `listener`. Returns `None` if the host may
+    /// never store under that name.
     pub fn needs_claim(&self, listener: &str) -> Option<bool> {
         let is_of = |name: &str| listener == name || listener == recovered_name(name);
         if is_of(&unique_name(&self.wanted, &self.id)) { Some(false) } else { is_of(&self.wanted).then_some(true) }
     }
 
-    /// True for a name that a data directory with this host's configured name can have.
+    /// Whether `listener` is a name that some data directory with this host's configured name can have.
     pub fn may_have_had(&self, listener: &str) -> bool {
         let is_unique = |(_, id): (&str, &str)| is_id(id) && listener == unique_name(&self.wanted, id);
         listener == self.wanted || listener.rsplit_once('.').is_some_and(is_unique)
     }
 }
 
-/// What a forwarding host tells the fleet. Fields may be added.
+/// The status that a forwarding host reports to the fleet. Fields may be added.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Presence {
-    /// Its name in the warehouse.
+    /// The host's name in the warehouse.
     pub listener: String,
-    /// It is down if it is silent, or behind, for longer than this.
+    /// The host counts as down if it is silent, or behind, for longer than this.
     pub overdue_seconds: u32,
-    /// It will send no more.
+    /// Whether the host has shut down, and will send nothing more.
     pub stopped: bool,
-    /// Its ledger and lag.
+    /// The host's ledger and lag.
     pub report: Report,
 }
 
-/// A forwarding host in the form in which the `fleet` crate reads listeners.
+/// The announcement of a forwarding host, in the format that the `fleet` crate reads for listeners.
 #[derive(Serialize)]
 struct Announcement<'a> {
     name: &'a str,
@@ -77,7 +81,8 @@ struct Announcement<'a> {
     report: &'a Report,
 }
 
-/// Servers of every release require an address. They never call one on the loopback interface of another host.
+/// A placeholder address. Servers of every release require an address, but never call a loopback address on another
+/// host.
 #[derive(Serialize)]
 struct Unreachable {
     address: SocketAddr,
@@ -108,7 +113,7 @@ impl Relay {
         ObjectWriter::among_others(self.store.clone(), self.config.put_timeout)
     }
 
-    /// Claims the host's name for it.
+    /// Claims the host's name on its behalf.
     ///
     /// # Errors
     /// [`ClaimError`].
@@ -121,7 +126,7 @@ impl Relay {
         }
     }
 
-    /// Checks that the host has the claim to its name.
+    /// Checks that the host holds the claim to its name.
     ///
     /// # Errors
     /// [`ClaimError`].
@@ -129,12 +134,13 @@ impl Relay {
         Claim { writer: &self.writer(), name: &host.wanted, id: &host.id }.verify().await
     }
 
-    /// Stores a batch under its own listener and segment. Its keys depend on nothing else but its rows.
+    /// Stores a batch under the batch's own listener and segment. The keys depend only on those two and on the rows, so
+    /// every gateway writes the same keys.
     ///
     /// # Errors
     /// [`Unstored`].
     pub async fn store(&self, batch: &Batch, origin: &Origin) -> Result<(), Unstored> {
-        // A new sink each time: one that remembered the host's trace index would miss what other gateways add to it.
+        // Use a new sink each time: a sink that cached the host's trace index would miss what other gateways add.
         let mut sink = Parquet {
             writer: self.writer(),
             has_introduced: self.has_introduced.load(Ordering::Relaxed),
@@ -154,7 +160,7 @@ impl Relay {
         checkpoint::save(&self.writer(), &host.wanted, &host.id, checkpoint, None).await
     }
 
-    /// The checkpoints that the host and its twins have stored last.
+    /// The latest checkpoints of the host and its twins.
     ///
     /// # Errors
     /// If the store refuses.
@@ -162,7 +168,7 @@ impl Relay {
         checkpoint::newest(&self.writer(), &host.wanted).await
     }
 
-    /// The warehouse's IDs; more than one if several gateways were the first to be asked.
+    /// The warehouse's IDs. Creates an ID if there is none, so there are several if gateways did that at the same time.
     ///
     /// # Errors
     /// If the store refuses.
@@ -198,7 +204,7 @@ impl Relay {
         self.store.objects.put(&path, announcement.into()).await.map(drop).map_err(SinkError::retry)
     }
 
-    /// Deletes the announcement under a former name, if it is this host's.
+    /// Deletes the announcement under a former name, if this host wrote that announcement.
     ///
     /// # Errors
     /// If the store refuses.

@@ -1,6 +1,10 @@
-//! Compares the rows of a batch with those that the warehouse has, for the few segments that two journals may share.
+//! Compares the rows of a batch with the rows in the warehouse, for the few segments that two journals may share.
 //!
-//! Objects are read a row group at a time, and only where their times overlap the batch's.
+//! The batch's rows are counted by time and hash in a `Tally`, and each matching stored row takes one off. For a batch
+//! with the rows a, a and b, and a stored object with a and c, the rows a and b are left to store, and the object is
+//! known to have another row.
+//!
+//! Objects are read one row group at a time, and only where their times overlap the batch's.
 use super::objects::HOURS_MAX;
 use super::put::ObjectWriter;
 use crate::{Batch, SinkError, in_background};
@@ -27,7 +31,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// With its key, this column identifies a series' window in a table of sums.
+/// In a table of aggregates, this column and the table's key together identify one window of one series.
 const TAGS: &str = "tags";
 
 /// When two rows count as the same.
@@ -35,18 +39,19 @@ const TAGS: &str = "tags";
 pub enum Match {
     /// Two rows match if all their values are equal.
     Row,
-    /// Two rows match if all their values are equal, or if they sum up the same series and window.
+    /// Two rows match if all their values are equal, or if they aggregate the same series and window.
     Series,
 }
 
-/// The batch without the rows that other listeners' objects for its segment, or merged objects, have.
+/// The batch without the rows that are already stored, in merged objects or under other names for the same segment.
 pub async fn rest(writer: &ObjectWriter, batch: &Batch, by: Match) -> Result<Batch, SinkError> {
     // A window that is open when a segment is sealed ends in the next one.
     let segments = batch.segment..=batch.segment.saturating_add(u64::from(by == Match::Series));
     let mut rest = batch.clone();
     for (table, rows) in batch.rows.iter().filter(|(table, _)| batch.row_count(*table) > 0) {
         let hours = hours(table, rows)?;
-        // An earlier attempt's rows stay in, to be indexed, unless fewer rows could be split differently among objects.
+        // Skip this listener's own earlier attempt, so that its rows stay in the batch and get indexed. The exception
+        // is a batch with so many hours that fewer rows could be split differently among objects.
         let is_candidate = |path: &ObjectPath| {
             let counts = path.listener != *batch.listener || hours.len() > HOURS_MAX;
             [MERGED, MOVED].contains(&path.listener.as_str()) || (counts && segments.contains(&path.segment))
@@ -72,7 +77,7 @@ pub async fn includes(
     Ok(objects.is_empty() || !compare(writer, table, rows, by, objects).await?.has_others)
 }
 
-/// The partitions that rows are stored in; only some of them if there are very many.
+/// The partitions that the rows would be stored in. If there are very many, only some are returned.
 pub fn likely_partitions(table: Table, rows: &[RecordBatch]) -> Result<Vec<Partition>, SinkError> {
     let hours = hours(table, rows)?;
     let unknown = (hours.len() > HOURS_MAX).then_some(Partition::Unknown);
@@ -113,7 +118,7 @@ async fn candidates(
                 continue;
             }
             let is_guard = GUARDS.contains(&path.listener.as_str());
-            // The listing may then miss both the originals and their replacement.
+            // A guard means that objects are being replaced, so the listing may miss both the old and the new ones.
             if is_guard && replacing.insert(path.partition) {
                 directories.push(format!("{COPIES}/{}", directory(path.partition)));
             } else if !is_guard && is_candidate(&path) {
@@ -231,7 +236,7 @@ async fn get(
     Ok(checked)
 }
 
-/// A row's time, and a hash of its values.
+/// Identifies a row by its time and a hash of its values.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Key {
     time: i64,
@@ -266,10 +271,10 @@ impl Tally {
         Ok(tally)
     }
 
-    /// The key of each row; `None` for one whose time no row of the batch has.
+    /// The key of each row. A row gets `None` if no row of the batch has its time, because then it cannot match.
     fn keys(&self, rows: &RecordBatch) -> Result<Vec<Option<Key>>, ArrowError> {
         let rows = &metlog_model::streams::expand(rows)?;
-        // Text is the same for every encoding of a value. A column that an object lacks counts as null.
+        // Hash each value as text, which is the same for every encoding. A column that an object lacks counts as null.
         let options = FormatOptions::default();
         let mut columns = Vec::new();
         for name in &self.columns {
@@ -288,7 +293,7 @@ impl Tally {
         Ok(times.map(|(row, time)| self.times.contains(time).then(|| Key { time: *time, hash: hash(row) })).collect())
     }
 
-    /// Takes one row out, if there is such a row.
+    /// Removes one unmatched row with this key. Returns false if there is none.
     fn take(&mut self, key: Option<Key>) -> bool {
         let count = key.and_then(|key| self.rows.get_mut(&key)).filter(|count| **count > 0);
         count.map(|count| *count -= 1).is_some()

@@ -1,6 +1,7 @@
-//! Stored trace summaries (`metlog_model::trace_summary`): one object beside each object of `spans` for which it pays.
+//! Builds the stored trace summaries (`metlog_model::trace_summary`): one object beside each object of `spans` that is
+//! large enough to benefit.
 //!
-//! Queries compute the summaries that are not stored, so leaving one out costs time, never correctness.
+//! Queries compute any summaries that are not stored, so leaving one out costs time, never correctness.
 use super::objects::OWN_ROWS_MIN;
 use crate::Batch;
 use arrow::array::{AsArray, RecordBatch};
@@ -26,7 +27,7 @@ pub(super) fn of_batch(batch: &Batch, config: &Config) -> Result<Vec<(String, By
         return Ok(objects);
     }
     for of_hour in summarize(spans)?.chunk_by(|(a, _), (b, _)| a == b) {
-        // Only from this size on is an hour sure to have an object of its own; smaller ones are quickly read anyway.
+        // Only an hour of this size is sure to have its own object. Smaller hours are quick to read anyway.
         if of_hour.iter().map(|(_, rows)| span_count(rows)).sum::<usize>() < OWN_ROWS_MIN {
             continue;
         }
@@ -40,7 +41,7 @@ pub(super) fn of_batch(batch: &Batch, config: &Config) -> Result<Vec<(String, By
     Ok(objects)
 }
 
-/// True if the traces have too few spans to be worth summaries, as estimated from a sixteenth of them.
+/// Whether the traces have too few spans to be worth summarising, as estimated from a sixteenth of the traces.
 fn has_short_traces(spans: &[RecordBatch]) -> bool {
     let columns = spans.iter().filter_map(|rows| rows.column_by_name("trace_id")?.as_string_opt::<i32>());
     let sample: Vec<&str> = columns.flatten().flatten().filter(|id| id.ends_with('0')).collect();

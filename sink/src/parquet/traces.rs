@@ -1,8 +1,8 @@
-//! The trace index (`metlog_model::trace_index`): written with a batch's objects, and merged afterwards.
+//! Writes the trace index (`metlog_model::trace_index`) with a batch's objects, and merges the index objects
+//! afterwards.
 //!
-//! Writing the index object is part of storing a batch: without it the batch is not stored, and is rewritten in full.
-//! Merging is not: a failed merge is retried with the next batch, and until then there are just a few more objects to
-//! read.
+//! Writing the index object is part of storing a batch: if that write fails, the whole batch is retried. Merging is
+//! not: a failed merge is retried with the next batch, and until then readers just have a few more objects to read.
 use super::in_background;
 use super::objects::OrderedRows;
 use super::put::ObjectWriter;
@@ -35,19 +35,19 @@ use tokio::time::timeout;
 const TRACE_ID: &str = "trace_id";
 /// Rows per page. A trace is located by page bounds, so little else is read.
 const PAGE_ROWS: usize = 2 * 1024;
-/// Rows per page at levels 0 and 1. Those objects are small, so with larger pages a search for twenty traces would read
-/// most of each.
+/// Rows per page at levels 0 and 1. Objects at those levels are small, so with larger pages a search for twenty traces
+/// would read most of each object.
 const YOUNG_PAGE_ROWS: [usize; 2] = [512, 1024];
 /// Rows written at a time.
 const WRITTEN_ROWS: usize = 8 * 1024;
-/// The most objects that are deleted after one batch. It is more than merging needs, so that a backlog shrinks.
+/// The most objects that are deleted after one batch. More than merging needs, so that a backlog shrinks.
 const DELETES_MAX: usize = 64;
 /// The time limit for one delete.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many undeleted objects are remembered. The next listing finds the others.
+/// How many objects that still need deleting are remembered. The next listing finds any others.
 const OBSOLETE_MAX: usize = 10_000;
 
-/// A listing is taken to be sorted once it has been so for this many keys after a listener's own.
+/// A listing is assumed to be sorted, and is ended early, once this many other listeners' keys have come in order.
 const SORTED_KEYS_MIN: usize = 32;
 
 /// A trace, and the segment and hour of one object with its spans. An index is sorted by these fields, in this order.
@@ -98,7 +98,7 @@ pub(super) fn of_batch(
     Ok(Some((path, written().map_err(SinkError::set_aside)?)))
 }
 
-/// An index object with these sorted entries, written into `buffer`.
+/// Encodes sorted entries as an index object, using `buffer` for the output.
 fn object(
     mut entries: impl Iterator<Item = Result<Entry, ParquetError>>,
     level: u32,
@@ -142,24 +142,25 @@ fn writer(level: u32, buffer: Vec<u8>, config: &Config) -> Result<ArrowWriter<Ve
     ArrowWriter::try_new(buffer, schema().clone(), Some(properties.build()))
 }
 
-/// Keeps the number of a listener's index objects low.
+/// Merges a listener's index objects, to keep their number low.
 ///
-/// This sink is the only one to add objects under its name, so it keeps count of them here. But a compactor may take
-/// them away, so it lists them before a merge, unless deletes are outstanding: the directory then grows with every
-/// batch.
+/// Only this sink adds index objects under its listener's name, so the merger tracks them in memory. A compactor may
+/// remove some, so the merger lists the objects again before a merge. That listing is skipped while deletes are
+/// outstanding, because the directory then grows with every batch.
 #[derive(Debug, Default)]
 pub(super) struct Merger {
     /// The objects that readers use, with their sizes.
     current: Vec<(IndexPath, u64)>,
-    /// Objects that a merged one covers. Readers skip them, so a failed delete only means more names to list.
+    /// The objects that a merged object covers. Readers skip them, so a failed delete only means more names to list.
     obsolete: VecDeque<IndexPath>,
     has_warned: bool,
-    /// Objects that are larger together stay as they are: a merge holds them and its result in memory.
+    /// The largest total size of the inputs of a merge, because a merge holds its inputs and its result in memory.
     pub(super) bytes_max: Option<u64>,
 }
 
 impl Merger {
-    /// Merges what is due now that `written` exists. A failure loses nothing, so it is not an error.
+    /// Runs the merges that are due now that the object `written` exists. A failure loses nothing, so it is only
+    /// logged.
     pub async fn merge_after(&mut self, written: IndexPath, size: u64, destination: &ObjectWriter, config: &Config) {
         let late = |_| SinkError::retry(format!("not merged within {:?}", config.put_timeout));
         let merging = timeout(config.put_timeout, self.merge(written, size, destination, config));
@@ -196,7 +197,7 @@ impl Merger {
             let mut bytes = Vec::with_capacity(inputs.len());
             for input in &inputs {
                 let object = match store.objects.get(&store.path(&input.key())).await {
-                    // A compactor has merged it. The next batch lists what is left.
+                    // A compactor has merged this input. The next batch lists the remaining objects.
                     Err(object_store::Error::NotFound { .. }) => return Ok(()),
                     other => other.map_err(SinkError::retry)?,
                 };
@@ -221,8 +222,8 @@ impl Merger {
         })
     }
 
-    /// Deletes obsolete objects until one fails. That one goes to the end of the queue, so that it cannot hold up the
-    /// others.
+    /// Deletes obsolete objects until a delete fails. The failed object moves to the end of the queue, so that it
+    /// cannot block the others.
     async fn delete_obsolete(&mut self, destination: &ObjectWriter) {
         for _ in 0..DELETES_MAX {
             let Some(path) = self.obsolete.pop_front() else { return };
@@ -240,13 +241,14 @@ impl Merger {
     }
 }
 
-/// A listener's objects, with their sizes. In a store that lists in order, that takes one request in any fleet.
+/// Lists a listener's index objects with their sizes. In a store that lists keys in order, one request is enough,
+/// however large the fleet is.
 async fn list_own(store: &Store, listener: &str) -> object_store::Result<Vec<(IndexPath, u64)>> {
     let mut previous = store.path(&format!("{FOLDER}/{listener}-"));
     let mut listing = store.objects.list_with_offset(Some(&store.path(FOLDER)), &previous);
     let mut own = Vec::new();
     let mut others = 0;
-    // A merged object would hide one that the listing has missed. So an unsorted listing is read to its end.
+    // Read an unsorted listing to its end, because a merged object would hide any object that the listing missed.
     let mut is_sorted = store.folder.is_none();
     while !(is_sorted && others >= SORTED_KEYS_MIN)
         && let Some(meta) = listing.try_next().await?
@@ -295,9 +297,10 @@ fn entries_of(rows: &RecordBatch) -> Option<Vec<Entry>> {
     Some((0..rows.num_rows()).map(entry).collect())
 }
 
-/// Merges objects, which are given with their keys, by trace, holding one page of each in memory.
+/// Merges index objects, each given with its key, into one sorted object. Decodes one page of each input at a time.
 fn merged_bytes(objects: Vec<(String, Bytes)>, level: u32, config: &Config) -> Result<Bytes, ParquetError> {
-    // The result is about as large as the inputs. A buffer that doubles on the way there would touch twice as much.
+    // Preallocate for a result about as large as the inputs. A buffer that grew by doubling would touch twice as much
+    // memory.
     let bytes: usize = objects.iter().map(|(_, bytes)| bytes.len()).sum();
     let buffer = Vec::with_capacity(bytes + bytes / 8);
     let mut inputs = objects.into_iter().map(|(key, bytes)| Input::new(&key, bytes)).collect::<Result<Vec<_>, _>>()?;

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 const POLL_PAUSE: Duration = Duration::from_millis(2);
 const METADATA_PAUSE: Duration = Duration::from_millis(200);
-/// Allowed for closing a session and reporting why.
+/// The time that a probe reserves for closing its session and reporting an error.
 const CLOSE_TIME: Duration = Duration::from_secs(2);
 const NO_TRANSACTIONS: &str = "cannot start transactions (fewer than 3 brokers need a lower \
     transaction.state.log.replication.factor and transaction.state.log.min.isr, or set `transactions = false`)";
@@ -26,9 +26,10 @@ const NO_TRANSACTIONS: &str = "cannot start transactions (fewer than 3 brokers n
 /// What librdkafka reports through callbacks.
 #[derive(Default)]
 struct Events {
-    /// Calls fail with a bare timeout; this has the cause, such as a wrong password.
+    /// The last error that librdkafka reported, such as a wrong password. The calls themselves only fail with a
+    /// timeout.
     cause: Mutex<Option<String>>,
-    /// The first record that was not delivered.
+    /// The error of the first record that was not delivered.
     undelivered: OnceLock<KafkaError>,
 }
 
@@ -62,7 +63,7 @@ impl ProducerContext for Events {
     }
 }
 
-/// A session. It must not be used again after an error.
+/// A producer session. A session must not be used again after an error.
 pub struct Connection {
     producer: BaseProducer<Events>,
     /// The group that records progress; `None` without transactions.
@@ -91,13 +92,13 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Opens a session under a name that no listener can have, so that none is fenced.
+    /// Checks the cluster by opening a session. Uses a name that no listener can have, so that no listener is fenced.
     pub fn probe(config: &Config) -> Result<(), SinkError> {
         let config = Config { timeout: config.timeout.min(PROBE_TIMEOUT - CLOSE_TIME), ..config.clone() };
         Connection::open(&config, "start-up-check", &mut HashMap::new()).map(drop)
     }
 
-    /// Waits until a topic exists. Asking creates it if the cluster allows that.
+    /// Waits until a topic exists. The metadata request creates the topic if the cluster allows that.
     fn find(&self, topic: &str) -> KafkaResult<()> {
         loop {
             let metadata = self.producer.client().fetch_metadata(Some(topic), self.left())?;
@@ -172,7 +173,8 @@ impl Connection {
         Ok(())
     }
 
-    /// The crate's own `flush` waits in steps of 100 ms, and succeeds even if records failed.
+    /// Waits until all records are acknowledged. rdkafka's own `flush` waits in steps of 100 ms, and succeeds even if
+    /// records failed.
     fn flush(&self) -> KafkaResult<()> {
         loop {
             self.poll();
@@ -198,7 +200,8 @@ impl Connection {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Every failure is retried: an operator can fix each of them, and the journal keeps the rows until then.
+    /// Converts a Kafka error to a sink error that names the `step` and the cause. Every failure is retried, because an
+    /// operator can fix each one and the journal keeps the rows until then.
     fn explain<T>(&self, step: &str, result: KafkaResult<T>) -> Result<T, SinkError> {
         result.map_err(|error| {
             self.poll();

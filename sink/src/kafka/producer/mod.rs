@@ -1,7 +1,8 @@
-//! Delivers batches to Kafka from a thread of its own, because librdkafka's transactional calls block.
+//! Delivers batches to Kafka from a dedicated thread, because librdkafka's transactional calls block.
 //!
-//! Each transaction commits some rows of one topic together with the topic's progress. After any failure the connection is
-//! discarded; the next one fences it and reads the progress back. A retry and a restart are therefore the same code.
+//! Each transaction commits some rows of one topic together with the topic's progress. After any failure the connection
+//! is discarded. The next connection fences the old one and reads the progress back, so a retry and a restart run the
+//! same code.
 mod connection;
 mod progress;
 mod properties;
@@ -25,19 +26,19 @@ use tokio::sync::oneshot;
 /// A transaction ends after this many bytes or records, so that a large segment makes progress over a slow link.
 const TRANSACTION_BYTES: usize = 8 << 20;
 const TRANSACTION_RECORDS: usize = 50_000;
-/// librdkafka queues its log lines and errors until they are polled.
+/// How often an idle connection is polled. librdkafka queues its log lines and errors until then.
 const IDLE_POLL: Duration = Duration::from_secs(1);
 
 type Job = Box<dyn FnOnce(&mut Worker) + Send>;
 
-/// Creates the sink. It connects when it is first used.
+/// Creates the sink, which connects on first use.
 ///
 /// # Errors
-/// If its thread cannot be started.
+/// If the producer's thread cannot be started.
 pub fn open(config: Config) -> Result<Box<dyn Sink>, String> {
     let (jobs, queue) = mpsc::channel();
     let work = move || Worker { config, connection: None, progress: HashMap::new() }.run(&queue);
-    // Not Tokio's blocking pool: the runtime would wait for a dead broker before the process could exit.
+    // Use a plain thread: with Tokio's blocking pool, the runtime would wait for a dead broker before exiting.
     std::thread::Builder::new().name("kafka".to_owned()).spawn(work).map_err(|error| error.to_string())?;
     Ok(Box::new(Kafka { jobs }))
 }
@@ -82,7 +83,7 @@ impl Sink for Kafka {
 struct Worker {
     config: Config,
     connection: Option<Connection>,
-    /// The progress of each topic. Without transactions, this is the only copy of it.
+    /// The progress of each topic. Without transactions, the progress is stored nowhere else.
     progress: HashMap<String, Progress>,
 }
 

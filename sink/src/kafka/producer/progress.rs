@@ -1,7 +1,9 @@
-//! How many rows of recent segments a topic has. Kafka stores this as the metadata of a consumer group's offset.
+//! Tracks how many rows of each recent segment a topic has received. Kafka stores this progress as the metadata of a
+//! consumer group's offset. For example, `8:500:0:900 7:1200:1:1200` says that segment 7 is complete, with one row set
+//! aside, and that 500 of the 900 rows of segment 8 are delivered.
 //!
-//! It is a list and not a high-water mark: a new data folder may start at a lower segment number if the clock was set back,
-//! and its rows must not be taken for delivered.
+//! Progress is a list and not a high-water mark. If the clock was set back, a new data folder may start at a lower
+//! segment number, and its rows must not count as delivered.
 use std::fmt;
 
 /// Progress is kept for this many segments, because brokers accept 4,096 bytes of metadata by default.
@@ -11,11 +13,11 @@ const SEGMENTS_MAX: usize = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     pub segment: u64,
-    /// Rows that are done, counted from the first.
+    /// How many rows, from the start of the segment, are delivered or set aside.
     pub rows: usize,
-    /// How many of those were too large.
+    /// How many of those rows were set aside because they were too large.
     pub set_aside: usize,
-    /// All rows of the table in the segment.
+    /// The total number of the table's rows in the segment.
     pub total: usize,
 }
 
@@ -25,7 +27,7 @@ pub struct Position {
 pub struct Progress(Vec<Position>);
 
 impl Progress {
-    /// Skips what it cannot read, which at worst sends rows again.
+    /// Parses the stored text. Unreadable entries are skipped, which at worst sends their rows again.
     pub fn parse(text: &str) -> Progress {
         let position = |word: &str| {
             let mut parts = word.split(':');
@@ -36,8 +38,8 @@ impl Progress {
         Progress(text.split(' ').filter_map(position).collect())
     }
 
-    /// How far a segment with `total` rows is delivered. If damage to the journal has changed `total`, rows have moved,
-    /// so the segment starts over rather than skip any.
+    /// How far a segment with `total` rows is delivered. If damage to the journal has changed `total`, the rows have
+    /// shifted, so the segment starts over rather than risk skipping any.
     pub fn of(&self, segment: u64, total: usize) -> Position {
         let known = self.0.iter().find(|position| (position.segment, position.total) == (segment, total));
         known.copied().unwrap_or(Position { segment, rows: 0, set_aside: 0, total })

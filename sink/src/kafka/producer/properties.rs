@@ -33,7 +33,7 @@ pub fn check_property(name: &str, value: &str) -> Result<(), String> {
     ClientConfig::new().set(name, value).create_native_config().map(drop).map_err(|error| describe(&error))
 }
 
-/// An error as text, without the value of a property, which may be a password.
+/// Describes an error without the value of any property, which may be a password.
 pub fn describe(error: &KafkaError) -> String {
     let text = match error {
         KafkaError::ClientConfig(_, description, ..) => redact(description),
@@ -54,13 +54,13 @@ fn shared(config: &Config) -> ClientConfig {
     client
 }
 
-/// For the producer, with `id` as its transactional ID.
+/// The producer's configuration, with `id` as its transactional ID.
 pub fn producer(config: &Config, id: &str) -> ClientConfig {
     let mut client = shared(config);
     if client.get("compression.type").or(client.get("compression.codec")).is_none() {
         client.set("compression.type", "lz4");
     }
-    // The Java client's partitioner, so that topics of other producers can be joined by key.
+    // Use the Java client's partitioner, so that topics of other producers can be joined by key.
     if client.get("partitioner").is_none() {
         client.set("partitioner", "murmur2_random");
     }
@@ -73,7 +73,7 @@ pub fn producer(config: &Config, id: &str) -> ClientConfig {
     client
 }
 
-/// For the consumer that reads the progress of the group `id`. It never joins the group.
+/// The configuration of the consumer that reads the progress of the group `id`. The consumer never joins the group.
 pub fn consumer(config: &Config, id: &str) -> ClientConfig {
     let mut client = shared(config);
     // With `read_committed`, the broker withholds offsets until a pending transaction is resolved.

@@ -13,12 +13,12 @@ use serde_json::Value;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Rows that are encoded at a time, and the most in one Arrow record.
+/// How many rows are encoded at a time, which is also the most rows in one Arrow record.
 const ROWS_MAX: usize = 1_024;
 /// Room for the `metlog-id` header, and Kafka's framing of a record and its batch.
 const FRAMING_BYTES: usize = 512;
 
-/// One or more consecutive rows.
+/// A Kafka record that holds one or more consecutive rows.
 #[derive(Debug)]
 pub struct Record {
     pub key: Option<String>,
@@ -27,7 +27,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// The record of one row, from its value alone: only that is kept when it is set aside.
+    /// Rebuilds the record of one set-aside row. Only the value was kept, so the key is derived from the value.
     pub fn restore(topic: &Topic, listener: &str, value: Vec<u8>) -> Result<Record, ArrowError> {
         let key = match topic.format {
             Format::Arrow => Some(listener.to_owned()),
@@ -45,13 +45,13 @@ impl Record {
         Ok(Record { key, value, rows: 1 })
     }
 
-    /// An upper bound of its size at the broker.
+    /// An upper bound of the record's size at the broker.
     pub fn bytes(&self) -> usize {
         self.key.as_ref().map_or(0, String::len) + self.value.len() + FRAMING_BYTES
     }
 }
 
-/// The records of a batch for one topic, in the order of its rows.
+/// An iterator over a batch's records for one topic, in row order.
 pub struct Records<'a> {
     topic: &'a Topic,
     listener: &'a str,
@@ -79,7 +79,7 @@ impl<'a> Records<'a> {
         Ok(keys.into_iter().zip(values).map(|(key, value)| Record { key, value, rows: 1 }).collect())
     }
 
-    /// Halves the rows until they fit.
+    /// Encodes rows as Arrow records, splitting the rows in half until each record fits.
     fn arrow(&self, rows: &RecordBatch) -> Result<Vec<Record>, ArrowError> {
         let mut writer = StreamWriter::try_new(Vec::new(), rows.schema_ref())?;
         writer.write(rows)?;
@@ -166,7 +166,7 @@ fn trace_reports(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
     let timestamp = column::<TimestampMicrosecondArray>(rows, "timestamp")?;
     let report = |row| {
         let [source, target, kind] = [source, target, kind].map(|column| Value::from(column.value(row)));
-        // The original field is a uint32 of nanoseconds, and is omitted if there is no measurement.
+        // Distributed-trace defines this field as a uint32 of nanoseconds, omitted if there is no measurement.
         let nanos = (i128::from(rtt_sum.value(row)) * 1_000).checked_div(rtt_count.value(row).into());
         let timing = nanos.map(|nanos| format!(r#""responseTiming":{},"#, u32::try_from(nanos).unwrap_or(u32::MAX)));
         let report = format!(

@@ -1,4 +1,4 @@
-//! Sends the rows that were too large again, with their original IDs and keys.
+//! Resends the rows that were set aside as too large, with their original IDs and keys.
 use super::connection::Connection;
 use super::records::Record;
 use super::{Worker, check_size};
@@ -16,7 +16,7 @@ struct SetAsideRecord {
 impl Worker {
     pub(super) fn redeliver(&mut self, listener: &str) -> Result<Vec<Redelivery>, SinkError> {
         let mut outcomes = Vec::new();
-        // After a failure of the cluster, no further row waits for a timeout.
+        // After one failure of the cluster, the remaining rows fail at once instead of each waiting for a timeout.
         let mut failure = None;
         for file in to_redeliver(&self.config.set_aside)? {
             let result = self.read(&file).and_then(|SetAsideRecord { topic, id, record }| {
@@ -28,7 +28,7 @@ impl Worker {
         Ok(outcomes)
     }
 
-    /// The topic, the ID and the record in `<topic>/<id>.<extension>`.
+    /// Reads the set-aside record in the file `<topic>/<id>.<extension>`.
     fn read(&self, file: &Path) -> Result<SetAsideRecord, SinkError> {
         let directory = file.parent().and_then(Path::file_name).unwrap_or_default();
         let topic = self.config.topics.iter().find(|topic| *topic.name == *directory);

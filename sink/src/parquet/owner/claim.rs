@@ -1,7 +1,8 @@
 //! Claims a name in the warehouse, without conditional writes.
 //!
-//! A candidate writes `_owners/<name>/<id>.claim` and then lists that directory. Of two candidates, at least the later one
-//! sees the other, so at most one finds itself alone. That one writes `owner.json`, which answers all later questions.
+//! A candidate writes `_owners/<name>/<id>.claim` and then lists that directory. Of two candidates, at least the later
+//! one sees the other's file, so at most one finds itself alone. That candidate writes `owner.json`, which from then on
+//! says who owns the name.
 use crate::SinkError;
 use crate::parquet::put::ObjectWriter;
 use crate::parquet::register::Register;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The directory of the claims. It lies beside the tables, where no reader looks.
+/// The directory of the claims. It is beside the tables' directories, where no reader looks.
 const DIRECTORY: &str = "_owners";
 
 /// What the data directory has stored under the name so far.
@@ -21,22 +22,22 @@ const DIRECTORY: &str = "_owners";
 pub enum Stored {
     /// The directory is new.
     Nothing,
-    /// At most the segments up to this one.
+    /// The directory has stored no segment above this number.
     UpTo(u64),
-    /// Any object with the name may be its own.
+    /// The directory may have stored any object with this name.
     Unknown,
 }
 
 /// Why a name was not granted.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
-    /// It is not this directory's.
+    /// The name belongs to another data directory.
     #[error("another data directory uses it in this warehouse")]
     Taken,
     /// A permission is missing.
     #[error("{0}")]
     Denied(String),
-    /// The store cannot tell at the moment whose name it is.
+    /// The store failed or timed out, so the name's owner is unknown.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -64,13 +65,13 @@ pub struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// Succeeds if the name is this directory's, or was free and now is.
+    /// Claims the name. Succeeds if this directory already owns the name, or if the name was free.
     pub async fn acquire(&self, stored: Stored, timeout: Duration) -> Result<(), ClaimError> {
         let late = |_| ClaimError::Unavailable(format!("the store did not respond within {timeout:?}"));
         tokio::time::timeout(timeout, self.compete(stored)).await.map_err(late)?
     }
 
-    /// Succeeds if the name is this directory's already.
+    /// Succeeds only if this directory already owns the name.
     pub async fn verify(&self) -> Result<(), ClaimError> {
         match self.is_owner().await {
             Ok(true) => Ok(()),
@@ -109,15 +110,16 @@ impl Claim<'_> {
         let content = encode_json(&json!({"id": self.id}));
         self.writer.put(&claim, content.clone()).await?;
         if list().await? != [store.path(&claim)] {
-            // If it stays, it only makes later candidates choose a unique name too.
+            // A claim file that cannot be deleted only makes later candidates choose a unique name too.
             let _ = store.objects.delete(&store.path(&claim)).await;
             return Err(ClaimError::Taken);
         }
         Ok(self.writer.put(&owner, content).await?)
     }
 
-    /// Finds the objects of a version that claims no name. Only higher segment numbers than this directory's own could be
-    /// hidden or overwritten. A new directory numbers by the clock, so for it only a running listener matters.
+    /// Whether the name is used by a listener of an older release, which makes no claims. Only segment numbers above
+    /// this directory's own could be hidden or overwritten. A new directory numbers its segments by the clock, so it
+    /// only conflicts with a listener that is still running.
     async fn has_other_writer(&self, stored: Stored) -> Result<bool, Error> {
         let register = Register { writer: self.writer, name: self.name };
         match stored {

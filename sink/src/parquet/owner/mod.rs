@@ -1,12 +1,15 @@
-//! The name under which a data directory stores its objects. No two directories use the same one.
+//! Chooses the name under which a data directory stores its objects, so that no two directories use the same name.
 //!
-//! Objects are named after a listener and a segment, and queries hide a listener's objects while its rows are hot, so two
-//! journals under one name would overwrite and hide each other's rows. The first directory to claim a name in the warehouse
-//! owns it for good. Every other one appends its own random ID, which needs nobody's consent. A twin and a replaced disk are
+//! Objects are named after a listener and a segment, and queries hide a listener's objects while its rows are hot. Two
+//! journals under one name would therefore overwrite and hide each other's rows.
+//!
+//! The first directory to claim a name such as `web` in the warehouse owns it permanently. Every other directory
+//! appends its own random ID, as in `web.3f9a0c51b7e2`, which needs no claim. A second listener and a replaced disk are
 //! therefore the same case, and nothing depends on leases, clocks or knowing whether the owner is alive.
 //!
-//! The name is settled before intake starts. It changes later only if the warehouse shows that a twin with the same ID has
-//! used this directory's segment numbers: after a restore, a revert to a snapshot, or on a cloned disk.
+//! The name is settled before intake starts. It changes later only if the warehouse shows that a *twin*, a copy of the
+//! directory with the same ID, has used this directory's segment numbers. That happens after a restore, after a revert
+//! to a snapshot, or on a cloned disk.
 mod claim;
 mod record;
 mod registry;
@@ -38,21 +41,22 @@ const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - RECOV
 pub struct Owner {
     data: PathBuf,
     record: Record,
-    /// The name that it would like to have.
+    /// The name that the directory gets if its claim succeeds.
     wanted: String,
-    /// True if the warehouse is inside the directory, and so in its copies.
+    /// Whether the warehouse is inside the data directory, and so is copied along with it.
     has_warehouse: bool,
-    /// How many former names it had before this process started.
+    /// How many former names the directory had before this process started.
     former_names: usize,
     /// What the directory may have stored under its name before this process started.
     stored: Stored,
-    /// False until this process has seen that the name is this directory's.
+    /// Whether this process has verified that the name belongs to this directory.
     is_confirmed: bool,
 }
 
 impl Owner {
-    /// Settles the name of the data directory `data`, whose listener is configured as `name`. The caller holds the
-    /// directory's lock. `last_segment` is the newest in its journal, which may be of a version that recorded no owner.
+    /// Settles the name of the data directory `data`, whose listener is configured as `name`. The caller must hold the
+    /// directory's lock. `last_segment` is the newest segment in the journal, which may have been written by a release
+    /// that recorded no owner.
     ///
     /// The store need not be available.
     ///
@@ -75,7 +79,7 @@ impl Owner {
         // A copy that brought its warehouse along shares nothing with the original.
         let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
         let former_names = found.as_ref().map_or(0, |found| found.record.former.len());
-        // Taking such a directory for a backup costs only a listing, so a suspicion is enough.
+        // Wrongly treating such a directory as a backup costs only a listing, so a suspicion is enough.
         let is_backup = has_warehouse && found.as_ref().is_some_and(|found| found.may_be_copy);
         let record = match found {
             Some(FoundRecord { record, is_copy, .. }) if !is_copy || has_warehouse => match last_segment {
@@ -125,7 +129,7 @@ impl Owner {
         let claimed = registry.acquire(&wanted, &owner.record.id, stored, false).await;
         (owner.record.name, owner.record.warehouse) = match claimed {
             Ok(()) => (wanted, Some(warehouse)),
-            // A segment may be partly stored under this name, and its retry must overwrite that part.
+            // Keep the name: a segment may be partly stored under it, and the retry must overwrite that part.
             Err(ClaimError::Unavailable(_)) if is_in_use => {
                 if owner.record.warehouse.take().is_some() {
                     owner.record.write(data)?;
@@ -138,7 +142,7 @@ impl Owner {
             }
         };
         owner.record.write(data)?;
-        // Its announcement under the former name would count its ledger twice, and look like a listener that is down.
+        // An announcement under the former name would count the ledger twice, and look like a listener that is down.
         if let Some(announced) = announced {
             registry.withdraw(&announced, &owner.record.id).await;
         }
@@ -155,15 +159,15 @@ impl Owner {
         &self.record.id
     }
 
-    /// The name that it shares with its twins.
+    /// The configured name as it appears in keys, which the directory shares with its twins.
     pub(crate) fn wanted(&self) -> &str {
         &self.wanted
     }
 
-    /// What else may have happened to a segment in the directory's journal.
+    /// Whether a segment in the directory's journal was begun under a former name.
     #[doc(hidden)]
     pub fn history(&self, segment: u64) -> History {
-        // All that have a copy of the segment know the name under which it began.
+        // Use the name under which the segment began, because every twin with a copy of the segment knows that name.
         let former = self.record.former.iter().find(|former| segment <= former.last_segment);
         former.map_or(History::Own, |former| History::Inherited(former.name.clone()))
     }
@@ -174,12 +178,12 @@ impl Owner {
         self.left_name().is_some()
     }
 
-    /// The name that it has left to its twin, if this process has found the directory to be a copy.
+    /// The name that the directory gave up to a twin, if this process has found the directory to be a copy.
     pub(crate) fn left_name(&self) -> Option<&str> {
         self.record.former.get(self.former_names).map(|former| former.name.as_str())
     }
 
-    /// Leaves the name to a twin, and takes a new ID. `last_segment` is the newest in the journal.
+    /// Gives up the name to a twin, and takes a new ID. `last_segment` is the newest segment in the journal.
     pub(crate) async fn rename(&mut self, last_segment: u64) -> Result<(), SinkError> {
         let record = self.record.clone();
         let wanted = self.wanted.clone();
@@ -190,9 +194,10 @@ impl Owner {
         Ok(())
     }
 
-    /// Notes that a segment is stored in these objects. Only a restore needs that, so a failure holds nothing up.
+    /// Records the objects and the checkpoint of a stored segment. Only a restore needs them, so failures are not
+    /// errors.
     pub(super) async fn note_stored(&self, writer: &ObjectWriter, paths: Vec<ObjectPath>, checkpoint: Option<&str>) {
-        // Only an object of messages can show that a warehouse has the lines up to the checkpoint.
+        // Only an object of `messages` can prove that a warehouse has the lines up to the checkpoint.
         let object = paths.iter().rfind(|path| path.table == Table::Messages).map(ObjectPath::key);
         if let Some(checkpoint) = checkpoint.filter(|it| object.is_some() && it.len() <= checkpoint::BYTES_MAX)
             && let Err(error) = checkpoint::save(writer, &self.wanted, self.id(), checkpoint, object).await
@@ -203,7 +208,7 @@ impl Owner {
         let has_warehouse = self.has_warehouse;
         let note = move || {
             if has_warehouse {
-                // Without it, a restore is only noticed later.
+                // If this fails, a restore is merely noticed later.
                 Record::touch(&data)?;
             }
             stored_keys::append(&data, &paths)
@@ -211,7 +216,7 @@ impl Owner {
         let _ = tokio::task::spawn_blocking(note).await;
     }
 
-    /// Reports the objects that it has stored, and that the warehouse has never seen.
+    /// Reports the objects that this directory has stored but that the warehouse lacks.
     pub(super) async fn report_missing(&self, writer: &ObjectWriter) -> Result<(), SinkError> {
         let count = stored_keys::report_missing(&self.data, writer).await?;
         if count > 0 {
@@ -223,19 +228,19 @@ impl Owner {
         Ok(())
     }
 
-    /// Makes [`Owner::confirm`] claim the name again, unless it needs no claim.
+    /// Makes the next [`Owner::confirm`] claim the name again, unless the name ends in the ID and so needs no claim.
     pub(crate) fn doubt(&mut self) {
         self.is_confirmed = self.record.name.ends_with(&self.record.id);
     }
 
-    /// Checks the claim before this process stores anything, if [`Owner::settle`] did not.
+    /// Verifies the claim before this process stores anything, unless [`Owner::settle`] already has.
     pub(crate) async fn confirm(&mut self, registry: &impl Registry) -> Result<(), SinkError> {
         if self.is_confirmed {
             return Ok(());
         }
         let name = &self.record.name;
         let was_granted = self.record.warehouse.is_some();
-        // A name that was granted is used even while it cannot be confirmed.
+        // A name that was once granted stays in use even while the claim cannot be confirmed.
         let stored = if was_granted { Stored::Unknown } else { self.stored };
         let message = match registry.acquire(name, &self.record.id, stored, !was_granted).await {
             Ok(()) => {
@@ -255,7 +260,7 @@ impl Owner {
     }
 }
 
-/// Writes the record with which a directory goes on after it has left a name to its twin.
+/// Writes and returns the directory's new record, after the directory has given up its name to a twin.
 fn renamed(former: &Record, wanted: &str, last_segment: u64, data: &Path) -> io::Result<Record> {
     let mut record = former.successor(Some(last_segment));
     record.name = unique_name(wanted, &record.id);
@@ -270,12 +275,12 @@ fn renamed(former: &Record, wanted: &str, last_segment: u64, data: &Path) -> io:
     Ok(record)
 }
 
-/// The name of a directory that cannot have the one it wants.
+/// The name for a directory that cannot have the `wanted` one: that name with the directory's ID appended.
 pub(super) fn unique_name(wanted: &str, id: &str) -> String {
     format!("{}.{id}", &wanted[..wanted.floor_char_boundary(STEM_BYTES_MAX)])
 }
 
-/// The name in a form that Hive, Spark and Trino do not skip, as they do files whose names start with `_` or `.`.
+/// Adds a prefix to a name that starts with `_` or `.`, because Hive, Spark and Trino skip files with such names.
 pub(super) fn visible_to_hive(name: &str) -> String {
     let prefix = if name.starts_with(['_', '.']) { "listener" } else { "" };
     prefix.chars().chain(name.chars()).take(LISTENER_BYTES_MAX).collect()

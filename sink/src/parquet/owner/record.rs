@@ -1,4 +1,4 @@
-//! `owner.json` in a data directory: its random ID, and the name that it stores under.
+//! The file `owner.json` in a data directory, which holds the directory's random ID and the name that it stores under.
 use metlog_model::object_path::is_listener_name;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Metadata};
@@ -8,24 +8,24 @@ use std::path::Path;
 use std::time::SystemTime;
 
 const FILE: &str = "owner.json";
-/// Hexadecimal digits of an ID.
+/// The number of hexadecimal digits in an ID.
 pub const ID_DIGITS: usize = 12;
 
-/// True for what [`Record::new`] makes.
+/// Whether the text has the form of the IDs that [`Record::new`] generates.
 pub fn is_id(id: &str) -> bool {
     id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// What a data directory knows about its name.
+/// A data directory's ID, and its current and former names.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Record {
     pub id: String,
-    /// The name in its object keys; empty before it has one.
+    /// The name in the directory's object keys; empty until the name is settled.
     pub name: String,
     /// The warehouse that granted the name. `None` for a name that ends in the ID, or that is not claimed yet.
     pub warehouse: Option<String>,
-    /// Its former names, oldest first: one for each time that the directory has turned out to be a copy, or older than
-    /// the warehouse.
+    /// The directory's former names, oldest first. One is added each time that the directory turns out to be a copy, or
+    /// older than the warehouse.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<Former>,
 }
@@ -34,9 +34,9 @@ pub struct Record {
 #[derive(Debug)]
 pub struct FoundRecord {
     pub record: Record,
-    /// True if its file is not the one that was written, but a copy of it.
+    /// Whether the file is a copy of the one that was written: both its inode and its creation time differ.
     pub is_copy: bool,
-    /// True also if only one of the signs of a copy is there: a restored file often gets the inode of the deleted one.
+    /// Whether the inode or the creation time differs. A restored file often gets the inode of the deleted one.
     pub may_be_copy: bool,
 }
 
@@ -55,7 +55,7 @@ struct Saved {
     file: FileIdentity,
 }
 
-/// What a copy of a file does not share with its original.
+/// The properties in which a copy of a file differs from the original.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct FileIdentity {
     inode: u64,
@@ -67,8 +67,8 @@ impl FileIdentity {
         FileIdentity { inode: metadata.ino(), created: metadata.created().ok() }
     }
 
-    /// True if this is another file. Some file systems renumber inodes at each mount and some have no creation time, so
-    /// neither is trusted alone.
+    /// Whether `other` is a different file. Some file systems renumber inodes at each mount and some have no creation
+    /// time, so neither property is trusted alone.
     fn differs_from(&self, other: &FileIdentity) -> bool {
         self.inode != other.inode && self.created.zip(other.created).is_some_and(|(this, other)| this != other)
     }
@@ -81,7 +81,7 @@ impl Record {
         Record { id, name, warehouse: None, former: Vec::new() }
     }
 
-    /// A record with a new ID and no name yet, for a directory whose journal a twin may have up to `last_segment`.
+    /// A record with a new ID and no name yet. Records that a twin may share the journal up to `last_segment`.
     pub fn successor(&self, last_segment: Option<u64>) -> Record {
         let mut former = self.former.clone();
         let last_segment = last_segment.filter(|_| is_listener_name(&self.name));
@@ -105,7 +105,8 @@ impl Record {
         Ok(Some(FoundRecord { record: saved.record, is_copy, may_be_copy: saved.file != file }))
     }
 
-    /// Changes the file's time. A restore that skips unchanged files then replaces it, and so is recognised as a copy.
+    /// Updates the file's modification time. A restore that skips unchanged files then replaces this file, and so the
+    /// directory is recognised as a copy.
     pub fn touch(data: &Path) -> io::Result<()> {
         File::options().write(true).open(data.join(FILE))?.set_modified(SystemTime::now())
     }

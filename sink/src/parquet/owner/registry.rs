@@ -7,21 +7,22 @@ use metlog_store::Store;
 use std::path::Path;
 use std::time::Duration;
 
-/// The longest that a remote store, or one gateway, can delay a start.
+/// The longest that a remote store, or one gateway, can delay start-up.
 pub const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest delay for a data directory that already has its name, and only looks for signs of a restore.
+/// The longest start-up delay for a data directory that already has its name, and only looks for signs of a restore.
 const REMOTE_LOOK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The longest that a local directory can delay a start. It is only ever slow to sync, which is no reason to give up a
-/// name.
+/// The longest that a local warehouse can delay start-up. The limit is generous because a local directory is only ever
+/// slow to sync, which is no reason to give up a name.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What grants names.
+/// The authority that grants names to data directories.
 pub trait Registry: Sync {
-    /// Identifies the warehouse: a name that another one granted must be claimed again.
+    /// Identifies the warehouse. A name that a different warehouse granted must be claimed again.
     fn warehouse(&self) -> String;
     /// The warehouse's directory, if it is on this host.
     fn folder(&self) -> Option<&Path>;
-    /// Succeeds if the name is this directory's, or was free and now is. `is_patient`: it may take as long as storing.
+    /// Claims `name` for the directory `id`. Succeeds if the directory already owns the name, or if the name was free.
+    /// With `is_patient`, the call may take as long as storing an object.
     fn acquire(
         &self,
         name: &str,
@@ -29,8 +30,9 @@ pub trait Registry: Sync {
         stored: Stored,
         is_patient: bool,
     ) -> impl Future<Output = Result<(), ClaimError>> + Send;
-    /// True if the name is found to have segments above `last`. `is_backup`: the warehouse was copied too, perhaps while
-    /// it was written to. Storing checks this again, so it is false if it cannot be told.
+    /// Whether the warehouse has segments above `last` under this name. `is_backup` says that the warehouse was copied
+    /// too, possibly while it was being written. Storing repeats this check, so an inconclusive search may return
+    /// false.
     fn is_ahead(&self, _name: &str, _last: u64, _is_backup: bool) -> impl Future<Output = bool> + Send {
         std::future::ready(false)
     }

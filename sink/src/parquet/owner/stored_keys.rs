@@ -1,6 +1,7 @@
-//! `stored_keys` in a data directory: the keys of the objects that it has stored last, one on each line.
+//! The file `stored_keys` in a data directory, which lists the keys of the most recently stored objects, one per line.
 //!
-//! A warehouse that was backed up before its data directory lacks the newest of them, and has no trace of them either.
+//! A warehouse that was backed up before its data directory lacks the newest objects, and has no record that they ever
+//! existed. After a restore, this file shows which objects are missing.
 use crate::SinkError;
 use crate::parquet::put::ObjectWriter;
 use crate::parquet::register::{Register, highest};
@@ -11,10 +12,10 @@ use std::io::{self, Write};
 use std::path::Path;
 
 const FILE: &str = "stored_keys";
-/// At this size, the older half is dropped. That leaves two days of one object a minute.
+/// At this file size, the older half is dropped. At one object a minute, the rest covers two days.
 const BYTES_MAX: u64 = 512 << 10;
 
-/// Adds keys. They are not synced: a line that is lost only leaves a missing object unnamed.
+/// Appends keys. The file is not synced, because a lost line only means that a missing object goes unreported.
 pub fn append(data: &Path, paths: &[ObjectPath]) -> io::Result<()> {
     let path = data.join(FILE);
     let mut file = File::options().create(true).append(true).open(&path)?;
@@ -26,7 +27,8 @@ pub fn append(data: &Path, paths: &[ObjectPath]) -> io::Result<()> {
     fs::write(&path, &all[all.len() / 2..])
 }
 
-/// Tells compactors of the objects that the warehouse has never seen, and returns how many there are.
+/// Writes a marker for compactors about each listed object that the warehouse has never seen. Returns the number of
+/// such objects.
 pub async fn report_missing(data: &Path, writer: &ObjectWriter) -> Result<usize, SinkError> {
     let path = data.join(FILE);
     let text = fs::read(&path).unwrap_or_default();
@@ -34,7 +36,7 @@ pub async fn report_missing(data: &Path, writer: &ObjectWriter) -> Result<usize,
     let stored: Vec<ObjectPath> = text.lines().filter_map(ObjectPath::parse).collect();
     let Some(last) = stored.last() else { return Ok(0) };
     let entries = Register { writer, name: &last.listener }.around(0).await?.unwrap_or_default();
-    // A warehouse that has never heard of the name is another one.
+    // If the register has no entry for the name, this is a different warehouse and not a restored one.
     let Some(known) = highest(&entries) else { return Ok(0) };
     let mut missing = 0;
     for unknown in stored.iter().filter(|path| path.listener == last.listener && path.segment > known) {
@@ -44,7 +46,7 @@ pub async fn report_missing(data: &Path, writer: &ObjectWriter) -> Result<usize,
             missing += 1;
         }
     }
-    // Otherwise the next start would report a loss again that its owner has accepted.
+    // Remove the list, or the next start would again report a loss that the operator has accepted.
     if missing > 0 {
         fs::remove_file(&path).map_err(SinkError::retry)?;
     }
