@@ -1,7 +1,20 @@
-//! The totals that the writers of a cumulative series have reported, from their rows.
+//! Reconstructs the totals of a cumulative series from its stored rows, and arranges the totals on tracks.
 //!
-//! A *writer* is a process with one start time. Those that follow each other share a track, which is then what Prometheus
-//! has. Those that overlap, which Prometheus would mix up, get a track each.
+//! A *writer* is a process with one start time. Most of a writer's rows store only the increase since its previous row,
+//! so the totals are found by adding up a chain of rows.
+//!
+//! Writers that follow each other share a *track*, which then holds the samples that Prometheus would have. Writers
+//! that overlap, which Prometheus would mix up, get a track each:
+//!
+//! ```text
+//! time        10         20         30           40
+//! writer A    total 5    +2
+//! writer B                          restart 1    +3       starts after A's last row
+//! writer C               total 9    +1                    overlaps A and B
+//!
+//! track 0     5          7          1 (reset)    4
+//! track 1                9          10
+//! ```
 use super::counters::{Amount, Ending, Increment, Point};
 use super::windows::Pace;
 use crate::storage::Track;
@@ -9,40 +22,58 @@ use hashbrown::HashMap;
 use metlog_model::sent::{Link, TOTALS_PERIOD};
 use std::collections::BTreeSet;
 
-/// A total; times are in µs.
+/// A writer's total at one time. Times are in µs.
 struct Sample<T> {
+    /// The start of the period that the sample's row covers. The period ends at `time`.
     since: i64,
     time: i64,
     total: T,
+    /// Whether the writer began counting from 0 with this sample.
     is_restart: bool,
 }
 
+/// The totals that have been reconstructed for one writer.
 #[derive(Default)]
 struct Writer<T> {
     samples: Vec<Sample<T>>,
-    /// The places of the samples that a later row may follow: one for each listener that gets its points.
-    heads: Vec<usize>,
-    ends: Vec<i64>,
+    /// The indexes of the samples that a later row may continue. Each listener that receives the writer's points stores
+    /// its own chain of rows, and so has its own tip.
+    chain_tips: Vec<usize>,
+    /// The times, in ms, at which the sender marked the series as ended.
+    end_times: Vec<i64>,
 }
 
-/// The writers in the order of their first totals.
+/// The writers of one series.
 #[derive(Default)]
 struct Writers<T> {
+    /// The writers, in the order of their first totals.
     list: Vec<Writer<T>>,
-    places: HashMap<u64, usize>,
-    /// The ends that name no writer, and so hold for all.
-    ends: Vec<i64>,
+    /// Maps a [`Point::writer`] to its index in `list`.
+    indexes: HashMap<u64, usize>,
+    /// The times, in ms, of end markers that belong to no known writer, and so apply to all tracks.
+    shared_end_times: Vec<i64>,
+}
+
+impl<T> Writer<T> {
+    /// The index of the chain tip that a row continues if the row's period starts at `since`.
+    fn chain_tip_at(&self, since: i64) -> Option<usize> {
+        self.chain_tips.iter().copied().find(|tip| self.samples[*tip].time == since)
+    }
 }
 
 impl<T: Amount> Writers<T> {
-    /// Adds a point, and returns false if its total cannot be found.
+    /// Adds a point. Returns false if the point's total is unknown, because the row that it continues is missing.
     fn add(&mut self, point: &Point<T>) -> bool {
         let Increment { since, end, value } = &point.increment;
-        let known = self.places.get(&point.writer).map(|place| &mut self.list[*place]);
-        let head = known.as_ref().and_then(|it| it.heads.iter().copied().find(|at| it.samples[*at].time == *since));
+        let known = self.indexes.get(&point.writer).map(|index| &mut self.list[*index]);
+        let predecessor = known.as_ref().and_then(|writer| writer.chain_tip_at(*since));
         let total = match (point.link, known) {
-            (Link::End, known) => {
-                known.map_or(&mut self.ends, |writer| &mut writer.ends).push(end.div_euclid(1_000));
+            (Link::End, Some(writer)) => {
+                writer.end_times.push(end.div_euclid(1_000));
+                return true;
+            }
+            (Link::End, None) => {
+                self.shared_end_times.push(end.div_euclid(1_000));
                 return true;
             }
             // Before its first observation, a summary has neither a count nor a sum.
@@ -51,35 +82,41 @@ impl<T: Amount> Writers<T> {
             (Link::Restart, _) => value.clone(),
             (Link::Total, _) => point.total.clone(),
             (Link::Follows, known) => {
-                let Some(mut total) = known.zip(head).map(|(it, at)| it.samples[at].total.clone()) else {
-                    return false;
-                };
+                let (Some(writer), Some(predecessor)) = (known, predecessor) else { return false };
+                let mut total = writer.samples[predecessor].total.clone();
                 total.add(value, 1.0);
                 total
             }
         };
-        let place = *self.places.entry(point.writer).or_insert(self.list.len());
-        self.list.resize_with(self.list.len().max(place + 1), Writer::default);
-        let Writer { samples, heads, .. } = &mut self.list[place];
-        heads.retain(|at| Some(*at) != head && samples[*at].time / TOTALS_PERIOD == end / TOTALS_PERIOD);
-        heads.push(samples.len());
+        let index = *self.indexes.entry(point.writer).or_insert(self.list.len());
+        if index == self.list.len() {
+            self.list.push(Writer::default());
+        }
+        let Writer { samples, chain_tips, .. } = &mut self.list[index];
+        // The new sample replaces its predecessor as a tip. Tips from earlier periods are dropped too, because each
+        // chain starts again with a stored total in every `TOTALS_PERIOD`.
+        chain_tips.retain(|tip| Some(*tip) != predecessor && samples[*tip].time / TOTALS_PERIOD == end / TOTALS_PERIOD);
+        chain_tips.push(samples.len());
         samples.push(Sample { since: *since, time: *end, total, is_restart: point.link == Link::Restart });
         true
     }
 }
 
-/// The tracks of some sorted points, and whether any total in the selection is unknown. The `increments` before the first
-/// total become its history; points before it whose totals are unknown count as such.
+/// Builds the tracks of a series from its `points`, which must be sorted by time. Also returns whether any point in the
+/// selected time range has an unknown total.
+///
+/// `increments` holds the series' rows that have no totals. A point that precedes the first known total is added to
+/// them. The increments that lead up to that first total are then removed, and become samples of the first writer.
 pub(super) fn tracks<T: Amount>(
     mut points: Vec<Point<T>>,
     increments: &mut Vec<Increment<T>>,
     pace: Pace,
 ) -> (Vec<Ending<T>>, bool) {
-    // A coarse clock can give several totals the same time.
-    for together in
+    // A coarse clock can give several totals the same time, so order such points by their totals.
+    for simultaneous in
         points.chunk_by_mut(|a, b| a.increment.end == b.increment.end && a.increment.since == a.increment.end)
     {
-        together.sort_by(|a, b| a.total.count().total_cmp(&b.total.count()));
+        simultaneous.sort_by(|a, b| a.total.count().total_cmp(&b.total.count()));
     }
     let mut writers = Writers::<T>::default();
     let mut first_increase = None;
@@ -96,57 +133,75 @@ pub(super) fn tracks<T: Amount>(
     increments.sort_by_key(|increment| increment.end);
     if let Some((writer, increase)) = writers.list.first_mut().zip(first_increase) {
         let mut history = history(&writer.samples[0], &increase, increments);
-        // A negative total shows that counting had begun anew, at some time that the rows do not tell.
+        // A negative total shows that the counter was reset, at a time that the rows do not reveal.
         history.retain(|sample| pace.wants_tracks || sample.total.count() >= 0.0);
         writer.samples.splice(..0, history);
     }
 
-    let mut tracks: Vec<Ending<T>> = Vec::new();
-    // The time of each track's last total, and its place.
-    let mut lasts = BTreeSet::<(i64, usize)>::new();
-    for Writer { samples, ends, .. } in writers.list {
-        let ended = lasts.range(..=(samples[0].since, usize::MAX)).next_back().copied();
-        let place = ended.map_or(tracks.len(), |(_, place)| place);
-        tracks.resize_with(tracks.len().max(place + 1), || (Track::default(), writers.ends.clone()));
-        ended.iter().for_each(|ended| _ = lasts.remove(ended));
-        lasts.extend(samples.last().map(|last| (last.time, place)));
-        let (track, track_ends) = &mut tracks[place];
-        track_ends.extend(ends);
-        append(track, samples);
-    }
-    (tracks, has_gaps)
+    (assign_tracks(writers), has_gaps)
 }
 
-/// Takes the increments that led up to a first total, and returns the totals that it had after each.
+/// Puts each writer on a track whose last sample is no later than the writer's start, or else on a new track. Of
+/// several free tracks, the writer continues the one that was used most recently.
+fn assign_tracks<T: Amount>(writers: Writers<T>) -> Vec<Ending<T>> {
+    let mut tracks: Vec<Ending<T>> = Vec::new();
+    // The time of each track's last sample, and the track's index.
+    let mut tracks_by_last_time = BTreeSet::<(i64, usize)>::new();
+    for Writer { samples, end_times, .. } in writers.list {
+        let free_track = tracks_by_last_time.range(..=(samples[0].since, usize::MAX)).next_back().copied();
+        let index = match free_track {
+            Some((last_time, index)) => {
+                tracks_by_last_time.remove(&(last_time, index));
+                index
+            }
+            None => {
+                tracks.push((Track::default(), writers.shared_end_times.clone()));
+                tracks.len() - 1
+            }
+        };
+        if let Some(last) = samples.last() {
+            tracks_by_last_time.insert((last.time, index));
+        }
+        let (track, track_end_times) = &mut tracks[index];
+        track_end_times.extend(end_times);
+        append(track, samples);
+    }
+    tracks
+}
+
+/// Removes the increments that precede a writer's `first` sample, and returns a sample for each, oldest first. The
+/// totals are found by subtracting backwards, beginning with `increase`, the increase of the first sample's own row.
 fn history<T: Amount>(first: &Sample<T>, increase: &T, increments: &mut Vec<Increment<T>>) -> Vec<Sample<T>> {
     let mut total = first.total.clone();
     total.add(increase, -1.0);
     let count = increments.partition_point(|increment| increment.end <= first.since);
-    let earlier = increments.drain(..count).rev().map(|Increment { since, end, value }| {
-        let sample = Sample { since, time: end, total: total.clone(), is_restart: false };
+    let mut samples = Vec::with_capacity(count);
+    for Increment { since, end, value } in increments.drain(..count).rev() {
+        samples.push(Sample { since, time: end, total: total.clone(), is_restart: false });
         total.add(&value, -1.0);
-        sample
-    });
-    let mut samples: Vec<_> = earlier.collect();
+    }
     samples.reverse();
     samples
 }
 
-/// Puts a writer's samples on a track.
+/// Appends a writer's samples to a track, and marks the counter's resets.
 fn append<T: Amount>(track: &mut Track<T>, samples: Vec<Sample<T>>) {
-    let mut before = None;
+    let mut previous_time = None;
     for Sample { since, time, total, is_restart } in samples {
         let has_fallen = track.values.last().is_some_and(|last| total.count() < last.count());
-        // A sum falls without a reset if an observation is negative.
-        let is_continued = !is_restart && since < time && before == Some(since);
-        // A new process has counted all of its total, even if that is above the one before.
-        let is_reset = (has_fallen && !is_continued) || (is_restart && before.is_none());
-        before = Some(time);
+        // A total that falls within an unbroken chain is no reset: a sum falls if an observation is negative.
+        let is_continued = !is_restart && since < time && previous_time == Some(since);
+        // A new process counts from 0, so its first sample is a reset even if it exceeds the track's last total.
+        let is_reset = (has_fallen && !is_continued) || (is_restart && previous_time.is_none());
+        previous_time = Some(time);
         let time = time.div_euclid(1_000);
         match track.values.last_mut() {
+            // A track's times are in ms and must increase, so a sample that is no later replaces the last total.
             Some(last) if track.times.last() >= Some(&time) => *last = total,
             last => {
-                track.resets.extend((is_reset && last.is_some()).then_some(track.times.len()));
+                if is_reset && last.is_some() {
+                    track.resets.push(track.times.len());
+                }
                 track.times.push(time);
                 track.values.push(total);
             }
