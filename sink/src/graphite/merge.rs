@@ -1,8 +1,8 @@
 //! Combines points that carbon would store in one place, where the last would overwrite the others.
 //!
 //! Different series can share a path: cleaning turns the tags `lang:c` and `lang:c++` into one, carbon discards the tag
-//! `name`, and in the legacy namespace the counter `gauges.a` is named like the gauge `a`. Renaming them would also
-//! rename those that collide with nothing, so they are combined instead.
+//! `name`, and in the legacy namespace the counter `gauges.a` is named like the gauge `a`. A naming scheme without
+//! collisions would also rename the series that collide with nothing, so the colliding series are combined instead.
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
@@ -67,7 +67,7 @@ fn combine((a, rule_a): (f64, Rule), (b, rule_b): (f64, Rule)) -> (f64, Rule) {
     }
 }
 
-/// The path as carbon understands it. It sorts the tags, keeps the last value of each, and uses `name` for itself.
+/// The path as carbon understands it. Carbon sorts the tags, keeps the last value of each, and uses `name` for itself.
 /// A path without tags becomes a file name, in which empty directories vanish.
 pub fn stored_path(path: &str) -> Cow<'_, str> {
     if !path.contains(';') && !path.contains("..") {

@@ -1,65 +1,71 @@
 //! The Graphite sink: sends windows, and statsd values that have their own timestamp, to carbon as points, using the
-//! plaintext or pickle protocol. It ignores messages.
+//! plaintext or pickle protocol. The sink ignores messages.
 //!
-//! In a listener, `Ok` means that the points are in the sink's [`Queue`], which keeps them until carbon has read them.
+//! `points` names the points, `merge` and `totals` give each point one writer, and `sender` has the rule of delivery.
 //!
-//! Used by itself, the sink has no queue, and `Ok` means only that every point was passed to the kernel on a connection
-//! that carbon had not closed. The lines of the last minute are written again if that connection turns out to be
-//! broken.
-//!
-//! The same window always yields the same points, and a point that arrives twice overwrites itself.
+//! In a listener, `Ok` from a write means that the points are in the sink's [`Queue`], which keeps them until carbon
+//! has read them. A sink that is used by itself has no queue and sends at once. `Ok` then means that carbon has read
+//! the points or, if the receiver has never closed a connection, that they were written.
 pub mod config;
-mod connect;
 mod merge;
 mod points;
 mod queue;
+mod resend;
+mod sender;
 #[cfg(test)]
 mod tests;
 mod totals;
 
 pub use config::{Config, Protocol};
 pub use queue::Queue;
+pub use resend::{Resend, Resent};
 
 use crate::{Batch, Receipt, Role, Sink, SinkError};
-use connect::Connection;
 use futures::future::BoxFuture;
-use merge::Point;
 use metlog_formats::statsd::timestamped;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
-use points::{Flush, pickles, plaintext, points, shares};
+use points::{Flush, PART_POINTS_MAX, encode, shares, window_points};
+use sender::{Connection, Sender};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use totals::Totals;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use totals::{MakePoints, Totals};
 
 /// The default of [`Graphite::with_confirm_after`]. HAProxy gives up on a dead server after three seconds by default.
 pub const CONFIRM_AFTER: Duration = Duration::from_secs(4);
+
+/// How long the queue waits for a stalled carbon. Breaking off earlier would cut a batch short, or pile up connections.
+const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// The sink that sends metrics to carbon.
 #[derive(Debug)]
 pub struct Graphite {
     config: Config,
-    connection: Connection,
     last: Flush,
-    flush_interval: Duration,
+    /// The flush interval, in µs. Carbon's points are at least a second apart.
+    interval: i64,
     confirm_after: Duration,
     has_running_totals: bool,
+    resend_arguments: String,
     queue: Option<Arc<Queue>>,
+    /// Sends the points of a sink without a queue. The caller is waiting, so this sender writes at once.
+    direct: Sender,
 }
 
 impl Graphite {
     /// Connects on the first write.
     pub fn new(config: Config) -> Graphite {
-        let flush_interval = Duration::from_secs(10);
         Graphite {
-            connection: Connection::new(&config),
+            direct: Sender::new(config.clone(), Duration::ZERO, false),
             config,
             last: Flush::default(),
-            flush_interval,
+            interval: 10 * SECOND,
             confirm_after: CONFIRM_AFTER,
             has_running_totals: true,
+            resend_arguments: String::new(),
             queue: None,
         }
     }
@@ -67,57 +73,73 @@ impl Graphite {
     /// Sets the interval that a count with its own timestamp covers, for its rate. The default is ten seconds.
     #[must_use]
     pub fn with_flush_interval(self, flush_interval: Duration) -> Graphite {
-        Graphite { flush_interval, ..self }
+        Graphite { interval: (flush_interval.as_micros() as i64).max(SECOND), ..self }
     }
 
-    /// Sets how long the queue uses a connection before it ends it, to learn whether carbon has read everything.
+    /// Sets how long the queue's connections wait before a batch is written, so that a proxy without carbon gives up.
     #[must_use]
     pub fn with_confirm_after(self, confirm_after: Duration) -> Graphite {
         Graphite { confirm_after, ..self }
     }
 
-    /// Sets whether a value with its own timestamp is added to those of earlier segments, which is the default. Turn it
-    /// off for a receiver that adds up points itself, such as carbon-aggregator.
+    /// Sets whether a value with its own timestamp is added to those of earlier segments, which is the default. Turn
+    /// this off for a receiver that sums points itself, such as carbon-aggregator: the queue then sends nothing twice.
     #[must_use]
     pub fn with_running_totals(self, has_running_totals: bool) -> Graphite {
         Graphite { has_running_totals, ..self }
     }
 
-    /// Queues or writes points that stand for this many values, and returns their size in bytes.
-    async fn send(&mut self, segment: u64, points: Vec<Point>, values: u64) -> Result<usize, SinkError> {
+    /// Sets what follows the time range when the queue names a `metlog resend` command, already quoted for the shell.
+    #[must_use]
+    pub fn with_resend_arguments(self, arguments: impl Into<String>) -> Graphite {
+        Graphite { resend_arguments: arguments.into(), ..self }
+    }
+
+    /// Begins to send stored windows to carbon again.
+    pub fn resend(&self) -> Resend {
+        Resend::new(self.patient_sender(), self.interval)
+    }
+
+    /// A sender that outlasts carbon's flow control, which stops reading for longer than the usual `write_timeout`.
+    fn patient_sender(&self) -> Sender {
+        let write_timeout = self.config.write_timeout.max(STALL_MAX);
+        Sender::new(Config { write_timeout, ..self.config.clone() }, self.confirm_after, !self.has_running_totals)
+    }
+
+    /// Queues or sends the points that `make` returns for this many statsd values. Returns their size in bytes.
+    async fn send(&mut self, segment: u64, values: u64, make: impl MakePoints) -> Result<usize, SinkError> {
         if let Some(queue) = &self.queue {
-            self.last.failed_at = queue.failed_at();
-            return queue.add(segment, points, values).await;
+            self.last.failed_at = queue.failed_at.load(Ordering::Relaxed);
+            return queue.add(segment, values, make).await;
         }
-        let bytes = match self.config.protocol {
-            Protocol::Plaintext => plaintext(&points),
-            Protocol::Pickle => pickles(&points),
-        };
-        let length = bytes.len();
-        self.connection.write(bytes.into()).await.inspect_err(|_| self.last.failed_at = seconds_now())?;
-        Ok(length)
+        let mut bytes = 0;
+        for points in make(&mut Totals::default()).points.chunks(PART_POINTS_MAX) {
+            let batch = encode(points, self.config.protocol);
+            self.direct.send(&batch).await.inspect_err(|_| self.last.failed_at = seconds_now())?;
+            bytes += batch.len();
+        }
+        Ok(bytes)
     }
 
     async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
-        // One at a time: after an outage there are many, and their combined points would be large.
+        let segment = batch.segment;
+        // One window at a time: after an outage there are many, and their combined points would be large.
         for window in &batch.windows {
             let started = Instant::now();
-            let points = points(window, &self.last, &self.config);
+            let points = window_points(window, Some(&self.last), &self.config);
             self.last.calculation_ms = whole_ms(started);
             let started = Instant::now();
-            let bytes = self.send(batch.segment, points, window.values).await?;
+            let bytes = self
+                .send(segment, window.values, move |totals: &mut Totals| totals.add_window(segment, points))
+                .await?;
             self.last = Flush { write_ms: whole_ms(started), bytes, ended_at: seconds_now(), ..self.last };
         }
         let values: Vec<_> = batch.rows[Table::Metrics].iter().filter_map(timestamped::values).flatten().collect();
         let count = values.len() as u64;
         if count > 0 {
-            let interval = (self.flush_interval.as_micros() as i64).max(SECOND);
+            let interval = self.interval;
             let shares = shares(&values, interval, &self.config);
-            let points = match self.queue.as_ref().filter(|_| self.has_running_totals) {
-                Some(queue) => queue.add_up(batch.segment, shares, interval).await?,
-                None => Totals::default().add(batch.segment, shares, interval).points,
-            };
-            self.send(batch.segment, points, count).await?;
+            self.send(segment, count, move |totals: &mut Totals| totals.add_values(segment, shares, interval)).await?;
         }
         if let Some(queue) = &self.queue {
             queue.save().await;
@@ -131,7 +153,7 @@ fn whole_ms(since: Instant) -> f64 {
 }
 
 fn seconds_now() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64)
+    chrono::Utc::now().timestamp()
 }
 
 impl Sink for Graphite {
@@ -148,14 +170,12 @@ impl Sink for Graphite {
     }
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
-        match &self.queue {
-            Some(queue) => Box::pin(queue.probe()),
-            None => Box::pin(self.connection.open()),
-        }
+        Box::pin(async { Connection::open(&self.config).await.map(drop) })
     }
 
     fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Option<Arc<Queue>>> {
-        let queue = Queue::open(self.config.clone(), self.confirm_after, data.join(self.name()), bytes_max)?;
+        let arguments = self.resend_arguments.clone();
+        let queue = Queue::open(data.join(self.name()), bytes_max, self.patient_sender(), self.interval, arguments)?;
         self.queue = Some(Arc::new(queue));
         Ok(self.queue.clone())
     }

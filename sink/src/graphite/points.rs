@@ -4,8 +4,8 @@
 //! Deliberately absent: `statsd.timestamp_lag` and `processing_time`, which describe a flush timer and a thread that
 //! clock-aligned windows do not have.
 use super::config::{Config, Protocol};
-use super::merge::{Point, Rule, merge};
-use super::totals::Share;
+use super::merge::{Point, Rule, merge, stored_path};
+use super::totals::{Series, Share};
 use metlog_formats::statsd::timestamped::Timestamped;
 use metlog_model::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
 use metlog_model::time::SECOND;
@@ -13,65 +13,75 @@ use metlog_model::window::MetricKind;
 use metlog_model::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
 use std::fmt::Write;
 
-/// Carbon closes the connection at a line of more than 16 KiB, which would keep all later lines from it.
+/// Carbon closes the connection at a line of more than 16 KiB, and would never read the lines after that.
 const PATH_BYTES_MAX: usize = 16 * 1024 - 64;
+/// A large window is split into parts, so that a batch can be small enough for a slow carbon.
+pub const PART_POINTS_MAX: usize = 8_000;
 
 /// Statistics on the sink's last flush, reported as `graphiteStats`.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Flush {
-    /// Milliseconds spent computing its points.
+    /// Milliseconds spent computing the points.
     pub calculation_ms: f64,
     /// Milliseconds spent writing.
     pub write_ms: f64,
     /// Bytes written.
     pub bytes: usize,
-    /// When it ended, in seconds since 1970 UTC.
+    /// When the flush ended, in seconds since 1970 UTC.
     pub ended_at: i64,
     /// When a flush last failed, in seconds since 1970 UTC; 0: never.
     pub failed_at: i64,
 }
 
+/// The points of a window.
+#[derive(Debug)]
+pub struct WindowPoints {
+    pub points: Vec<Point>,
+    /// The window's end, in seconds since 1970 UTC.
+    pub at: i64,
+    /// The [`counter_id`] of each counter in the window.
+    pub counters: Vec<u64>,
+}
+
 /// All points of a window, stamped with its end in whole seconds. For sub-second windows, Graphite keeps the last.
-pub fn points(window: &Window, last: &Flush, config: &Config) -> Vec<Point> {
+/// Without the `last` flush, statsd's own statistics are left out.
+pub fn window_points(window: &Window, last: Option<&Flush>, config: &Config) -> WindowPoints {
     let mut points = Points::new(&window.hostname, window.end, window.length, config);
-    points.counter("statsd.bad_lines_seen", "", window.bad_lines as f64);
-    points.counter("statsd.packets_received", "", window.packets as f64);
-    points.counter("statsd.metrics_received", "", window.lines as f64);
     // Graphite gets what statsd would send, and statsd knows no losses.
     let rows = || window.rows.iter().filter(|row| !LOSS_COUNTERS.contains(&&*row.name));
     for row in rows() {
         points.metric(row);
     }
-    let own_counters = 3;
-    let series = (rows().count() + own_counters) as f64;
-    points.add(if config.legacy_namespace { "" } else { "stats." }, "statsd", ".numStats", "", series, Rule::Sum);
-    for (name, value) in [
-        (".graphiteStats.calculationtime", last.calculation_ms),
-        (".graphiteStats.last_exception", last.failed_at as f64),
-        (".graphiteStats.last_flush", last.ended_at as f64),
-        (".graphiteStats.flush_time", last.write_ms),
-        (".graphiteStats.flush_length", last.bytes as f64),
-    ] {
-        points.add("stats.", "statsd", name, "", value, Rule::Sum);
+    if let Some(last) = last {
+        points.own_statistics(window, rows().count(), last);
     }
-    merge(points.made)
+    WindowPoints { points: merge(points.made), at: points.at, counters: points.counters }
 }
 
 /// What values that have their own timestamp add to carbon's points. A count covers `interval`, in µs.
 pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Share> {
     let mut shares = Vec::new();
     for Timestamped { time, hostname, metric } in values {
-        let is_gauge = matches!(metric.data, MetricData::Gauge { .. });
-        let gauge = is_gauge.then(|| serde_json::json!([metric.name, metric.tags]).to_string());
         let mut points = Points::new(hostname, *time, interval, config);
         points.metric(metric);
-        shares.extend(points.made.into_iter().map(|(point, _)| Share { point, time: *time, gauge: gauge.clone() }));
+        let series = match points.counters.first() {
+            Some(id) => Series::Counter(*id),
+            None => Series::Gauge(serde_json::json!([metric.name, metric.tags]).to_string()),
+        };
+        shares.extend(points.made.into_iter().map(|(point, _)| Share { point, time: *time, series: series.clone() }));
     }
     shares
 }
 
+/// A hash that is equal for counters which share their paths. It is stored, so it is FNV-1a in every build.
+fn counter_id(name: &str, tags: &str) -> u64 {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    stored_path(&[name, tags].concat()).bytes().fold(0xcbf2_9ce4_8422_2325, step)
+}
+
 struct Points {
     made: Vec<(Point, Rule)>,
+    counters: Vec<u64>,
     protocol: Protocol,
     naming: Naming,
     prefix: String,
@@ -84,7 +94,30 @@ impl Points {
         let naming = Naming { prefix: config.prefix.clone(), legacy_namespace: config.legacy_namespace };
         let prefix = naming.prefix_of(hostname);
         let seconds = length as f64 / SECOND as f64;
-        Points { made: Vec::new(), protocol: config.protocol, naming, prefix, at: time.div_euclid(SECOND), seconds }
+        let at = time.div_euclid(SECOND);
+        Points { made: Vec::new(), counters: Vec::new(), protocol: config.protocol, naming, prefix, at, seconds }
+    }
+
+    fn own_statistics(&mut self, window: &Window, series: usize, last: &Flush) {
+        let counters = [
+            ("statsd.bad_lines_seen", window.bad_lines),
+            ("statsd.packets_received", window.packets),
+            ("statsd.metrics_received", window.lines),
+        ];
+        for (name, count) in counters {
+            self.counter(name, "", count as f64);
+        }
+        let namespace = if self.naming.legacy_namespace { "" } else { "stats." };
+        self.add(namespace, "statsd", ".numStats", "", (series + counters.len()) as f64, Rule::Sum);
+        for (name, value) in [
+            (".graphiteStats.calculationtime", last.calculation_ms),
+            (".graphiteStats.last_exception", last.failed_at as f64),
+            (".graphiteStats.last_flush", last.ended_at as f64),
+            (".graphiteStats.flush_time", last.write_ms),
+            (".graphiteStats.flush_length", last.bytes as f64),
+        ] {
+            self.add("stats.", "statsd", name, "", value, Rule::Sum);
+        }
     }
 
     fn add(&mut self, namespace: &str, name: &str, suffix: &str, tags: &str, value: f64, rule: Rule) {
@@ -118,6 +151,7 @@ impl Points {
     }
 
     fn counter(&mut self, name: &str, tags: &str, count: f64) {
+        self.counters.push(counter_id(name, tags));
         let rate = count / self.seconds;
         let value = |number| if number == Number::Count { count } else { rate };
         self.statistics(MetricKind::Counter, name, tags, |number| Some(value(number)));
@@ -160,6 +194,13 @@ impl Points {
         for (statistic, (value, rule)) in percentile_names(part.percent).iter().zip(values) {
             self.add(TIMERS, name, &format!(".{statistic}"), tags, value, rule);
         }
+    }
+}
+
+pub fn encode(points: &[Point], protocol: Protocol) -> Vec<u8> {
+    match protocol {
+        Protocol::Plaintext => plaintext(points),
+        Protocol::Pickle => pickles(points),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests names and values against etsy's statsd, and the connection against a fake carbon. (The real one is in
 //! `sink/tests/peers/carbon.rs`.)
+use super::merge::Point;
+use super::points::{pickles, plaintext};
 use super::*;
 use crate::Next;
 use crate::conformance::{self, Place, sample_batch};
@@ -11,7 +13,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ fn sample_window() -> Arc<Window> {
 
 fn lines(window: &Window, config: &Config) -> Vec<String> {
     let last = Flush { calculation_ms: 1.0, write_ms: 2.0, bytes: 3, ended_at: 4, failed_at: 5 };
-    let text = String::from_utf8(plaintext(&points(window, &last, config))).unwrap();
+    let text = String::from_utf8(plaintext(&window_points(window, Some(&last), config).points)).unwrap();
     text.lines().map(str::to_owned).collect()
 }
 
@@ -186,7 +188,7 @@ fn numbers_are_printed_as_javascript_does() {
     }
 }
 
-/// Guarantees: no frame exceeds carbon's limit, and together they hold every point once, in order.
+/// Guarantees: no frame exceeds carbon's limit, and together the frames hold every point once, in order.
 #[test]
 fn pickles_are_cut_below_carbons_limit() {
     let point = |nth: i64| Point { path: format!("a.{nth}"), value: nth as f64, at: (1 << 30) * nth };
@@ -206,7 +208,7 @@ fn pickles_are_cut_below_carbons_limit() {
     assert!(pickles(&[]).is_empty());
 }
 
-/// Reads the opcodes that we write, and no others.
+/// Reads the opcodes that [`pickles`] writes, and no others.
 fn unpickled(frame: &[u8]) -> Vec<Point> {
     let mut rest = frame.strip_prefix(b"\x80\x02](").unwrap().strip_suffix(b"e.").unwrap();
     let mut take = |count: usize| rest.split_off(..count).unwrap_or_default();
@@ -229,7 +231,7 @@ fn unpickled(frame: &[u8]) -> Vec<Point> {
     points
 }
 
-/// A carbon that keeps the last value of each name and time, as the real one does.
+/// A carbon that keeps the last value of each name and time, as the real carbon does.
 struct Carbon {
     address: SocketAddr,
     heard: Arc<Heard>,
@@ -240,9 +242,6 @@ struct Heard {
     values: Mutex<BTreeMap<String, String>>,
     /// Connections are reset after some lines.
     failing: AtomicBool,
-    /// Connections are accepted, then closed unread.
-    deaf: AtomicBool,
-    connections: AtomicUsize,
 }
 
 /// Series in the conformance batch: more than both kernels can buffer.
@@ -260,11 +259,8 @@ impl Carbon {
         let shared = heard.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                // Read before counting the connection, since a test that sees the count may change the flag.
-                let deaf = shared.deaf.load(Ordering::SeqCst);
-                shared.connections.fetch_add(1, Ordering::SeqCst);
                 let shared = shared.clone();
-                std::thread::spawn(move || shared.listen_to(stream, deaf));
+                std::thread::spawn(move || shared.listen_to(stream));
             }
         });
         Carbon { address, heard }
@@ -273,25 +269,10 @@ impl Carbon {
     fn values(&self) -> Vec<String> {
         self.heard.values.lock().unwrap().iter().map(|(name, value)| format!("{name} {value}")).collect()
     }
-
-    async fn until(&self, what: &str, holds: impl Fn(&Carbon) -> bool) {
-        for _ in 0..6_000 {
-            if holds(self) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        panic!("{what}: never; {} values are there", self.values().len());
-    }
 }
 
 impl Heard {
-    fn listen_to(&self, stream: TcpStream, deaf: bool) {
-        if deaf {
-            // Accepts and discards data, as a kernel does for a process that is about to die.
-            let _ = BufReader::new(&stream).read_line(&mut String::new());
-            return;
-        }
+    fn listen_to(&self, stream: TcpStream) {
         for (count, line) in BufReader::new(&stream).split(b'\n').map_while(Result::ok).enumerate() {
             if count > 100 && self.failing.load(Ordering::SeqCst) {
                 let _ = socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO));
@@ -299,7 +280,7 @@ impl Heard {
             }
             let line = String::from_utf8(line).unwrap();
             let [name, value, at] = line.split(' ').collect::<Vec<_>>().try_into().unwrap();
-            // Its own statistics differ from flush to flush.
+            // The sink's own statistics differ from flush to flush.
             if !name.contains("graphiteStats") {
                 self.values.lock().unwrap().insert(format!("{name} {at}"), value.to_owned());
             }
@@ -340,10 +321,6 @@ impl Place for Carbon {
     }
 
     async fn contents(&self) -> Vec<String> {
-        let own_counters = 3;
-        let num_stats = 1;
-        let all = 2 * (SERIES + own_counters) + num_stats;
-        self.until("all points", |carbon| carbon.heard.values.lock().unwrap().len() >= all).await;
         self.values()
     }
 
@@ -355,44 +332,6 @@ impl Place for Carbon {
 #[tokio::test]
 async fn it_keeps_the_contract() {
     assert_eq!(conformance::check(Carbon::new).await, Ok(()));
-}
-
-#[tokio::test]
-async fn one_connection_serves_many_writes() {
-    let carbon = Carbon::new();
-    let mut sink = carbon.sink();
-    let mut batch = sample_batch().unwrap();
-    assert_eq!(sink.write(&batch).await.unwrap(), Receipt { written: 48, set_aside: 0 });
-    batch.windows.truncate(1);
-    sink.write(&batch).await.unwrap();
-    batch.windows.clear();
-    assert_eq!(sink.write(&batch).await.unwrap(), Receipt::default());
-    carbon.until("both windows", |carbon| carbon.values().iter().any(|value| value.contains("1767322820"))).await;
-    assert_eq!(carbon.heard.connections.load(Ordering::SeqCst), 1);
-}
-
-/// Guarantees: a window that was written to a carbon which died without reading it arrives with the next one.
-#[tokio::test]
-async fn what_a_broken_connection_swallowed_is_said_again() {
-    let carbon = Carbon::new();
-    carbon.heard.deaf.store(true, Ordering::SeqCst);
-    let mut sink = carbon.sink();
-    let both = sample_batch().unwrap();
-    let [first, second] = [0, 1].map(|nth| Batch { windows: vec![both.windows[nth].clone()], ..both.clone() });
-    sink.write(&first).await.unwrap();
-    carbon.until("the first connection", |carbon| carbon.heard.connections.load(Ordering::SeqCst) == 1).await;
-    carbon.heard.deaf.store(false, Ordering::SeqCst);
-    // Wait for the close to arrive, which only the sink's own kernel can confirm.
-    let is_closed = || sink.connection.is_closed();
-    carbon.until("the closing", |_| is_closed()).await;
-    sink.write(&second).await.unwrap();
-    carbon
-        .until("both windows", |carbon| {
-            let values = carbon.values();
-            ["1767322810", "1767322820"].iter().all(|at| values.iter().any(|value| value.contains(at)))
-        })
-        .await;
-    assert_eq!(carbon.heard.connections.load(Ordering::SeqCst), 2);
 }
 
 /// A carbon that accepts the connection and then reads nothing.
@@ -410,18 +349,34 @@ async fn a_carbon_that_does_not_read_is_given_up() {
     assert!(sink.last.failed_at > 0);
 }
 
-/// Guarantees: the check connects and sends nothing, and later writes reuse its connection.
 #[tokio::test]
 async fn a_carbon_is_checked_by_connecting() {
-    let carbon = Carbon::new();
-    let mut sink = carbon.sink();
-    sink.probe().await.unwrap();
-    sink.probe().await.unwrap();
-    assert!(carbon.values().is_empty());
-    sink.write(&sample_batch().unwrap()).await.unwrap();
-    carbon.until("the last window", |carbon| carbon.values().iter().any(|value| value.contains("1767322820"))).await;
-    assert_eq!(carbon.heard.connections.load(Ordering::SeqCst), 1);
+    Carbon::new().sink().probe().await.unwrap();
     let nobody = SocketAddr::from(([127, 0, 0, 1], 1));
     let error = Graphite::new(config_for(nobody)).probe().await.unwrap_err();
     assert!(error.message.contains(&format!("connect to {nobody}")), "{error}");
+}
+
+#[tokio::test]
+async fn resending_adds_timestamped_counts_to_the_window_and_leaves_out_own_statistics() {
+    let carbon = Carbon::new();
+    let mut resend = carbon.sink().with_confirm_after(Duration::ZERO).resend();
+    let counter = |name: &str, count| Metric {
+        name: name.into(),
+        tags: Arc::new([]),
+        fresh: true,
+        data: MetricData::Counter { count },
+    };
+    let value = |name, seconds: i64| timestamped::Timestamped {
+        time: seconds * SECOND,
+        hostname: "h".into(),
+        metric: counter(name, 10.0),
+    };
+    let window = Window { end: 20 * SECOND, rows: vec![counter("a", 100.0)], ..(*sample_window()).clone() };
+    resend.add_window(&window).await.unwrap();
+    resend.add_values(&[value("a", 21), value("b", 22), value("b", 23), value("a", 30)]).await.unwrap();
+    assert!(resend.add_window(&window).await.is_err(), "the window is out of order");
+    assert_eq!(resend.finish().await.unwrap(), Resent { points: 6, is_confirmed: true });
+    let expected = ["a.count 20 110", "a.count 30 10", "a.rate 20 11", "a.rate 30 1", "b.count 23 20", "b.rate 23 2"];
+    assert_eq!(carbon.values(), expected.map(|line| format!("stats.counters.{line}")));
 }

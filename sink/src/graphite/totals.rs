@@ -1,15 +1,31 @@
-//! The running totals of values that have their own timestamp. No I/O or clock.
+//! Gives each of carbon's points one writer, although counts come both in windows and with their own timestamp. No I/O
+//! or clock.
 //!
-//! Carbon keeps one point for each path and interval, but the values of an interval may arrive in any number of journal
-//! segments. So each is sent as the total so far: the sum of the counts, or of each gauge's latest value.
+//! Carbon keeps only the last point of each path and interval, and an aggregator adds up every point that it gets.
+//!
+//! - If windows have the counter, a count with a timestamp is *held*, and is sent as part of the next window. The point
+//!   is written once, which suits both receivers.
+//! - Any other value keeps its own time. An interval's values may arrive in several journal segments, so each point is
+//!   sent as the total so far: the sum of the counts, or of each gauge's latest value.
+//!
+//! # Example
+//!
+//! | input | sent |
+//! |---|---|
+//! | the window that ends at 20 has `orders` 10 | `orders 10 20` |
+//! | `orders` 1 and `backups` 2, both with the timestamp 23 | `backups 2 23` |
+//! | the window that ends at 30 has `orders` 10 | `orders 11 30` |
+//! | `backups` 3 with the timestamp 25 | `backups 5 23` |
 use super::merge::{Point, stored_path};
+use super::points::WindowPoints;
 use metlog_model::time::SECOND;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem::take;
 use std::ops::RangeInclusive;
 
-/// The most points that are remembered.
-pub const POINTS_MAX: usize = 100_000;
+/// The most totals that are remembered, and the most counters that are remembered after their last window.
+const POINTS_MAX: usize = 100_000;
 
 /// What one value adds to one point.
 #[derive(Debug)]
@@ -17,23 +33,40 @@ pub struct Share {
     pub point: Point,
     /// In µs since 1970 UTC.
     pub time: i64,
-    /// For a gauge, what tells its series from others of the same path.
-    pub gauge: Option<String>,
+    pub series: Series,
+}
+
+#[derive(Debug, Clone)]
+pub enum Series {
+    /// A counter, with its ID in [`WindowPoints::counters`].
+    Counter(u64),
+    /// A gauge, with a text that tells it from other gauges of the same path.
+    Gauge(String),
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Totals {
     /// By the first second of the interval, and by path as carbon understands it.
     intervals: BTreeMap<i64, BTreeMap<String, Total>>,
-    /// The last segment that was added. After a kill it comes again, and must not count twice.
+    /// The last segment whose values were added. After a kill that segment comes again, and must not count twice.
     segment: Option<u64>,
     /// From the earliest to the latest interval that was forgotten.
     forgotten: Option<RangeInclusive<i64>>,
+    /// The end of the latest window, in seconds since 1970 UTC.
+    last_window: i64,
+    /// The end of each counter's latest window, by the counter's ID.
+    windowed: HashMap<u64, i64>,
+    /// The counts for the next window, by path as carbon understands it.
+    held: BTreeMap<String, Exact>,
+    /// Whether a total or a held count has changed since the last save.
+    #[serde(skip)]
+    pub is_unsaved: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Total {
-    /// The time of its first point. Later ones keep it, so that they replace that point whatever carbon's step is.
+    /// The time of the first point. Later points keep that time, so that they replace the first at any step of carbon.
     at: i64,
     first_segment: u64,
     last_segment: u64,
@@ -60,6 +93,10 @@ impl Exact {
     fn get(self) -> f64 {
         f64::from_bits(self.0)
     }
+
+    fn add(&mut self, value: f64) {
+        *self = Exact::new(self.get() + value);
+    }
 }
 
 impl Total {
@@ -68,8 +105,8 @@ impl Total {
         if segment == self.first_segment {
             self.at = self.at.max(share.point.at);
         }
-        let Some(series) = share.gauge.clone() else {
-            self.count = Exact::new(self.count.get() + share.point.value);
+        let Series::Gauge(series) = share.series.clone() else {
+            self.count.add(share.point.value);
             return;
         };
         let gauge = Gauge { series, time: share.time, value: Exact::new(share.point.value) };
@@ -85,69 +122,109 @@ impl Total {
     }
 }
 
-/// The outcome of adding a segment.
+/// The outcome of adding a window or values.
 #[derive(Debug, Default)]
 pub struct Added {
-    /// The points that have changed.
+    /// The points to send.
     pub points: Vec<Point>,
-    /// The times of those that may replace a total which was forgotten.
+    /// The times of the points that may replace a total which was forgotten.
     pub doubtful: BTreeSet<i64>,
 }
 
+/// Work that turns a window or values into points, on the thread that owns the totals.
+pub trait MakePoints: FnOnce(&mut Totals) -> Added + Send + 'static {}
+
+impl<F: FnOnce(&mut Totals) -> Added + Send + 'static> MakePoints for F {}
+
 impl Totals {
-    /// Adds all shares of a segment. `interval` is in µs.
-    pub fn add(&mut self, segment: u64, shares: Vec<Share>, interval: i64) -> Added {
-        let is_new = self.segment.replace(segment) != Some(segment);
+    /// Adds all values of a segment that have their own timestamp. `interval` is in µs.
+    pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval: i64) -> Added {
         let mut added = Added::default();
+        if self.segment.replace(segment) == Some(segment) {
+            return added;
+        }
+        self.is_unsaved = true;
         let mut changed = BTreeMap::<(i64, String), Point>::new();
         for share in shares {
             let start = (share.time - share.time.rem_euclid(interval)).div_euclid(SECOND);
             let path = stored_path(&share.point.path).into_owned();
-            if is_new {
-                let total = self.intervals.entry(start).or_default().entry(path.clone()).or_insert_with(|| {
-                    if self.forgotten.as_ref().is_some_and(|forgotten| forgotten.contains(&start)) {
-                        added.doubtful.insert(share.point.at);
-                    }
-                    Total { at: share.point.at, first_segment: segment, ..Total::default() }
-                });
-                total.add(segment, &share);
+            // The counter is in the latest window, or was in a window that may have written this point.
+            if let Series::Counter(id) = share.series
+                && let Some(last) = self.windowed.get_mut(&id).filter(|last| **last >= start.min(self.last_window))
+            {
+                *last = self.last_window + interval / SECOND;
+                self.held.entry(path).or_default().add(share.point.value);
+                continue;
             }
-            // What a repeated segment no longer finds was queued the first time.
-            if let Some(total) = self.intervals.get(&start).and_then(|totals| totals.get(&path)) {
-                changed.insert((start, path), Point { value: total.value(), at: total.at, ..share.point });
-            }
+            let total = self.intervals.entry(start).or_default().entry(path.clone()).or_insert_with(|| {
+                if self.forgotten.as_ref().is_some_and(|forgotten| forgotten.contains(&start)) {
+                    added.doubtful.insert(share.point.at);
+                }
+                Total { at: share.point.at, first_segment: segment, ..Total::default() }
+            });
+            total.add(segment, &share);
+            changed.insert((start, path), Point { value: total.value(), at: total.at, ..share.point });
         }
         added.points = changed.into_values().collect();
         added
     }
 
-    /// Forgets the intervals that have not changed for the longest, until at most this many points are left.
-    pub fn shrink(&mut self, points_max: usize) {
+    /// The window's points, with the held counts and with any counts that were sent ahead of their time.
+    pub fn add_window(&mut self, segment: u64, window: WindowPoints) -> Added {
+        let WindowPoints { mut points, at, counters } = window;
+        self.last_window = at;
+        for id in &counters {
+            self.windowed.entry(*id).and_modify(|last| *last = at.max(*last)).or_insert(at);
+        }
+        if self.windowed.len() > counters.len() + POINTS_MAX {
+            self.windowed.retain(|_, last| *last >= at);
+        }
+        // A window of the held counts' own segment is a repeat after a kill, and is not sent again.
+        let mut held = if Some(segment) > self.segment { take(&mut self.held) } else { BTreeMap::new() };
+        self.is_unsaved |= !held.is_empty();
+        let ahead = self.intervals.get(&at);
+        if held.is_empty() && ahead.is_none() {
+            return Added { points, ..Added::default() };
+        }
+        for point in &mut points {
+            point.value += held.remove(&*stored_path(&point.path)).map_or(0.0, Exact::get);
+        }
+        points.extend(held.into_iter().map(|(path, count)| Point { path, value: count.get(), at }));
+        for point in &mut points {
+            let total = ahead.and_then(|totals| totals.get(&*stored_path(&point.path)));
+            point.value += total.map_or(0.0, |total| total.count.get());
+        }
+        Added { points, ..Added::default() }
+    }
+
+    /// The held counts, in an otherwise empty window after the latest. `interval` is in µs.
+    pub fn release(&mut self, interval: i64) -> Added {
+        let at = self.last_window + interval / SECOND;
+        self.add_window(u64::MAX, WindowPoints { points: Vec::new(), at, counters: Vec::new() })
+    }
+
+    /// The segment of the latest values, if any counts are held.
+    pub fn held_segment(&self) -> Option<u64> {
+        self.segment.filter(|_| !self.held.is_empty())
+    }
+
+    /// Forgets the intervals that have not changed for the longest. A receiver that sums needs no totals at all.
+    pub fn shrink(&mut self, receiver_sums: bool) {
+        if receiver_sums {
+            self.intervals.clear();
+        }
         let mut count: usize = self.intervals.values().map(BTreeMap::len).sum();
+        if count <= POINTS_MAX {
+            return;
+        }
         let changed_in = |totals: &BTreeMap<String, Total>| totals.values().map(|total| total.last_segment).max();
         let mut by_age: BTreeSet<_> = self.intervals.iter().map(|(start, it)| (changed_in(it), *start)).collect();
-        while count > points_max
+        while count > POINTS_MAX
             && let Some((_, start)) = by_age.pop_first()
         {
             count -= self.intervals.remove(&start).map_or(0, |totals| totals.len());
             let (first, last) = self.forgotten.take().map_or((start, start), RangeInclusive::into_inner);
             self.forgotten = Some(first.min(start)..=last.max(start));
-        }
-    }
-
-    /// True if a later segment has had such values.
-    pub fn has_changed_since(&self, segment: u64) -> bool {
-        self.segment.is_some_and(|last| last > segment)
-    }
-
-    /// Brings a point of an earlier segment up to date, so that sending it late does not undo a newer total.
-    pub fn update(&self, segment: u64, point: &mut Point) {
-        if let Some((_, totals)) = self.intervals.range(..=point.at).next_back()
-            && let Some(total) = totals.get(&*stored_path(&point.path))
-            && total.at == point.at
-            && (total.first_segment..total.last_segment).contains(&segment)
-        {
-            point.value = total.value();
         }
     }
 }

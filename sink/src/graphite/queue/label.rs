@@ -1,4 +1,4 @@
-//! What is known of a part of the queue without reading it, and the file name that says so.
+//! The name of a part's file, which says all that the queue needs to know without reading the file.
 use metlog_model::time::{SECOND, rfc3339};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -7,7 +7,7 @@ use std::fmt;
 const EXTENSION: &str = ".v1.zst";
 
 /// The times of some points, in seconds since 1970 UTC. Both ends are included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Times {
     pub first: i64,
     pub last: i64,
@@ -26,53 +26,56 @@ impl Times {
 
 impl fmt::Display for Times {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = |seconds: i64| rfc3339(seconds.saturating_mul(SECOND)).replace(".000000", "");
-        write!(f, "from {} to {}", text(self.first), text(self.last))
+        write!(f, "from {} to {}", rfc3339_seconds(self.first), rfc3339_seconds(self.last))
     }
+}
+
+/// Formats seconds since 1970 UTC without a fraction.
+pub fn rfc3339_seconds(seconds: i64) -> String {
+    rfc3339(seconds.saturating_mul(SECOND)).replace(".000000", "")
 }
 
 /// How far a part has got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// This process has not sent it.
-    Unsent,
-    /// It was sent, and carbon may not have read it.
-    Sent,
-    /// It was sent to a receiver that confirms nothing. It is kept in case that turns out to have been an outage.
+    /// The part is to be sent, for the first time or again.
+    Waiting,
+    /// The part is in the current batch.
+    Sending,
+    /// The part was sent without a confirmation. It counts as delivered, but is in doubt.
     Written,
-    /// Carbon has read it.
+    /// Carbon has read the part. The file stays only while the journal could repeat the part's window.
     Read,
-    /// Carbon has read it, but may have crashed since. It is delivered once more, and then removed.
-    Repeat,
 }
 
 impl Stage {
-    fn word(self) -> &'static str {
-        match self {
-            Stage::Unsent | Stage::Sent => "waiting",
-            Stage::Written => "written",
-            Stage::Read => "read",
-            Stage::Repeat => "repeat",
-        }
+    /// Whether the part does not count as delivered yet.
+    pub fn is_waiting(self) -> bool {
+        matches!(self, Stage::Waiting | Stage::Sending)
     }
 }
 
 /// Describes a part: the lines of a window, or some of a large one's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Label {
-    /// The journal segment that it came from.
+    /// The journal segment that the part came from.
     pub segment: u64,
     pub times: Times,
-    /// The size of its lines.
+    /// The size of the part's lines.
     pub bytes: u64,
-    /// The statsd values that count as delivered with it.
+    /// The statsd values that count as delivered with the part.
     pub values: u64,
 }
 
 impl Label {
     pub fn file_name(&self, id: u64, stage: Stage) -> String {
         let Label { segment, times: Times { first, last }, bytes, values } = self;
-        let state = stage.word();
+        let state = match stage {
+            Stage::Waiting => "waiting",
+            Stage::Sending => "sending",
+            Stage::Written => "written",
+            Stage::Read => "read",
+        };
         format!("{state}_{id}_{segment}_{first}_{last}_{bytes}_{values}{EXTENSION}")
     }
 
@@ -80,8 +83,14 @@ impl Label {
     pub fn from_file_name(name: &str) -> Option<(Label, u64, Stage)> {
         let fields: Vec<&str> = name.strip_suffix(EXTENSION)?.split('_').collect();
         let [state, id, segment, first, last, bytes, values] = fields[..] else { return None };
-        let stages = [Stage::Unsent, Stage::Written, Stage::Read, Stage::Repeat];
-        let stage = stages.into_iter().find(|stage| stage.word() == state)?;
+        let stage = match state {
+            "waiting" => Stage::Waiting,
+            "sending" => Stage::Sending,
+            // `repeat` marks a part that carbon read shortly before a connection broke.
+            "written" | "repeat" => Stage::Written,
+            "read" => Stage::Read,
+            _ => return None,
+        };
         let label = Label {
             segment: segment.parse().ok()?,
             times: Times { first: first.parse().ok()?, last: last.parse().ok()? },

@@ -1,166 +1,183 @@
-//! The windows that carbon has yet to read. They wait in a directory of their own, so that the journal need not keep
-//! whole segments for them.
+//! The windows that carbon has yet to read. The windows wait in a directory of their own, so that the journal need not
+//! keep whole segments for them.
 //!
-//! A window's lines are queued as one or more *parts* (`label`, `parts`), each in a file (`spool`). They are sent at
-//! once, in rounds of a few seconds (`deliver`, `round`). If a round fails, a later one sends its parts again. A round
-//! ends only when the receiver is ready to confirm it (`witness`), so one that never is keeps its first connection.
+//! A window's lines are queued as one or more *parts* (`label`), each in a file (`spool`). `deliver` sends the parts.
 //!
 //! # Invariants
 //!
-//! - A part leaves the queue only if carbon has read it, or if it is reported as given up or in doubt (`doubts`).
-//! - New windows never wait for a round to succeed, so a receiver that confirms nothing still gets them.
+//! - A part leaves the queue only if carbon has read it, or if it is reported as given up or in doubt.
+//! - Parts are sent in order, so an older running total never replaces a newer one.
+//! - A confirmed part is never sent again, and a receiver that sums gets no part twice.
 mod deliver;
-mod doubts;
 mod label;
-mod parts;
-mod round;
 mod spool;
 #[cfg(test)]
 mod tests;
-mod witness;
 
-use super::config::Config;
-use super::merge::Point;
-use super::points::plaintext;
-use super::totals::Share;
+pub(super) use label::rfc3339_seconds;
+
+use super::sender::Sender;
+use super::totals::{MakePoints, Totals};
 use crate::{Receipt, SinkError, in_background};
-use label::{Label, Times};
-use spool::Spool;
+use label::Times;
+use spool::{GIVEN_UP, Spool, Summary, given_up};
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// The wait after the disk has refused a part.
-const SAVE_AGAIN: Duration = Duration::from_secs(1);
-/// A large window is split, so that it also gets through connections that keep breaking.
-const PART_POINTS_MAX: usize = 8_000;
+/// The wait after the disk has refused a part, and between two looks at the counts that are held for a window.
+const TICK: Duration = Duration::from_secs(1);
 
 /// The queue of a listener's Graphite sink; see [`Sink::open_queue`](crate::Sink::open_queue).
 #[derive(Debug)]
 pub struct Queue {
-    config: Config,
-    confirm_after: Duration,
-    spool: Arc<Spool>,
-    changed: Notify,
-    /// The outcome of the last attempt to connect.
-    connected: watch::Sender<Option<Result<(), SinkError>>>,
-    /// When a round last failed, in seconds since 1970 UTC.
-    failed_at: AtomicI64,
+    directory: PathBuf,
+    sender: Sender,
+    /// The flush interval, in µs.
+    interval: i64,
+    resend_arguments: String,
+    spool: Arc<Mutex<Spool>>,
+    summary: watch::Sender<Summary>,
+    /// Set by a stop: the parts of later segments are left to the next process.
+    last_segment: AtomicU64,
+    /// When a batch last failed, in seconds since 1970 UTC.
+    pub(super) failed_at: AtomicI64,
 }
 
 impl Queue {
     pub(super) fn open(
-        config: Config,
-        confirm_after: Duration,
         directory: PathBuf,
         bytes_max: u64,
+        sender: Sender,
+        interval: i64,
+        resend_arguments: String,
     ) -> io::Result<Queue> {
+        let spool = Spool::open(directory.clone(), bytes_max, sender.receiver_sums)?;
         Ok(Queue {
-            config,
-            confirm_after,
-            spool: Arc::new(Spool::open(directory, bytes_max)?),
-            changed: Notify::new(),
-            connected: watch::Sender::new(None),
+            directory,
+            sender,
+            interval,
+            resend_arguments,
+            summary: watch::Sender::new(spool.summary()),
+            spool: Arc::new(Mutex::new(spool)),
+            last_segment: AtomicU64::new(u64::MAX),
             failed_at: AtomicI64::new(0),
         })
     }
 
-    /// Queues points that stand for this many statsd values, and returns the size of their lines.
-    pub(super) async fn add(&self, segment: u64, points: Vec<Point>, mut values: u64) -> Result<usize, SinkError> {
-        let added = self.blocking(move |spool| {
-            let mut bytes = 0;
-            for points in points.chunks(PART_POINTS_MAX) {
-                let Some(times) = Times::from_seconds(points.iter().map(|point| point.at)) else { continue };
-                let lines = plaintext(points);
-                let values = std::mem::take(&mut values);
-                spool.add(Label { segment, times, bytes: lines.len() as u64, values }, &lines)?;
-                bytes += lines.len();
-            }
-            Ok(bytes)
-        });
-        let bytes = added.await;
-        self.changed.notify_one();
-        bytes
-    }
-
-    /// The points of values that have their own timestamp, including what earlier segments had for them.
-    pub(super) async fn add_up(
+    /// Runs `work` off the runtime's threads, and publishes the spool's new summary.
+    async fn with_spool<T: Send + 'static>(
         &self,
-        segment: u64,
-        shares: Vec<Share>,
-        interval: i64,
-    ) -> Result<Vec<Point>, SinkError> {
-        self.blocking(move |spool| Ok(spool.add_up(segment, shares, interval))).await
+        work: impl FnOnce(&mut Spool) -> T + Send + 'static,
+    ) -> Result<T, SinkError> {
+        let spool = self.spool.clone();
+        let summary = self.summary.clone();
+        in_background(move || {
+            let mut spool = spool.lock().unwrap_or_else(PoisonError::into_inner);
+            let result = work(&mut spool);
+            summary.send_replace(spool.summary());
+            Ok(result)
+        })
+        .await
     }
 
-    /// Whether the last round could connect. A connection of its own might use up the only one that a receiver takes.
-    pub(super) async fn probe(&self) -> Result<(), SinkError> {
-        let mut connected = self.connected.subscribe();
-        let outcome = connected.wait_for(Option::is_some).await.map_err(SinkError::retry)?;
-        outcome.clone().unwrap_or(Ok(()))
+    fn disk_error(&self, error: io::Error) -> SinkError {
+        SinkError::retry(format!("{}: {error}", self.directory.display()))
     }
 
-    /// Waits until the journal may forget what was added: it is on disk, carbon has read it, or it was given up.
+    fn summary(&self) -> Summary {
+        *self.summary.borrow()
+    }
+
+    /// Queues the points that `make` returns for this many statsd values. Returns the size of their lines.
+    pub(super) async fn add(&self, segment: u64, values: u64, make: impl MakePoints) -> Result<usize, SinkError> {
+        self.with_spool(move |spool| spool.add(segment, values, make)).await?.map_err(|error| self.disk_error(error))
+    }
+
+    /// Waits until the journal may forget what was added: each part is on disk, delivered or given up.
     pub(super) async fn save(&self) {
-        let Err(error) = self.blocking(Spool::save).await else { return };
-        tracing::warn!("graphite: windows stay in the journal for now: {error}");
-        while self.blocking(Spool::save).await.is_err() {
-            sleep(SAVE_AGAIN).await;
+        let Ok(Err(error)) = self.with_spool(Spool::save).await else { return };
+        tracing::warn!("graphite: windows stay in the journal for now: {}", self.disk_error(error));
+        while let Ok(Err(_)) = self.with_spool(Spool::save).await {
+            sleep(TICK).await;
         }
     }
 
-    pub(super) fn failed_at(&self) -> i64 {
-        self.failed_at.load(Ordering::Relaxed)
-    }
-
-    /// The segment of the oldest window that is not delivered, and when that was queued.
+    /// The segment of the oldest window that is not delivered, and when that window was queued.
     pub fn oldest(&self) -> Option<(u64, SystemTime)> {
-        self.spool.parts().waiting().map(|part| (part.label.segment, part.since)).next()
+        let Summary { oldest, held, .. } = self.summary();
+        oldest.into_iter().chain(held).min()
     }
 
-    /// Describes the windows that are in doubt, and those that were given up.
+    /// Describes the windows that an outage holds up, and the windows that were given up.
     pub fn problems(&self) -> Vec<String> {
-        let in_doubt = self.spool.parts().in_doubt().map(|times| {
-            format!("the windows {times} are in doubt; they are kept and sent again until carbon has read them")
-        });
-        let given_up = self.spool.given_up().map(|times| {
-            format!(
-                "windows {times} were given up, because the queue was full or damaged; the table `metrics` has their \
-                 values. Delete {} to clear this",
-                self.spool.note_path().display()
-            )
-        });
-        in_doubt.into_iter().chain(given_up).collect()
+        let summary = self.summary();
+        let mut problems = Vec::new();
+        if let Some(times) = summary.waiting.filter(|_| summary.is_failing) {
+            let mut text = format!("the windows {times} are in doubt; they are kept until carbon has read them");
+            // A receiver that sums would count the command's points as well as the queue's.
+            if !self.sender.receiver_sums {
+                text += &format!(". {} also sends them", self.resend_command(times));
+            }
+            problems.push(text);
+        }
+        if let Some(times) = given_up(&self.directory, summary.unnoted) {
+            problems.push(format!(
+                "windows {times} were given up, because the queue was full or damaged. Send them with {}, and delete \
+                 {} to clear this",
+                self.resend_command(times),
+                self.directory.join(GIVEN_UP).display()
+            ));
+        }
+        problems
     }
 
     /// Describes the windows that count as delivered, although it cannot be known whether carbon has them.
     pub fn warnings(&self) -> Vec<String> {
-        self.spool.parts().warnings(SystemTime::now())
+        let Summary { written, doubt, .. } = self.summary();
+        let recent = doubt.filter(|(_, until)| SystemTime::now() < *until).map(|(times, _)| times);
+        let Some(times) = written.into_iter().chain(recent).reduce(Times::join) else { return Vec::new() };
+        let command = self.resend_command(times);
+        vec![format!(
+            "the windows {times} are in doubt: they were sent, but carbon may lack some. If so, run {command}"
+        )]
     }
 
-    /// Sends no windows of later segments. If a stop did not wait for their receipt, they would be sent twice.
+    fn resend_command(&self, times: Times) -> String {
+        let from = rfc3339_seconds(times.first);
+        let to = rfc3339_seconds(times.last);
+        format!("`{}`", format!("metlog resend --from {from} --to {to} {}", self.resend_arguments).trim_end())
+    }
+
+    /// Sends no windows of later segments, so that a stop does not cut off a batch.
     pub fn end_with(&self, segment: u64) {
-        self.spool.parts().last_segment = Some(segment);
-        self.changed.notify_one();
+        self.last_segment.store(segment, Ordering::Relaxed);
+        self.summary.send_modify(|_| ());
     }
 
     /// Delivers what is queued until this future is dropped. `report` is told each success, failure and stall.
     pub async fn deliver(&self, report: impl Fn(Result<Receipt, SinkError>) + Send + Sync) {
-        deliver::deliver(self, &report).await;
+        tokio::join!(deliver::deliver(self, &report), self.release_held_counts());
     }
 
-    async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Spool) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, SinkError> {
-        let spool = self.spool.clone();
-        in_background(move || {
-            work(&spool).map_err(|error| SinkError::retry(format!("{}: {error}", spool.directory.display())))
-        })
-        .await
+    /// Queues the counts that are held for the next window if that window does not come, as on an idle listener.
+    async fn release_held_counts(&self) {
+        let interval = self.interval;
+        loop {
+            let held = self.summary().held;
+            if held.is_some() {
+                sleep(Duration::from_micros(interval as u64) + TICK).await;
+            }
+            // This sleep is separate so that the windows get a turn after the process was suspended.
+            sleep(TICK).await;
+            let Some((segment, _)) = held.filter(|_| self.summary().held == held) else { continue };
+            if let Err(error) = self.add(segment, 0, move |totals: &mut Totals| totals.release(interval)).await {
+                tracing::error!("graphite: {error}");
+            }
+        }
     }
 }

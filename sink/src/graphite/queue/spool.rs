@@ -1,162 +1,200 @@
-//! The queue's directory: a file for each part, the running totals, and a note of what was given up. Whatever touches
-//! files is blocking.
-use super::doubts::Cause;
+//! The queue's directory: a file for each part, the running totals, and a note of what was given up. Its methods block.
 use super::label::{Label, Stage, Times};
-use super::parts::{Part, Parts};
-use crate::graphite::merge::Point;
-use crate::graphite::points::{from_plaintext, plaintext};
-use crate::graphite::totals::{POINTS_MAX, Share, Totals};
+use crate::graphite::points::{PART_POINTS_MAX, plaintext};
+use crate::graphite::totals::{MakePoints, Totals};
 use crate::set_aside::write_synced;
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use zstd::zstd_safe::CParameter;
 
-/// The times of the points that carbon will never get. They are reported until an operator deletes the file.
-const GIVEN_UP: &str = "given_up.json";
+/// The times of the points that the queue has given up. The times are reported until an operator deletes the file.
+pub const GIVEN_UP: &str = "given_up.json";
 const TOTALS: &str = "totals.v1.json.zst";
+/// How long a doubt is reported if no later delivery can resolve it.
+const REPORTED_FOR: Duration = Duration::from_secs(24 * 3_600);
+/// The most parts that are kept for a receiver that confirms nothing: a day of small windows.
+const WRITTEN_MAX: usize = 8_640;
+/// The unit in which files take up space.
+const BLOCK_BYTES: u64 = 4096;
 
 #[derive(Debug)]
-pub struct Spool {
-    pub directory: PathBuf,
-    bytes_max: u64,
-    /// Never held during I/O.
-    parts: Mutex<Parts>,
-    /// Held while files change, and taken before the other locks.
-    changing: Mutex<()>,
-    /// What was given up and is not in the note yet, as on a full disk.
-    unnoted: Mutex<Option<Times>>,
-    totals: Mutex<Totals>,
-    has_unsaved_totals: AtomicBool,
+struct Part {
+    label: Label,
+    stage: Stage,
+    /// The earliest segment with values in the part, and when those values were queued.
+    origin: (u64, SystemTime),
+    disk_bytes: u64,
+    /// The content of the part's file, until that is written. On a full disk, the part is sent from here.
+    unsaved: Option<Vec<u8>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+/// What the rest of the queue needs to know without waiting for the disk.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct Summary {
+    /// True from a failure or a stall until a batch succeeds.
+    pub is_failing: bool,
+    /// The origin of the oldest part that is not delivered.
+    pub oldest: Option<(u64, SystemTime)>,
+    /// The origin of the oldest count that is held for the next window.
+    pub held: Option<(u64, SystemTime)>,
+    pub waiting: Option<Times>,
+    pub written: Option<Times>,
+    /// The windows in doubt that no part stands for, and until when they are reported.
+    pub doubt: Option<(Times, SystemTime)>,
+    /// The times that were given up and are not in the note yet, as on a full disk.
+    pub unnoted: Option<Times>,
+}
+
+#[derive(Debug, Default)]
+pub struct Spool {
+    directory: PathBuf,
+    bytes_max: u64,
+    receiver_sums: bool,
+    /// By ID, which is the order in which the parts were queued and are sent.
+    parts: BTreeMap<u64, Part>,
+    next_id: u64,
+    /// How many parts the previous process left, by segment and times. After a kill, the journal repeats the windows of
+    /// its last segment, and their parts must not be queued a second time.
+    inherited: BTreeMap<(u64, Times), usize>,
+    totals: Totals,
+    /// The statsd values that the next part will stand for.
+    values: u64,
+    pub state: Summary,
 }
 
 fn compress(content: &[u8]) -> io::Result<Vec<u8>> {
     let mut compressor = zstd::bulk::Compressor::new(1)?;
     compressor.set_parameter(CParameter::ChecksumFlag(true))?;
-    compressor.compress(content)
+    let mut compressed = compressor.compress(content)?;
+    compressed.shrink_to_fit();
+    Ok(compressed)
 }
 
 fn read_totals(path: &Path) -> io::Result<Totals> {
     Ok(serde_json::from_slice(&zstd::decode_all(fs::File::open(path)?)?)?)
 }
 
+/// The times in the note of a directory, joined with the times that are not noted yet.
+pub fn given_up(directory: &Path, unnoted: Option<Times>) -> Option<Times> {
+    let noted = fs::read(directory.join(GIVEN_UP)).ok().and_then(|note| serde_json::from_slice::<Times>(&note).ok());
+    noted.into_iter().chain(unnoted).reduce(Times::join)
+}
+
 impl Spool {
     /// Finds the parts that an earlier process left. The directory need not exist.
-    pub fn open(directory: PathBuf, bytes_max: u64) -> io::Result<Spool> {
-        let entries = match fs::read_dir(&directory) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            entries => Some(entries?),
+    pub fn open(directory: PathBuf, bytes_max: u64, receiver_sums: bool) -> io::Result<Spool> {
+        let entries: Vec<_> = match fs::read_dir(&directory) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            entries => entries?.collect::<Result<_, _>>()?,
         };
-        let mut parts = Parts::default();
-        let mut totals = Totals::default();
-        for entry in entries.into_iter().flatten() {
-            let entry = entry?;
+        let mut spool = Spool { directory, bytes_max, receiver_sums, ..Spool::default() };
+        for entry in entries {
             let name = entry.file_name().to_string_lossy().into_owned();
             if let Some((label, id, stage)) = Label::from_file_name(&name) {
                 let file = entry.metadata()?;
-                parts.insert(id, Part::new(label, stage, file.modified()?, file.len()));
+                let disk_bytes = file.len().next_multiple_of(BLOCK_BYTES);
+                let origin = (label.segment, file.modified()?);
+                // Two words stand for `Written`, and only one of them is used from here on.
+                fs::rename(entry.path(), spool.directory.join(label.file_name(id, stage)))?;
+                spool.parts.insert(id, Part { label, stage, origin, disk_bytes, unsaved: None });
+                spool.next_id = spool.next_id.max(id + 1);
+                *spool.inherited.entry((label.segment, label.times)).or_default() += 1;
             } else if name == TOTALS {
                 match read_totals(&entry.path()) {
-                    Ok(saved) => totals = saved,
+                    Ok(saved) => spool.totals = saved,
                     Err(error) => tracing::error!("graphite: {TOTALS} is unreadable, so totals start afresh: {error}"),
                 }
             } else if name.ends_with(".part") {
-                // A kill interrupted its writing, so the journal still has its window.
+                // A kill interrupted the writing of this file, so the journal still has its window.
                 fs::remove_file(entry.path())?;
             }
         }
-        let parts = Mutex::new(parts);
-        Ok(Spool {
-            directory,
-            bytes_max,
-            parts,
-            changing: Mutex::default(),
-            unnoted: Mutex::default(),
-            totals: Mutex::new(totals),
-            has_unsaved_totals: AtomicBool::new(false),
-        })
+        spool.state.held = spool.totals.held_segment().map(|segment| (segment, SystemTime::now()));
+        spool.fail_batch();
+        Ok(spool)
     }
 
-    pub fn parts(&self) -> MutexGuard<'_, Parts> {
-        lock(&self.parts)
-    }
-
-    fn part(&self, id: u64) -> Option<Part> {
-        self.parts().all.get(&id).cloned()
-    }
-
-    fn path(&self, id: u64, part: &Part) -> PathBuf {
-        self.directory.join(part.label.file_name(id, part.stage))
-    }
-
-    /// Adds a part in memory, from where it can be sent even if the disk is full.
-    pub fn add(&self, label: Label, lines: &[u8]) -> io::Result<()> {
-        let content = compress(lines)?.into_boxed_slice();
-        let mut part = Part::new(label, Stage::Unsent, SystemTime::now(), content.len() as u64);
-        part.unsaved = Some(content.into());
-        let mut parts = self.parts();
-        let id = parts.next_id;
-        parts.insert(id, part);
-        Ok(())
-    }
-
-    /// Adds a segment's values that have their own timestamp to the totals, and returns the points to send.
-    pub fn add_up(&self, segment: u64, shares: Vec<Share>, interval: i64) -> Vec<Point> {
-        let added = lock(&self.totals).add(segment, shares, interval);
-        lock(&self.totals).shrink(POINTS_MAX);
-        self.has_unsaved_totals.store(true, Ordering::Relaxed);
-        self.doubt(Cause::ForgottenTotal, Times::from_seconds(added.doubtful), SystemTime::now());
-        added.points
-    }
-
-    fn doubt(&self, cause: Cause, times: Option<Times>, now: SystemTime) {
-        if let Some(times) = times {
-            tracing::warn!("graphite: {}", cause.describe(times));
-            self.parts().doubts.add(cause, times, now);
+    pub fn summary(&self) -> Summary {
+        let waiting = || self.parts.values().filter(|part| part.stage.is_waiting());
+        let written = self.parts.values().filter(|part| part.stage == Stage::Written);
+        Summary {
+            oldest: waiting().map(|part| part.origin).min(),
+            waiting: waiting().map(|part| part.label.times).reduce(Times::join),
+            written: written.map(|part| part.label.times).reduce(Times::join),
+            ..self.state
         }
+    }
+
+    fn ids(&self, is_wanted: impl Fn(&Part) -> bool) -> Vec<u64> {
+        self.parts.iter().filter(|(_, part)| is_wanted(part)).map(|(id, _)| *id).collect()
+    }
+
+    /// Queues the points that `make` returns for this many statsd values. Returns the size of their lines.
+    pub fn add(&mut self, segment: u64, values: u64, make: impl MakePoints) -> io::Result<usize> {
+        let now = SystemTime::now();
+        let added = make(&mut self.totals);
+        self.totals.shrink(self.receiver_sums);
+        if let Some(times) = Times::from_seconds(added.doubtful) {
+            tracing::warn!("graphite: values {times} came too late to be added to any earlier ones of their time");
+            self.add_doubt(times, now);
+        }
+        self.values += values;
+        let origin = self.state.held.unwrap_or((segment, now));
+        self.state.held = self.totals.held_segment().map(|_| origin);
+        let mut bytes = 0;
+        for points in added.points.chunks(PART_POINTS_MAX) {
+            let Some(times) = Times::from_seconds(points.iter().map(|point| point.at)) else { continue };
+            let values = std::mem::take(&mut self.values);
+            if let Some(count @ 1..) = self.inherited.get_mut(&(segment, times)) {
+                *count -= 1;
+                continue;
+            }
+            let lines = plaintext(points);
+            bytes += lines.len();
+            let content = compress(&lines)?;
+            let label = Label { segment, times, bytes: lines.len() as u64, values };
+            let disk_bytes = (content.len() as u64).next_multiple_of(BLOCK_BYTES);
+            let part = Part { label, stage: Stage::Waiting, origin, disk_bytes, unsaved: Some(content) };
+            self.parts.insert(self.next_id, part);
+            self.next_id += 1;
+        }
+        self.remove_expired(segment, now);
+        // A caller that depends on the files repeats `save` until it succeeds.
+        let _ = self.save();
+        Ok(bytes)
+    }
+
+    /// Removes the delivered parts that are no longer needed once the journal has moved on to this segment.
+    fn remove_expired(&mut self, segment: u64, now: SystemTime) {
+        let mut ids = self.ids(|part| match part.stage {
+            Stage::Read => part.label.segment < segment,
+            Stage::Written => self.receiver_sums && now > part.origin.1 + REPORTED_FOR,
+            _ => false,
+        });
+        ids.extend(self.ids(|part| part.stage == Stage::Written).iter().rev().skip(WRITTEN_MAX));
+        self.remove(&ids, "it has expired");
     }
 
     /// Makes room, and writes the parts that are only in memory.
-    pub fn save(&self) -> io::Result<()> {
-        let _changing = lock(&self.changing);
-        let free_bytes = self.free_bytes().unwrap_or(u64::MAX);
-        let excess = self.parts().excess(self.bytes_max, free_bytes);
-        self.give_up(&excess, "the queue is full");
-        let unsaved = |(id, part): (&u64, &Part)| Some((*id, part.label, part.unsaved.clone()?));
-        let unsaved: Vec<_> = self.parts().all.iter().filter_map(unsaved).collect();
-        for (id, label, content) in unsaved {
-            self.write(&label.file_name(id, Stage::Unsent), &content)?;
-            self.parts().all.entry(id).and_modify(|part| part.unsaved = None);
+    pub fn save(&mut self) -> io::Result<()> {
+        self.remove(&self.excess(self.free_bytes().unwrap_or(u64::MAX)), "the queue is full");
+        for (id, part) in &mut self.parts {
+            if let Some(content) = &part.unsaved {
+                write(&self.directory, &part.label.file_name(*id, part.stage), content)?;
+                part.unsaved = None;
+            }
         }
-        // A full disk gets room only if the journal can go on, so the totals do not hold it up.
-        if let Err(error) = self.save_totals() {
-            tracing::warn!("graphite: {TOTALS} cannot be written, and will be retried: {error}");
-        }
-        Ok(())
-    }
-
-    fn save_totals(&self) -> io::Result<()> {
-        if self.has_unsaved_totals.load(Ordering::Relaxed) {
-            let content = serde_json::to_vec(&*lock(&self.totals))?;
-            self.write(TOTALS, &compress(&content)?)?;
-            self.has_unsaved_totals.store(false, Ordering::Relaxed);
+        if self.totals.is_unsaved {
+            // A full disk gets room only if the journal can go on, so the totals do not hold the journal up.
+            match write(&self.directory, TOTALS, &compress(&serde_json::to_vec(&self.totals)?)?) {
+                Ok(()) => self.totals.is_unsaved = false,
+                Err(error) => tracing::warn!("graphite: {TOTALS} cannot be written, and will be retried: {error}"),
+            }
         }
         Ok(())
-    }
-
-    fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
-        // Its parent is not created: that would hide that the data directory was deleted.
-        match fs::create_dir(&self.directory) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-            _ => write_synced(&self.directory, name, content),
-        }
     }
 
     fn free_bytes(&self) -> Option<u64> {
@@ -165,107 +203,120 @@ impl Spool {
         (disk.blocks() > 0).then(|| (disk.blocks_available() as u64).saturating_mul(disk.fragment_size() as u64))
     }
 
-    /// A part's lines; `None` if it was given up, as it is if its file is missing or damaged.
-    pub fn lines(&self, id: u64) -> io::Result<Option<Vec<u8>>> {
-        let Some(part) = self.part(id) else { return Ok(None) };
-        let path = self.path(id, &part);
-        let content = match part.unsaved.map_or_else(|| fs::read(&path), |content| Ok(content.to_vec())) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            content => content.unwrap_or_default(),
-        };
-        let lines = zstd::decode_all(&content[..]).ok().filter(|lines| lines.len() as u64 == part.label.bytes);
-        if lines.is_none() {
-            let _changing = lock(&self.changing);
-            self.give_up(&[id], &format!("{} is missing or damaged", path.display()));
-        }
-        Ok(lines.map(|lines| self.with_latest_totals(part.label.segment, lines)))
-    }
-
-    fn with_latest_totals(&self, segment: u64, lines: Vec<u8>) -> Vec<u8> {
-        let totals = lock(&self.totals);
-        if !totals.has_changed_since(segment) {
-            return lines;
-        }
-        let mut points = from_plaintext(&lines);
-        points.iter_mut().for_each(|point| totals.update(segment, point));
-        plaintext(&points)
-    }
-
-    /// Records that these parts are `Read` or `Written`, and returns the number of values that are newly delivered.
-    pub fn settle(&self, ids: &[u64], stage: Stage, now: SystemTime) -> u64 {
-        let _changing = lock(&self.changing);
-        self.parts().has_confirmed |= stage == Stage::Read;
-        let mut values = 0;
-        for &id in ids {
-            let Some(part) = self.part(id) else { continue };
-            if !part.is_read() {
-                values += part.label.values;
-            }
-            let label = Label { values: 0, ..part.label };
-            let has_file = self.replace(id, &part, Part { label, stage, since: now, unsaved: None, ..part });
-            if !has_file || (part.is_read() && stage == Stage::Read) {
-                self.remove(id);
+    /// The parts that must go to make room: the delivered ones first, and then the oldest.
+    ///
+    /// The rest takes at most `bytes_max`. On a small disk the rest also takes no more than it leaves free for the
+    /// journal, except for the parts that a working carbon is about to get.
+    pub fn excess(&self, free_bytes: u64) -> Vec<u64> {
+        let mut total: u64 = self.parts.values().map(|part| part.disk_bytes).sum();
+        let saved: u64 = self.parts.values().filter(|part| part.unsaved.is_none()).map(|part| part.disk_bytes).sum();
+        let share = self.bytes_max.min(free_bytes.saturating_add(saved) / 2);
+        let waiting_max = if self.state.is_failing { share } else { self.bytes_max };
+        let mut excess = Vec::new();
+        for (is_waiting, limit) in [(false, share), (true, waiting_max)] {
+            for (id, part) in &self.parts {
+                if total > limit && part.stage.is_waiting() == is_waiting {
+                    total -= part.disk_bytes;
+                    excess.push(*id);
+                }
             }
         }
-        if !ids.is_empty() {
-            let expired = self.parts().expired(now);
-            expired.into_iter().for_each(|id| self.remove(id));
+        excess
+    }
+
+    /// Adds the oldest waiting part to the batch, and returns the part's lines. The part must fit into `room`, unless
+    /// it is the batch's first, and must not come from after `last_segment`. A damaged part is given up.
+    pub fn next_lines(&mut self, room: Option<u64>, last_segment: u64) -> io::Result<Option<Vec<u8>>> {
+        while let Some((&id, part)) = self.parts.iter().find(|(_, part)| part.stage == Stage::Waiting)
+            && part.origin.0 <= last_segment
+            && room.is_none_or(|room| part.label.bytes <= room)
+        {
+            let path = self.directory.join(part.label.file_name(id, part.stage));
+            let content = match part.unsaved.clone().map_or_else(|| fs::read(&path), Ok) {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                content => content.unwrap_or_default(),
+            };
+            match zstd::decode_all(&content[..]) {
+                Ok(lines) if lines.len() as u64 == part.label.bytes => {
+                    self.set_stage(id, Stage::Sending);
+                    return Ok(Some(lines));
+                }
+                _ => self.remove(&[id], &format!("{} is missing or damaged", path.display())),
+            }
         }
-        self.parts().is_failing = false;
+        Ok(None)
+    }
+
+    /// Counts the batch as delivered, and returns the number of its values; `None` if the batch is empty.
+    pub fn finish_batch(&mut self, is_confirmed: bool) -> Option<u64> {
+        let batch = self.ids(|part| part.stage == Stage::Sending);
+        let values = batch.iter().map(|id| self.parts[id].label.values).reduce(|a, b| a + b);
+        for id in batch {
+            self.set_stage(id, if is_confirmed { Stage::Read } else { Stage::Written });
+        }
+        if is_confirmed && !self.receiver_sums {
+            // The receiver does confirm, so its earlier silence was an outage.
+            for id in self.ids(|part| part.stage == Stage::Written) {
+                self.set_stage(id, Stage::Waiting);
+            }
+        }
+        // On a full disk, the journal would go on waiting for the files of these parts.
+        self.remove(&self.ids(|part| part.unsaved.is_some() && !part.stage.is_waiting()), "it is delivered");
+        self.state.is_failing = false;
         values
     }
 
-    /// After a broken connection, has the latest deliveries repeated, and puts the earlier ones in doubt.
-    pub fn note_break(&self, round: u64, now: SystemTime) {
-        let _changing = lock(&self.changing);
-        let ids = self.parts().to_repeat(round);
-        for id in ids {
-            let Some(part) = self.part(id) else { continue };
-            let stage = if part.is_read() { Stage::Repeat } else { Stage::Sent };
-            if !self.replace(id, &part, Part { stage, is_repeated: true, ..part.clone() }) {
-                self.parts().insert(id, part);
-                self.remove(id);
-            }
+    /// Has an unconfirmed batch sent again, unless the receiver sums.
+    pub fn fail_batch(&mut self) {
+        for id in self.ids(|part| part.stage == Stage::Sending) {
+            self.set_stage(id, if self.receiver_sums { Stage::Written } else { Stage::Waiting });
         }
-        let retired = self.parts().retired.take();
-        self.doubt(Cause::BrokenAfterReceipt, retired, now);
     }
 
-    /// Changes a part, and renames its file for the next process; false if the latter fails.
-    fn replace(&self, id: u64, old: &Part, new: Part) -> bool {
-        let is_renamed = fs::rename(self.path(id, old), self.path(id, &new)).is_ok();
-        self.parts().insert(id, new);
-        is_renamed
+    /// Changes a part's stage, and renames its file for the next process.
+    fn set_stage(&mut self, id: u64, stage: Stage) {
+        let Some(part) = self.parts.get_mut(&id) else { return };
+        let old = self.directory.join(part.label.file_name(id, part.stage));
+        part.stage = stage;
+        if !stage.is_waiting() {
+            part.label.values = 0;
+        }
+        // At worst, a file that keeps its name is sent again after the next start.
+        let _ = fs::rename(old, self.directory.join(part.label.file_name(id, stage)));
     }
 
-    fn remove(&self, id: u64) {
-        let Some(part) = self.parts().remove(id, SystemTime::now()) else { return };
-        // At worst, a file that stays is sent again after the next start.
-        let _ = fs::remove_file(self.path(id, &part));
+    fn add_doubt(&mut self, times: Times, since: SystemTime) {
+        let until = since + REPORTED_FOR;
+        let earlier = self.state.doubt.filter(|(_, until)| SystemTime::now() < *until);
+        self.state.doubt = Some(earlier.map_or((times, until), |(old, end)| (old.join(times), end.max(until))));
     }
 
-    /// Removes parts, after noting those that are not delivered.
-    fn give_up(&self, ids: &[u64], why: &str) {
-        let lost = ids.iter().filter_map(|id| self.part(*id)).filter(|part| self.parts().is_waiting(part));
-        let lost = lost.map(|part| part.label.times).reduce(Times::join);
+    /// Removes parts and their files. A waiting part is first noted as given up, and an unconfirmed one stays in doubt.
+    fn remove(&mut self, ids: &[u64], why: &str) {
+        let removed: Vec<_> = ids.iter().filter_map(|id| self.parts.remove_entry(id)).collect();
+        let lost = removed.iter().filter(|(_, part)| part.stage.is_waiting());
+        let lost = lost.map(|(_, part)| part.label.times).reduce(Times::join);
         if let Some(times) = lost {
             tracing::error!("graphite: the windows {times} are given up: {why}");
         }
-        if lost.is_some() || lock(&self.unnoted).is_some() {
-            let all = lost.into_iter().chain(self.given_up()).reduce(Times::join);
-            let is_noted = serde_json::to_vec(&all).is_ok_and(|note| self.write(GIVEN_UP, &note).is_ok());
-            *lock(&self.unnoted) = all.filter(|_| !is_noted);
+        if let Some(times) = lost.into_iter().chain(self.state.unnoted).reduce(Times::join) {
+            let all = given_up(&self.directory, Some(times));
+            let is_noted = serde_json::to_vec(&all).is_ok_and(|note| write(&self.directory, GIVEN_UP, &note).is_ok());
+            self.state.unnoted = all.filter(|_| !is_noted);
         }
-        ids.iter().for_each(|id| self.remove(*id));
+        for (id, part) in removed {
+            if part.stage == Stage::Written {
+                self.add_doubt(part.label.times, part.origin.1);
+            }
+            let _ = fs::remove_file(self.directory.join(part.label.file_name(id, part.stage)));
+        }
     }
+}
 
-    pub fn note_path(&self) -> PathBuf {
-        self.directory.join(GIVEN_UP)
-    }
-
-    pub fn given_up(&self) -> Option<Times> {
-        let unnoted = *lock(&self.unnoted);
-        let noted = fs::read(self.note_path()).ok().and_then(|note| serde_json::from_slice::<Times>(&note).ok());
-        noted.into_iter().chain(unnoted).reduce(Times::join)
+fn write(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    // Creating the parent too would hide that the data directory was deleted.
+    match fs::create_dir(directory) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        _ => write_synced(directory, name, content),
     }
 }

@@ -1,181 +1,186 @@
-//! Tests the queue's files and limits, and what a round accepts as evidence. `tests/pipeline/test_sink_faults.py` tests
-//! the whole under random faults.
-use super::label::Stage;
-use super::round::Round;
-use super::*;
-use crate::graphite::points::from_plaintext;
-use crate::graphite::totals::Totals;
+//! Tests the queue's files and limits. `tests/pipeline/test_sink_faults.py` tests the whole under random faults.
+use super::label::Times;
+use super::spool::{Spool, given_up};
+use crate::graphite::merge::Point;
+use crate::graphite::points::{WindowPoints, from_plaintext};
+use crate::graphite::totals::{Series, Share, Totals};
 use metlog_model::time::SECOND;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use tokio::io::AsyncReadExt;
-use tokio::net::TcpListener;
 
 /// Each of the small parts here takes one block of the disk.
 const BLOCK: u64 = 4096;
+const INTERVAL: i64 = 10 * SECOND;
 
-fn open(directory: &Path, bytes_max: u64) -> Queue {
-    Queue::open(Config::new("127.0.0.1:1"), Duration::ZERO, directory.to_owned(), bytes_max).unwrap()
+fn open(directory: &Path, bytes_max: u64, receiver_sums: bool) -> Spool {
+    Spool::open(directory.to_owned(), bytes_max, receiver_sums).unwrap()
 }
 
-async fn add(queue: &Queue, times: impl IntoIterator<Item = i64>) {
+/// Adds a window with the counter `a`, or without any counter.
+fn add_window(spool: &mut Spool, segment: u64, at: i64, count: Option<f64>) {
+    let points = Vec::from_iter(count.map(|value| Point { path: "a".into(), value, at }));
+    let window = WindowPoints { counters: vec![0; points.len()], points, at };
+    spool.add(segment, 1, move |totals: &mut Totals| totals.add_window(segment, window)).unwrap();
+}
+
+/// Adds a count of `a` that has its own timestamp.
+fn add_count(spool: &mut Spool, segment: u64, at: i64, value: f64) {
+    let share = Share { point: Point { path: "a".into(), value, at }, time: at * SECOND, series: Series::Counter(0) };
+    spool.add(segment, 1, move |totals: &mut Totals| totals.add_values(segment, vec![share], INTERVAL)).unwrap();
+}
+
+fn add_windows(spool: &mut Spool, times: &[i64]) {
     for at in times {
-        queue.add(7, vec![Point { path: "a;b=c".into(), value: 0.1, at }], 1).await.unwrap();
-        queue.save().await;
+        add_window(spool, 7, *at, Some(1.0));
     }
 }
 
-fn waiting(queue: &Queue) -> Vec<i64> {
-    queue.spool.parts().waiting().map(|part| part.label.times.first).collect()
+/// Puts all waiting parts into a batch, and returns the time and value of each point.
+fn batch(spool: &mut Spool) -> Vec<(i64, f64)> {
+    let parts = std::iter::from_fn(|| spool.next_lines(None, u64::MAX).unwrap());
+    parts.flat_map(|lines| from_plaintext(&lines)).map(|point| (point.at, point.value)).collect()
+}
+
+fn times(first: i64, last: i64) -> Option<Times> {
+    Some(Times { first, last })
 }
 
 #[test]
-fn files_of_the_first_version_open() {
-    let directory = tempfile::tempdir().unwrap();
-    let content = b"\x28\xb5\x2f\xfd\x20\x07\x39\x00\x00a 1 60\n";
-    fs::write(directory.path().join("read_8_41_50_50_7_1.v1.zst"), content).unwrap();
-    fs::write(directory.path().join("waiting_9_42_60_60_7_3.v1.zst"), content).unwrap();
-    fs::write(directory.path().join("given_up.json"), r#"{"first":10,"last":20}"#).unwrap();
-    let queue = open(directory.path(), u64::MAX);
-    assert_eq!(queue.oldest().unwrap().0, 42);
-    assert_eq!(queue.spool.lines(9).unwrap().unwrap(), b"a 1 60\n");
-    assert_eq!(queue.spool.settle(&[8, 9], Stage::Read, SystemTime::now()), 3);
-    assert_eq!(queue.spool.given_up(), Some(Times { first: 10, last: 20 }));
-}
-
-#[tokio::test]
-async fn a_full_queue_gives_up_the_oldest_windows_and_says_so_after_a_restart() {
-    let directory = tempfile::tempdir().unwrap();
-    let queue = open(directory.path(), 3 * BLOCK);
-    add(&queue, [10, 20, 30]).await;
-    queue.spool.settle(&[1], Stage::Read, SystemTime::now());
-    add(&queue, [40]).await;
-    assert_eq!(waiting(&queue), [10, 30, 40], "what carbon has read goes first");
-    assert!(queue.problems().is_empty());
-    add(&queue, [50, 60]).await;
-    let queue = open(directory.path(), 3 * BLOCK);
-    assert_eq!(waiting(&queue), [40, 50, 60]);
-    assert!(queue.problems()[0].contains("from 1970-01-01T00:00:10Z to 1970-01-01T00:00:30Z were given up"));
-    fs::remove_file(queue.spool.note_path()).unwrap();
-    assert!(queue.problems().is_empty());
-}
-
-#[tokio::test]
-async fn a_dead_carbon_leaves_half_of_a_small_disk_to_the_journal() {
-    let directory = tempfile::tempdir().unwrap();
-    let queue = open(directory.path(), u64::MAX);
-    add(&queue, [10, 20, 30, 40]).await;
-    let mut parts = queue.spool.parts();
-    assert!(parts.excess(u64::MAX, 0).is_empty());
-    parts.note_failure();
-    assert!(parts.excess(u64::MAX, 4 * BLOCK).is_empty());
-    assert_eq!(parts.excess(u64::MAX, 0), [0, 1]);
-}
-
-#[tokio::test]
-async fn a_break_repeats_the_last_minute_once_even_after_a_restart_and_puts_the_rest_in_doubt() {
-    let directory = tempfile::tempdir().unwrap();
-    let queue = open(directory.path(), u64::MAX);
-    add(&queue, [10, 20, 30]).await;
-    let now = SystemTime::now();
-    for (id, ago) in [(0, 61), (1, 59), (2, 0)] {
-        assert_eq!(queue.spool.settle(&[id], Stage::Read, now - Duration::from_secs(ago)), 1);
+fn files_of_the_first_version_open_in_every_stage() {
+    // In the interval from 90, the path `a` has the total 5 at the time 91.
+    let totals = r#"{"intervals":{"90":{"a":{"at":91,"first_segment":41,"last_segment":41,
+        "count":4617315517961601024,"gauges":[]}}},"segment":41,"forgotten":null}"#;
+    for receiver_sums in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name: &str, content: &[u8]| fs::write(directory.path().join(name), content).unwrap();
+        let compressed = |text: &str| zstd::encode_all(text.as_bytes(), 1).unwrap();
+        for (stage, at) in [("read", 50), ("repeat", 60), ("written", 70), ("waiting", 80)] {
+            write(&format!("{stage}_{at}_42_{at}_{at}_7_3.v1.zst"), &compressed(&format!("a 1 {at}\n")));
+        }
+        write("totals.v1.json.zst", &compressed(totals));
+        write("given_up.json", br#"{"first":10,"last":20}"#);
+        let mut spool = open(directory.path(), u64::MAX, receiver_sums);
+        assert_eq!(given_up(directory.path(), None), times(10, 20));
+        assert_eq!(spool.summary().written, times(60, 70));
+        spool.finish_batch(true);
+        for at in [50, 60, 70, 80] {
+            add_window(&mut spool, 42, at, Some(1.0));
+        }
+        add_count(&mut spool, 42, 93, 2.0);
+        // The count joins the next window, because the repeated windows have its counter.
+        add_window(&mut spool, 43, 90, Some(1.0));
+        if receiver_sums {
+            assert_eq!(batch(&mut spool), [(80, 1.0), (90, 3.0)]);
+            assert_eq!(spool.summary().written, times(60, 70));
+        } else {
+            assert_eq!(batch(&mut spool), [(60, 1.0), (70, 1.0), (80, 1.0), (90, 8.0)]);
+        }
     }
-    assert!(queue.warnings().is_empty());
-    queue.spool.note_break(1, now);
-    assert!(queue.warnings()[0].contains("from 1970-01-01T00:00:10Z to 1970-01-01T00:00:10Z are in doubt"));
-    let queue = open(directory.path(), u64::MAX);
-    assert_eq!(queue.spool.parts().to_resend(1, u64::MAX), [1, 2]);
-    assert_eq!(queue.spool.settle(&[1, 2], Stage::Read, now), 0);
-    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
 }
 
-#[tokio::test]
-async fn unconfirmed_windows_wait_again_once_the_receiver_confirms() {
+#[test]
+fn a_full_queue_gives_up_the_oldest_windows_and_says_so_after_a_restart() {
     let directory = tempfile::tempdir().unwrap();
-    let queue = open(directory.path(), u64::MAX);
-    add(&queue, [10, 20]).await;
-    let now = SystemTime::now();
-    for (id, ago) in [(0, 61), (1, 0)] {
-        queue.spool.parts().note_sent(id, 1);
-        queue.spool.settle(&[id], Stage::Written, now - Duration::from_secs(ago));
-    }
-    assert!(waiting(&queue).is_empty());
-    queue.spool.note_break(1, now);
-    let queue = open(directory.path(), u64::MAX);
-    assert_eq!(waiting(&queue), [20]);
-    queue.spool.settle(&[], Stage::Read, now);
-    assert_eq!(waiting(&queue), [10, 20]);
+    let mut spool = open(directory.path(), 3 * BLOCK, false);
+    add_windows(&mut spool, &[10]);
+    batch(&mut spool);
+    assert_eq!(spool.finish_batch(true), Some(1));
+    add_windows(&mut spool, &[20, 30, 40]);
+    assert_eq!(given_up(directory.path(), None), None, "what carbon has read goes first");
+    add_windows(&mut spool, &[50, 60]);
+    assert_eq!(open(directory.path(), 3 * BLOCK, false).summary().waiting, times(40, 60));
+    assert_eq!(given_up(directory.path(), None), times(20, 30));
 }
 
-fn count(value: f64, at: i64) -> Share {
-    Share { point: Point { path: "a".into(), value, at }, time: at * SECOND, gauge: None }
-}
-
-#[tokio::test]
-async fn neither_a_repeated_segment_nor_a_late_part_changes_a_total() {
+#[test]
+fn a_dead_carbon_leaves_half_of_a_small_disk_to_the_journal() {
     let directory = tempfile::tempdir().unwrap();
-    for (segment, value, at) in [(1, 5.0, 61), (2, 7.0, 63), (2, 7.0, 63)] {
-        let queue = open(directory.path(), u64::MAX);
-        let points = queue.add_up(segment, vec![count(value, at)], 10 * SECOND).await.unwrap();
-        queue.add(segment, points, 1).await.unwrap();
-        queue.save().await;
+    let mut spool = open(directory.path(), u64::MAX, false);
+    add_windows(&mut spool, &[10, 20, 30, 40]);
+    assert!(spool.excess(0).is_empty());
+    spool.state.is_failing = true;
+    assert!(spool.excess(4 * BLOCK).is_empty());
+    assert_eq!(spool.excess(0), [0, 1]);
+}
+
+#[test]
+fn a_batch_that_a_kill_cuts_off_is_sent_again_unless_the_receiver_sums() {
+    for receiver_sums in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = open(directory.path(), u64::MAX, receiver_sums);
+        add_windows(&mut spool, &[10]);
+        batch(&mut spool);
+        let summary = open(directory.path(), u64::MAX, receiver_sums).summary();
+        let expected = if receiver_sums { (None, times(10, 10)) } else { (times(10, 10), None) };
+        assert_eq!((summary.waiting, summary.written), expected);
     }
-    let queue = open(directory.path(), u64::MAX);
-    for id in 0..3 {
-        assert_eq!(queue.spool.lines(id).unwrap().unwrap(), b"a 12 61\n");
-    }
+}
+
+#[test]
+fn a_damaged_file_is_reported_and_holds_up_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut spool = open(directory.path(), u64::MAX, false);
+    add_windows(&mut spool, &[10]);
+    let file = fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path();
+    let mut content = fs::read(&file).unwrap();
+    content[12] ^= 1;
+    fs::write(file, content).unwrap();
+    add_windows(&mut spool, &[20]);
+    assert_eq!(batch(&mut spool), [(20, 1.0)]);
+    assert_eq!(given_up(directory.path(), None), times(10, 10));
 }
 
 #[test]
 fn a_value_whose_total_was_forgotten_is_in_doubt() {
     let mut totals = Totals::default();
-    totals.add(1, vec![count(1.0, 20)], SECOND);
-    totals.add(2, vec![count(1.0, 10)], SECOND);
-    totals.shrink(1);
-    let added = totals.add(3, vec![count(1.0, 10), count(1.0, 20), count(1.0, 30)], SECOND);
-    assert_eq!(Vec::from_iter(added.points.iter().map(|point| point.value)), [2.0, 1.0, 1.0]);
-    assert_eq!(Vec::from_iter(added.doubtful), [20]);
+    let share =
+        |at| Share { point: Point { path: "a".into(), value: 1.0, at }, time: at * SECOND, series: Series::Counter(0) };
+    totals.add_values(1, vec![share(0)], SECOND);
+    totals.add_values(2, (1..=100_000).map(share).collect(), SECOND);
+    totals.shrink(false);
+    let added = totals.add_values(3, vec![share(0), share(1)], SECOND);
+    assert_eq!(Vec::from_iter(added.points.iter().map(|point| point.value)), [1.0, 2.0]);
+    assert_eq!(Vec::from_iter(added.doubtful), [0]);
 }
 
-#[tokio::test]
-async fn a_damaged_file_is_reported_and_holds_up_nothing() {
-    let directory = tempfile::tempdir().unwrap();
-    let queue = open(directory.path(), u64::MAX);
-    add(&queue, [10]).await;
-    let file = fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path();
-    let mut content = fs::read(&file).unwrap();
-    content[12] ^= 1;
-    fs::write(file, content).unwrap();
-    add(&queue, [20]).await;
-    assert_eq!(queue.spool.lines(0).unwrap(), None);
-    assert_eq!(waiting(&queue), [20]);
-    assert_eq!(queue.spool.given_up(), Some(Times { first: 10, last: 10 }));
-    let lines = queue.spool.lines(1).unwrap().unwrap();
-    assert_eq!(from_plaintext(&lines), [Point { path: "a;b=c".into(), value: 0.1, at: 20 }]);
-}
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(48))]
 
-/// A proxy that gives up has also read everything, and closes as cleanly as carbon does.
-#[tokio::test]
-async fn a_close_confirms_a_round_only_if_the_witness_stays_open() {
-    for gives_up in [false, true] {
-        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let config = Config::new(server.local_addr().unwrap().to_string());
-        let mut round = Round::open(&config, Duration::ZERO, &|_| ()).await.unwrap();
-        round.write(b"a 1 60\n").await.unwrap();
-        let serve = async {
-            let (mut stream, _) = server.accept().await.unwrap();
-            let (witness, _) = server.accept().await.unwrap();
-            let (scout, _) = server.accept().await.unwrap();
-            drop(scout);
-            assert_eq!(stream.read_to_end(&mut Vec::new()).await.unwrap(), 7);
-            (!gives_up).then_some(witness)
-        };
-        let confirm = async {
-            let mut witness = round.witness().await.unwrap();
-            round.confirm(&mut witness).await
-        };
-        let (confirmed, _witness) = tokio::join!(confirm, serve);
-        assert_eq!(confirmed.is_err(), gives_up);
+    /// Each segment has a window, with or without the counter, and then a count with a past or future timestamp. After
+    /// a kill, the segment is repeated. If every window has the counter, both kinds of receiver have the total.
+    #[test]
+    fn counts_add_up_across_kills(
+        segments in proptest::collection::vec(proptest::prelude::any::<(bool, u8, bool)>(), 1..8),
+        is_always_in_windows: bool,
+        receiver_sums: bool,
+    ) {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = open(directory.path(), u64::MAX, receiver_sums);
+        let mut received = Vec::new();
+        let mut total = 0.0;
+        for (segment, (has_counter, offset, is_killed)) in (1..).zip(segments) {
+            let at = 100 + 10 * segment as i64;
+            let count = (has_counter || is_always_in_windows).then_some(100.0);
+            total += count.unwrap_or(0.0) + 1.0;
+            for is_repeat in [false, true].into_iter().filter(|is_repeat| is_killed || !is_repeat) {
+                if is_repeat {
+                    spool = open(directory.path(), u64::MAX, receiver_sums);
+                }
+                add_window(&mut spool, segment, at, count);
+                add_count(&mut spool, segment, at - 32 + i64::from(offset / 4), 1.0);
+                received.extend(batch(&mut spool));
+                spool.finish_batch(true);
+            }
+        }
+        spool.add(99, 0, |totals: &mut Totals| totals.release(INTERVAL)).unwrap();
+        received.extend(batch(&mut spool));
+        let kept: BTreeMap<i64, f64> = received.iter().map(|(at, value)| (at / 10, *value)).collect();
+        if is_always_in_windows || !receiver_sums {
+            assert_eq!(kept.values().sum::<f64>(), total, "{received:?}");
+        }
+        if is_always_in_windows || receiver_sums {
+            assert_eq!(received.iter().map(|(_, value)| value).sum::<f64>(), total, "{received:?}");
+        }
     }
 }

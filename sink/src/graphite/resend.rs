@@ -1,0 +1,137 @@
+//! Sends stored windows to carbon again, with the formatting and the rule of delivery that listeners use.
+use super::merge::{Point, stored_path};
+use super::points::{PART_POINTS_MAX, WindowPoints, encode, shares, window_points};
+use super::queue::rfc3339_seconds;
+use super::sender::Sender;
+use super::totals::{Share, Totals};
+use crate::SinkError;
+use futures::FutureExt;
+use metlog_formats::statsd::timestamped::Timestamped;
+use metlog_model::time::SECOND;
+use metlog_model::window::Window;
+use std::collections::HashSet;
+use std::mem::take;
+
+/// How often a batch is tried, unless the receiver sums.
+const ATTEMPTS: u32 = 3;
+
+/// One run of [`Graphite::resend`](super::Graphite::resend). It takes whole flush intervals, in ascending order.
+///
+/// Each method fails if carbon does not confirm a batch, and the error says from which time points may be missing.
+#[derive(Debug)]
+pub struct Resend {
+    sender: Sender,
+    /// The flush interval, in µs.
+    interval: i64,
+    /// The start of the interval that `windows` and `shares` belong to, in µs since 1970 UTC.
+    start: i64,
+    windows: Vec<WindowPoints>,
+    shares: Vec<Share>,
+    /// The encoded points of earlier intervals.
+    batch: Vec<u8>,
+    /// The start of the first interval in `batch`.
+    batch_start: i64,
+    result: Resent,
+}
+
+/// What a [`Resend`] has sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Resent {
+    /// The number of points.
+    pub points: u64,
+    /// False if the receiver does not confirm batches, so that the points are only known to be written.
+    pub is_confirmed: bool,
+}
+
+impl Resend {
+    pub(super) fn new(sender: Sender, interval: i64) -> Resend {
+        Resend {
+            sender,
+            interval,
+            start: i64::MIN,
+            windows: Vec::new(),
+            shares: Vec::new(),
+            batch: Vec::new(),
+            batch_start: i64::MIN,
+            result: Resent { points: 0, is_confirmed: true },
+        }
+    }
+
+    /// Adds a window, without statsd's own statistics, which the table `metrics` lacks.
+    pub async fn add_window(&mut self, window: &Window) -> Result<(), SinkError> {
+        self.advance_to(window.end).boxed().await?;
+        self.windows.push(window_points(window, None, &self.sender.config));
+        Ok(())
+    }
+
+    /// Adds values that have their own timestamp.
+    pub async fn add_values(&mut self, values: &[Timestamped]) -> Result<(), SinkError> {
+        for value in values {
+            self.advance_to(value.time).boxed().await?;
+            self.shares.extend(shares(std::slice::from_ref(value), self.interval, &self.sender.config));
+        }
+        Ok(())
+    }
+
+    /// Sends the rest, and returns once carbon has read everything.
+    pub async fn finish(mut self) -> Result<Resent, SinkError> {
+        self.end_interval().boxed().await?;
+        self.send_batch().boxed().await?;
+        Ok(self.result)
+    }
+
+    async fn advance_to(&mut self, time: i64) -> Result<(), SinkError> {
+        let start = time - time.rem_euclid(self.interval);
+        if start < self.start {
+            return Err(SinkError::set_aside("the windows to send again are not in the order of time"));
+        }
+        if start > self.start {
+            self.end_interval().await?;
+            self.start = start;
+        }
+        Ok(())
+    }
+
+    /// Moves the interval's points into the batch. A count with its own timestamp joins the window's point, if any.
+    async fn end_interval(&mut self) -> Result<(), SinkError> {
+        let mut totals = Totals::default();
+        let mut timestamped = totals.add_values(0, take(&mut self.shares), self.interval).points;
+        let windows = take(&mut self.windows).into_iter();
+        let mut points: Vec<Point> = windows.flat_map(|window| totals.add_window(1, window).points).collect();
+        if !timestamped.is_empty() {
+            let in_windows: HashSet<_> = points.iter().map(|point| stored_path(&point.path)).collect();
+            timestamped.retain(|point| !in_windows.contains(&stored_path(&point.path)));
+        }
+        points.extend(timestamped);
+        for chunk in points.chunks(PART_POINTS_MAX) {
+            if self.batch.is_empty() {
+                self.batch_start = self.start;
+            }
+            self.batch.extend(encode(chunk, self.sender.config.protocol));
+            self.result.points += chunk.len() as u64;
+            if self.batch.len() as u64 >= self.sender.batch_bytes {
+                self.send_batch().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_batch(&mut self) -> Result<(), SinkError> {
+        let mut attempts_left = if self.sender.receiver_sums { 1 } else { ATTEMPTS };
+        while !self.batch.is_empty() {
+            attempts_left -= 1;
+            match self.sender.send(&self.batch).await {
+                Ok(is_confirmed) => {
+                    self.result.is_confirmed &= is_confirmed;
+                    self.batch.clear();
+                }
+                Err(error) if attempts_left == 0 => {
+                    let from = rfc3339_seconds(self.batch_start.div_euclid(SECOND));
+                    return Err(SinkError::retry(format!("{error}; carbon may lack the points from {from} on")));
+                }
+                Err(error) => tracing::warn!("graphite: a batch is sent again: {error}"),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,214 @@
+//! Sends a batch over a connection of its own, and finds out whether carbon has read the batch.
+//!
+//! Carbon acknowledges nothing, but closes a connection once it has read to the end. A proxy that cannot reach carbon
+//! also takes data and closes, but on its own schedule. The sender tells the two apart by the time of the close:
+//!
+//! 1. Connect, and wait `confirm_after` without writing. A close in that time loses nothing.
+//! 2. Write the batch, and end the connection.
+//! 3. Only a prompt close confirms the batch.
+//!
+//! # Example
+//!
+//! With `confirm_after` at 4 s and HAProxy in front of carbon:
+//!
+//! | carbon | HAProxy closes after | outcome |
+//! |---|---|---|
+//! | is healthy | 4.01 s | confirmed |
+//! | refuses connections | 3 s | an error, and nothing was written |
+//! | does not answer | 20 s | an error, and the batch is unconfirmed |
+use super::config::Config;
+use crate::SinkError;
+use socket2::SockRef;
+use std::fmt::Display;
+use std::io;
+use std::mem::MaybeUninit;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::{Instant, sleep, timeout};
+
+/// How soon the close must follow a small batch.
+const PROMPT: Duration = Duration::from_millis(1_500);
+/// A larger batch gets the time that a carbon of this speed needs to read it.
+const SLOWEST_BYTES_PER_SECOND: f64 = 32_768.0;
+/// No later close confirms a batch. With the defaults, HAProxy gives up on a silent host 16 s after the write.
+const DELAY_MAX: Duration = Duration::from_secs(14);
+/// After this time without a close, a receiver that has never confirmed a batch counts as one that never closes.
+const SILENT_AFTER: Duration = Duration::from_secs(4);
+const BATCH_BYTES_FIRST: u64 = 1 << 20;
+const BATCH_BYTES_MIN: u64 = 256 << 10;
+const BATCH_BYTES_MAX: u64 = 64 << 20;
+
+/// Applies the rule, and remembers how the receiver has behaved.
+#[derive(Debug, Clone)]
+pub struct Sender {
+    pub config: Config,
+    confirm_after: Duration,
+    /// Whether the receiver adds up the points that it gets, so that no batch may be sent twice.
+    pub receiver_sums: bool,
+    /// The size of a batch that the receiver can confirm in time.
+    pub batch_bytes: u64,
+    has_confirmed: bool,
+    /// The time from the write to the close, for the last confirmed batch.
+    last_delay: Duration,
+    /// The age of the last connection, if its close was late for the batch but within [`DELAY_MAX`].
+    late_close_age: Option<Duration>,
+}
+
+impl Sender {
+    pub fn new(config: Config, confirm_after: Duration, receiver_sums: bool) -> Sender {
+        Sender {
+            config,
+            confirm_after,
+            receiver_sums,
+            batch_bytes: BATCH_BYTES_FIRST,
+            has_confirmed: false,
+            last_delay: Duration::ZERO,
+            late_close_age: None,
+        }
+    }
+
+    /// All three steps, for a batch that is in memory. The result is that of [`Sender::confirm`].
+    pub async fn send(&mut self, batch: &[u8]) -> Result<bool, SinkError> {
+        let mut connection = self.connect().await?;
+        connection.write(batch).await?;
+        self.confirm(&mut connection).await
+    }
+
+    /// Returns a connection that has stayed open during the wait.
+    pub async fn connect(&mut self) -> Result<Connection, SinkError> {
+        // A late close came from a slow carbon or from a proxy that gave up. Such a proxy would give up again at the
+        // same age, so a connection that outlives that age may be confirmed late.
+        let (wait, delay_allowed) = match self.late_close_age.take() {
+            Some(age) => (age + PROMPT, DELAY_MAX),
+            None => (self.confirm_after, PROMPT + 2 * self.last_delay),
+        };
+        let mut connection = Connection::open(&self.config).await?;
+        if timeout(wait, connection.closed()).await.is_ok() {
+            let why = "closed before the write: a proxy cannot reach carbon, or has a timeout below `confirm_after`";
+            return Err(connection.error(why));
+        }
+        connection.delay_allowed = delay_allowed;
+        connection.ready_at = Instant::now();
+        Ok(connection)
+    }
+
+    /// Ends a connection, and returns true if its batch is confirmed. False means that the receiver leaves the
+    /// connection open, and has never confirmed a batch.
+    pub async fn confirm(&mut self, connection: &mut Connection) -> Result<bool, SinkError> {
+        let reading_time = Duration::from_secs_f64(connection.bytes as f64 / SLOWEST_BYTES_PER_SECOND);
+        let allowed = (connection.delay_allowed + reading_time).min(DELAY_MAX);
+        let patience = allowed.max(if self.has_confirmed { self.config.write_timeout } else { SILENT_AFTER });
+        let closed = timeout(patience, connection.end()).await;
+        let delay = connection.ready_at.elapsed();
+        match closed {
+            Ok(closed) => closed?,
+            Err(_) if !self.has_confirmed => return Ok(false),
+            Err(_) => (),
+        }
+        if delay > allowed {
+            self.batch_bytes = (self.batch_bytes / 2).max(BATCH_BYTES_MIN);
+            self.late_close_age = (delay < DELAY_MAX).then(|| connection.opened_at.elapsed());
+            let why = format!("no confirmation within {allowed:.1?}: carbon is slow, or a proxy cannot reach it");
+            return Err(connection.error(why));
+        }
+        connection.check_for_reset().await?;
+        if 2 * connection.bytes > self.batch_bytes && 3 * delay < DELAY_MAX {
+            self.batch_bytes = (self.batch_bytes * 3 / 2).min(BATCH_BYTES_MAX);
+        }
+        self.has_confirmed = true;
+        self.last_delay = delay;
+        Ok(true)
+    }
+}
+
+/// The connection of one batch.
+#[derive(Debug)]
+pub struct Connection {
+    config: Config,
+    stream: TcpStream,
+    opened_at: Instant,
+    /// The time that connecting took, which is at least one round trip.
+    connect_time: Duration,
+    /// When the wait ended.
+    ready_at: Instant,
+    /// How long after `ready_at` a close still confirms a small batch.
+    delay_allowed: Duration,
+    bytes: u64,
+}
+
+impl Connection {
+    /// Looks carbon's name up, and connects.
+    pub async fn open(config: &Config) -> Result<Connection, SinkError> {
+        let Config { address, connect_timeout, .. } = config;
+        let started = Instant::now();
+        let stream = timeout(*connect_timeout, TcpStream::connect(address))
+            .await
+            .unwrap_or_else(|_| Err(io::Error::other(format!("timed out after {connect_timeout:?}"))))
+            .map_err(|error| SinkError::retry(format!("connect to {address}: {error}")))?;
+        // Without this timeout, nothing would reveal the dead host of a receiver that never closes.
+        #[cfg(target_os = "linux")]
+        let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(config.write_timeout));
+        let _ = stream.set_nodelay(true);
+        Ok(Connection {
+            config: config.clone(),
+            stream,
+            opened_at: Instant::now(),
+            connect_time: started.elapsed(),
+            ready_at: Instant::now(),
+            delay_allowed: PROMPT,
+            bytes: 0,
+        })
+    }
+
+    /// Writes all the bytes. A large write may take long, but must make progress within `write_timeout`.
+    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), SinkError> {
+        let patience = self.config.write_timeout;
+        while !bytes.is_empty() {
+            let written = timeout(patience, self.stream.write(bytes)).await;
+            let written = written.map_err(|_| self.error(format!("no progress within {patience:?}")))?;
+            let count = written.map_err(|error| self.error(error))?;
+            self.bytes += count as u64;
+            bytes = &bytes[count..];
+        }
+        Ok(())
+    }
+
+    /// Waits until the receiver closes. Carbon sends nothing, and what another server sends is discarded.
+    pub async fn closed(&mut self) -> Result<(), SinkError> {
+        while self.stream.read(&mut [0; 256]).await.map_err(|error| self.error(error))? > 0 {}
+        Ok(())
+    }
+
+    /// Closes this side of the connection, and waits for the receiver to close the other.
+    async fn end(&mut self) -> Result<(), SinkError> {
+        // An earlier close is no answer. The kernel is asked directly, since the runtime may not know of it yet.
+        match SockRef::from(&self.stream).peek(&mut [MaybeUninit::uninit()]) {
+            Ok(0) => return Err(self.error("the connection was closed before the end of the batch")),
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(self.error(error)),
+            _ => (),
+        }
+        self.stream.shutdown().await.map_err(|error| self.error(error))?;
+        self.closed().await
+    }
+
+    /// Fails if the receiver closed while the last lines were on their way, which its host answers with a reset.
+    async fn check_for_reset(&self) -> Result<(), SinkError> {
+        sleep(2 * self.connect_time).await;
+        match self.stream.take_error() {
+            Ok(None) => Ok(()),
+            Ok(Some(error)) | Err(error) => Err(self.error(error)),
+        }
+    }
+
+    /// Whether carbon's name now leads to another host than this connection's.
+    pub async fn has_moved(&self) -> bool {
+        let found = timeout(self.config.connect_timeout, lookup_host(self.config.address.as_str())).await;
+        let (Ok(Ok(mut found)), Ok(peer)) = (found, self.stream.peer_addr()) else { return false };
+        !found.any(|address| address.ip() == peer.ip() || address.ip().is_unspecified())
+    }
+
+    pub fn error(&self, why: impl Display) -> SinkError {
+        SinkError::retry(format!("write to {}: {why}", self.config.address))
+    }
+}
