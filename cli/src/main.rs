@@ -63,6 +63,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Reload(options) => reload::run(&options),
         Command::Decode(options) => commands::decode::run(&options),
         Command::Recover(options) => recover::run(Program::Metlog, &options),
+        Command::Resend(options) => commands::resend::run(&options),
         Command::Compact(options) => commands::warehouse::compact::run(&options),
         Command::Delete(options) => commands::warehouse::delete::run(&options),
         Command::Verify(options) => commands::warehouse::verify::run(&options),

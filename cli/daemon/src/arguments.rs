@@ -117,7 +117,8 @@ pub struct CheckOptions {
     /// The configuration file.
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,
-    /// Also check that each sink can be reached and accepts data. Exits with 1 if one does not.
+    /// Also check that each sink can be reached and accepts data, and that no other listener writes the same paths to
+    /// carbon. Exits with 1 otherwise.
     #[arg(long)]
     pub online: bool,
     /// Show what the rules make of the log lines in this file, or of standard input for `-`.

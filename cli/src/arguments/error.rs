@@ -9,6 +9,8 @@ pub enum InvalidValue {
     UnknownSeverity,
     #[error("expected KEY=VALUE")]
     NotKeyAndValue,
+    #[error("expected a host and a port, such as graphite.example.org:2003")]
+    NotHostAndPort,
     #[error("expected a directory or a URL")]
     NotDirectoryOrUrl,
     #[error(transparent)]

@@ -4,6 +4,7 @@ mod error;
 mod lines;
 mod open;
 mod promql;
+mod resend;
 mod severity;
 mod ship;
 #[cfg(test)]
@@ -15,6 +16,7 @@ pub use lines::TemplateOptions;
 pub use metlog_daemon::arguments::*;
 pub use open::{FromFilesOptions, ImportOptions, OpenOptions};
 pub use promql::PromqlOptions;
+pub use resend::ResendOptions;
 pub use ship::{ReplayOptions, SendOptions};
 pub use warehouse::{CompactOptions, DeleteOptions, VerifyOptions, WarehouseOptions};
 
@@ -113,6 +115,9 @@ pub enum Command {
     /// if some of it is still set aside.
     #[command(after_help = "Example:\n  metlog recover --config metlog.toml")]
     Recover(ConfigOptions),
+    /// Send a time range of metrics to carbon again, to repair Graphite or to fill a new one.
+    #[command(after_help = resend::RESEND_HELP)]
+    Resend(ResendOptions),
     /// Merge the warehouse's small objects now, and apply the configured retention.
     #[command(after_help = warehouse::COMPACT_HELP)]
     Compact(CompactOptions),
@@ -383,7 +388,7 @@ pub fn command() -> clap::Command {
 }
 
 impl Arguments {
-    /// Those of this process. Help and mistakes end it.
+    /// The arguments of this process. A request for help, or a mistake, ends the process.
     pub fn of_this_process() -> Arguments {
         let matches = command().get_matches();
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())

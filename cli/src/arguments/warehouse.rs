@@ -87,7 +87,7 @@ pub struct VerifyOptions {
     pub accept_loss: bool,
 }
 
-fn time(text: &str) -> Result<i64, String> {
+pub(super) fn time(text: &str) -> Result<i64, String> {
     metlog_reports::range::moment(text, chrono::Utc::now().timestamp_micros())
 }
 

@@ -10,6 +10,7 @@ pub mod password;
 pub mod query;
 pub mod query_worker;
 pub mod replay;
+pub mod resend;
 pub mod send;
 pub mod serve;
 pub mod tail;

@@ -62,6 +62,7 @@ const OWN: &[Line] = &[
     ("POST /api/sql", Nothing, r#"/api/sql {"query": "select * from information_schema.df_settings"}"#),
     ("GET /api/ledger", Refused, "/api/ledger"),
     ("GET /api/fleet", Refused, "/api/fleet"),
+    ("GET /api/fleet/overwriting", Refused, "/api/fleet/overwriting"),
     ("GET /api/senders", Rows, "/api/senders"),
     ("GET /api/rejected", Refused, "/api/rejected"),
     ("GET /api/addresses", Nothing, "/api/addresses"),

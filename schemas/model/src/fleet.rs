@@ -47,11 +47,11 @@ pub fn counts() -> impl Iterator<Item = (&'static str, Count)> {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// Its release.
+    /// The listener's release.
     pub version: String,
-    /// Where its messages are.
+    /// Where the listener's messages are.
     pub ledger: Ledger,
-    /// The last segment that it has stored.
+    /// The last segment that the listener has stored.
     pub stored_segment: Option<u64>,
     /// How long its oldest sealed segment has been waiting for the store.
     pub lag_seconds: f64,
@@ -61,15 +61,15 @@ pub struct Report {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// They do.
+    /// The listener responds, so queries see its unstored rows.
     Up,
-    /// It accepts only peers on its own host, which is another one.
+    /// The listener runs, but cannot be called from here. Queries see its rows once they are stored.
     Isolated,
-    /// It stopped after storing everything.
+    /// The listener stopped after storing everything.
     Stopped,
-    /// It has been silent for so long that results are no longer marked as partial.
+    /// The listener has been silent for so long that results are no longer marked as partial.
     Gone,
-    /// It does not respond, so results are partial.
+    /// The listener does not respond, so results are partial.
     #[default]
     #[serde(other)]
     Down,
@@ -100,15 +100,16 @@ pub struct ListenerRow {
     pub address: Option<String>,
     /// When `report` was current, µs since 1970 UTC.
     pub last_contact: i64,
-    /// Why it cannot be reached.
+    /// Why the listener is down. For one that is up or isolated, what is wrong with its settings, as the rest of a
+    /// sentence that begins with its name.
     pub problem: Option<String>,
-    /// The latest that is known of it.
+    /// The listener's latest known report.
     #[serde(flatten)]
     pub report: Report,
 }
 
 impl ListenerRow {
-    /// What an operator should know about it, if anything. Contains text from the warehouse.
+    /// What an operator should know about the listener, if anything. Contains text from the warehouse.
     pub fn warning(&self) -> Option<String> {
         let name = &self.name;
         let held = self.report.ledger.held;
@@ -118,7 +119,8 @@ impl ListenerRow {
             State::Down => Some(format!("{name} is down, and had {unstored}: {problem}")),
             State::Gone if held > 0 => Some(format!("{name} is gone, and had {unstored}")),
             State::Gone => Some(format!("{name} is gone without having stopped, so its last messages may be lost")),
-            _ => None,
+            State::Up | State::Isolated => self.problem.as_ref().map(|problem| format!("{name} {problem}")),
+            State::Stopped => None,
         }
     }
 }

@@ -1,4 +1,5 @@
 //! `listeners/<name>.json`: what a listener tells the others through the warehouse. Fields may be added.
+use crate::profile::Profile;
 use metlog_model::fleet::{Report, announcement_key};
 use metlog_model::object_path::is_listener_name;
 use metlog_model::time::HOUR;
@@ -16,20 +17,23 @@ const BYTES_MAX: u64 = 16 << 10;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Announcement {
     pub(crate) name: String,
-    /// Random for each process. Another one that gets its port is therefore never mistaken for it.
+    /// Random for each process. Another process that gets the listener's port is therefore never mistaken for it.
     pub(crate) instance: String,
     pub(crate) address: SocketAddr,
     /// See [`crate::trust::HOST`].
     pub(crate) host: String,
-    /// None of its unstored rows is from before this time, in µs. It announces itself again as soon as one is.
+    /// No unstored row is from before this time, in µs. The listener announces itself again when an older row arrives.
     pub(crate) oldest: i64,
     pub(crate) stopped: bool,
     /// False for earlier releases, which accept only the token itself.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,
-    /// Set for a host that forwards to gateways, which announce it: it is down if it is silent, or behind, for longer.
+    /// Set for a host that forwards to gateways, which announce it. The host is down if it is silent, or behind, for
+    /// longer than this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) overdue_seconds: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) profile: Option<Profile>,
     #[serde(flatten)]
     pub(crate) report: Report,
 }

@@ -26,7 +26,7 @@ const INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 /// The longest that the store can delay a start.
 const START_WAIT: Duration = Duration::from_secs(1);
-/// The longest that it can delay a stop.
+/// The longest that the store can delay a stop.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 /// How often the last announcement is tried within that time.
 const STOP_ATTEMPTS: usize = 3;
@@ -81,13 +81,14 @@ impl Announcer {
 
 struct Writer {
     member: Arc<Member>,
-    /// The name that it is announced under.
+    /// The name that the listener is announced under.
     name: String,
     store: Store,
     interval: Duration,
     heartbeat: Duration,
     last: Option<(Instant, Announcement)>,
-    /// The oldest row since then. It counts even if it is stored by now, because late rows tend to keep coming.
+    /// The time of the oldest row since the last announcement. A row counts even if it is stored by now, because late
+    /// rows tend to keep coming.
     oldest: i64,
     is_failing: bool,
 }
@@ -114,7 +115,8 @@ impl Writer {
         self.step(true).await;
     }
 
-    /// Deletes its announcement, unless a twin has replaced that. It would look like a listener that is down.
+    /// Deletes the announcement under the former name, which would look like a listener that is down, unless a twin has
+    /// replaced it.
     async fn withdraw(&self) {
         if let Ok((found, object)) = Announcement::read(&self.store, &self.name).await
             && found.instance == self.member.instance
@@ -135,9 +137,10 @@ impl Writer {
             self.last = None;
         }
         self.oldest = self.oldest.min(oldest);
+        let profile = self.member.profile();
         let is_due = self.last.as_ref().is_none_or(|(at, last)| {
             let wait = if last.report == report { self.heartbeat } else { self.interval };
-            stopped || oldest < last.oldest || at.elapsed() >= wait
+            stopped || oldest < last.oldest || last.profile != profile || at.elapsed() >= wait
         });
         if !is_due {
             return Ok(());
@@ -151,6 +154,7 @@ impl Writer {
             stopped,
             verifies_signatures: true,
             overdue_seconds: None,
+            profile,
             report,
         };
         // A write that fails may still have happened.
@@ -165,7 +169,7 @@ impl Writer {
 
 /// The time of the oldest row; `i64::MAX` if there is none.
 fn oldest(rows: &HotRows) -> i64 {
-    // Their times are unknown without decoding them.
+    // The times in cold segments are unknown until those segments are decoded.
     if !rows.cold.is_empty() {
         return TIMESTAMP_MIN;
     }

@@ -1,10 +1,12 @@
 //! All peers at once: their snapshots and rows for a query, and their status.
 use crate::announcement::now;
+use crate::carbon::CarbonTarget;
 use crate::client::Dialer;
 use crate::config::{Config, Error};
 use crate::directory::Directory;
 use crate::member::Member;
 use crate::peer::{Peer, Reply};
+use crate::profile::{self, KnownListener, Profile};
 use crate::protocol::{Call, Summary};
 use crate::scan::{self, Source, Wanted};
 use arrow::error::ArrowError;
@@ -54,7 +56,7 @@ impl Fleet {
         &self.directory.dialer.config
     }
 
-    /// Calls these peers side by side. Those whose announcements turn out to be deleted are left out.
+    /// Calls these peers side by side. A peer whose announcement turns out to be deleted is left out.
     pub(crate) async fn call(&self, peers: Vec<Arc<Peer>>, call: Call, permissions: &Permissions) -> Vec<CallOutcome> {
         let calls: Vec<_> = peers.into_iter().map(|peer| self.call_one(peer, &call, permissions)).collect();
         join_all(calls).await.into_iter().flatten().collect()
@@ -66,7 +68,7 @@ impl Fleet {
         if reply.is_some() || !was_expected {
             return Some((peer, reply));
         }
-        // It may have stopped or restarted since the last listing, or only its connection has ended.
+        // The peer may have stopped or restarted since the last listing, or only its connection has ended.
         let peer = self.directory.reread(&peer.name).await?;
         let reply = if peer.is_slow() { None } else { peer.call(call, permissions, self.config()).await };
         Some((peer, reply))
@@ -102,25 +104,86 @@ impl Fleet {
         PeerSnapshot { coverage, rows: Arc::new(Snapshots { of_peers, patience, _open: open.into() }) }
     }
 
-    async fn collect_status(&self) -> Result<FleetStatus, ArrowError> {
-        let (peers, error) = self.directory.peers().await;
-        let outcomes = self.call(peers, Call::Status, &Permissions::everything()).await;
-        let mut rows: Vec<_> =
-            outcomes.into_iter().map(|(peer, reply)| peer.row(reply.is_some(), self.config())).collect();
+    /// Every listener with its profile, by name, and why there may be others.
+    ///
+    /// # Errors
+    /// If the listener of this process cannot report.
+    pub fn listeners(&self) -> BoxFuture<'_, Result<(Vec<KnownListener>, Option<String>), ArrowError>> {
+        Box::pin(self.survey(|_| true))
+    }
+
+    /// A warning for this process's listener if it overwrites another's points in carbon. A process without a listener
+    /// gets one for each listener that does. Only the listeners concerned are called.
+    ///
+    /// # Errors
+    /// If the listener of this process cannot report.
+    pub fn overwriting(&self) -> BoxFuture<'_, Result<Vec<String>, ArrowError>> {
+        Box::pin(async {
+            let mut listeners = match self.own.as_ref().map(|own| own.profile()?.carbon) {
+                None => self.survey(|peer| carbon_of(peer).is_some()).await?.0,
+                Some(None) => return Ok(Vec::new()),
+                Some(Some(own)) => self.survey(|peer| carbon_of(peer).is_some_and(|it| it.overwrites(&own))).await?.0,
+            };
+            listeners.retain(|listener| matches!(listener.row.state, State::Up | State::Isolated));
+            listeners.retain(|listener| self.own.as_ref().is_none_or(|own| own.name() == listener.row.name));
+            Ok(listeners.iter().filter_map(|listener| listener.row.warning()).collect())
+        })
+    }
+
+    /// How a listener with this configured name and profile would overwrite the points of those that are running, as
+    /// the rest of a sentence about it.
+    ///
+    /// # Errors
+    /// If the listeners cannot be listed.
+    pub fn predict_overwriting<'a>(
+        &'a self,
+        name: &'a str,
+        mut profile: Profile,
+    ) -> BoxFuture<'a, std::io::Result<Option<String>>> {
+        Box::pin(async move {
+            let Some(carbon) = &mut profile.carbon else { return Ok(None) };
+            carbon.resolve().await;
+            let (listeners, error) =
+                self.survey(|peer| carbon_of(peer).is_some()).await.map_err(std::io::Error::other)?;
+            match (profile::predict_overwriting(name, &profile, &listeners), error) {
+                (None, Some(error)) => Err(std::io::Error::other(error)),
+                (problem, _) => Ok(problem),
+            }
+        })
+    }
+
+    /// This process's listener and the wanted peers, by name, and why there may be others.
+    async fn survey(
+        &self,
+        is_wanted: impl Fn(&Peer) -> bool,
+    ) -> Result<(Vec<KnownListener>, Option<String>), ArrowError> {
+        let (mut peers, error) = self.directory.peers().await;
+        peers.retain(|peer| is_wanted(peer));
+        let mut listeners = Vec::new();
+        for (peer, reply) in self.call(peers, Call::Status, &Permissions::everything()).await {
+            let row = peer.row(reply.is_some(), self.config());
+            listeners.push(KnownListener { row, profile: peer.profile().cloned() });
+        }
         if let Some(own) = &self.own {
             let address = Some(own.address.to_string());
             let (_, report) = own.observe().await?;
-            rows.push(ListenerRow {
-                name: own.name(),
-                state: State::Up,
-                address,
-                last_contact: now(),
-                problem: None,
-                report,
-            });
+            let name = own.name();
+            let row = ListenerRow { name, state: State::Up, address, last_contact: now(), problem: None, report };
+            listeners.push(KnownListener { row, profile: own.profile() });
         }
-        Ok(FleetStatus::new(rows, error))
+        listeners.sort_unstable_by(|a, b| a.row.name.cmp(&b.row.name));
+        profile::mark_overwriting(&mut listeners);
+        Ok((listeners, error))
     }
+
+    async fn collect_status(&self) -> Result<FleetStatus, ArrowError> {
+        let (listeners, error) = self.listeners().await?;
+        Ok(FleetStatus::new(listeners.into_iter().map(|listener| listener.row).collect(), error))
+    }
+}
+
+fn carbon_of(peer: &Peer) -> Option<&CarbonTarget> {
+    peer.profile()?.carbon.as_ref()
 }
 
 impl Peers for Fleet {

@@ -13,12 +13,14 @@
 
 mod announcement;
 mod announcer;
+mod carbon;
 mod client;
 mod config;
 mod directory;
 mod fleet;
 mod member;
 mod peer;
+mod profile;
 mod progress;
 mod protocol;
 mod scan;
@@ -30,9 +32,11 @@ mod token;
 mod trust;
 
 pub use announcer::Announcer;
+pub use carbon::CarbonTarget;
 pub use config::{Config, Error, TlsConfig};
 pub use fleet::Fleet;
 pub use member::{Local, Member};
+pub use profile::{KnownListener, Profile};
 pub use service::router;
 pub use tail::TailEvent;
 pub use token::Token;

@@ -2,6 +2,7 @@
 use crate::announcement::{Announcement, ReadError, now};
 use crate::client::{Client, Dialer, describe};
 use crate::config::Config;
+use crate::profile::Profile;
 use crate::progress::{self, Progress};
 use crate::protocol::{Call, Summary};
 use crate::trust::Trust;
@@ -22,9 +23,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// A listener as of one announcement.
 pub(crate) struct Peer {
     pub(crate) name: String,
-    /// The version of the announcement; `None` if it must be read again.
+    /// The version of the announcement; `None` if the announcement must be read again.
     pub(crate) object: Option<ObjectMeta>,
-    /// When it was written, in µs.
+    /// When the announcement was written, in µs.
     pub(crate) announced_at: i64,
     announcement: Option<Announcement>,
     route: Route,
@@ -36,7 +37,7 @@ enum Route {
     Call(Arc<Link>),
     Isolated,
     Stopped,
-    /// It may hold rows, but cannot be called, for this reason.
+    /// The peer may hold rows, but cannot be called, for this reason.
     Blocked(String),
 }
 
@@ -48,7 +49,7 @@ struct Link {
 
 #[derive(Default)]
 struct History {
-    /// When it last responded, in µs, and with what.
+    /// When the peer last responded, in µs, and its report then.
     response: Option<(i64, Report)>,
     /// Set if the last call failed.
     failure: Option<Failure>,
@@ -58,7 +59,7 @@ struct Failure {
     at: Instant,
     why: String,
     is_timeout: bool,
-    /// It serves no peer at all.
+    /// True if the listener serves no peer at all.
     is_closed: bool,
 }
 
@@ -113,22 +114,22 @@ impl Peer {
         Peer { name, object, announced_at, announcement: None, route, progress: Progress::default() }
     }
 
-    /// False if all its unstored rows are from after this time.
+    /// False if all of the peer's unstored rows are from after this time.
     pub(crate) fn may_hold(&self, latest: i64) -> bool {
         self.announcement.as_ref().is_none_or(|announcement| announcement.oldest <= latest)
     }
 
-    /// True if it stopped after storing everything.
+    /// True if the peer stopped after storing everything.
     pub(crate) fn has_stopped(&self) -> bool {
         matches!(self.route, Route::Stopped)
     }
 
-    /// True unless it has stopped or is gone.
+    /// True unless the peer has stopped or is gone.
     pub(crate) fn is_active(&self, config: &Config) -> bool {
         !self.has_stopped() && !self.is_silent(config)
     }
 
-    /// See [`metlog_read::peers::Peers::stored_until`]. One that is down makes results partial instead.
+    /// See [`metlog_read::peers::Peers::stored_until`]. A peer that is down makes results partial instead.
     pub(crate) fn stored_until(&self, config: &Config) -> Option<i64> {
         if !matches!(self.route, Route::Isolated) || self.is_silent(config) {
             return None;
@@ -136,13 +137,17 @@ impl Peer {
         let report = &self.announcement.as_ref()?.report;
         match self.behind() {
             Some((seconds, allowed)) => self.progress.stored_until.filter(|_| seconds <= allowed),
-            // One that writes to the store itself announces only changes, so its silence says nothing.
+            // A peer that writes to the store itself announces only changes, so its silence says nothing.
             None => (report.ledger.held > 0).then(|| progress::estimate(now(), report)),
         }
     }
 
     pub(crate) fn stored_segment(&self) -> Option<u64> {
         self.announcement.as_ref()?.report.stored_segment
+    }
+
+    pub(crate) fn profile(&self) -> Option<&Profile> {
+        self.announcement.as_ref()?.profile.as_ref()
     }
 
     pub(crate) fn client(&self) -> Option<&Client> {
@@ -153,12 +158,12 @@ impl Peer {
         if let Route::Call(link) = &self.route { Some(link) } else { None }
     }
 
-    /// True unless the last call failed, or it cannot be called.
+    /// True unless the last call failed, or the peer cannot be called.
     pub(crate) fn is_expected(&self) -> bool {
         self.link().is_some_and(|link| link.history().failure.is_none())
     }
 
-    /// True if the last call waited in vain.
+    /// True if the last call timed out.
     pub(crate) fn is_slow(&self) -> bool {
         self.link().is_some_and(|link| link.history().failure.as_ref().is_some_and(|failure| failure.is_timeout))
     }
@@ -170,14 +175,14 @@ impl Peer {
             || self.behind().is_some_and(|(seconds, _)| seconds > config.gone_after.as_secs_f64())
     }
 
-    /// For a forwarding host: how many seconds ago it last had stored all sealed segments, and how many that may be.
+    /// For a forwarding host: the seconds since all of its sealed segments were stored, and the limit on them.
     fn behind(&self) -> Option<(f64, f64)> {
         let announcement = self.announcement.as_ref()?;
         let silence = now().saturating_sub(self.announced_at) as f64 / 1e6;
         Some((silence + announcement.report.lag_seconds, announcement.overdue_seconds?.into()))
     }
 
-    /// Calls it, and waits only as long as it deserves.
+    /// Calls the peer. A peer that is silent, or timed out last time, gets a shorter wait.
     pub(crate) async fn call(&self, call: &Call, permissions: &Permissions, config: &Config) -> Option<Reply> {
         let link = self.link()?;
         let is_silent = self.is_silent(config);
@@ -199,7 +204,7 @@ impl Peer {
         timeout(patience, attempt).await.ok()?.ok()?
     }
 
-    /// What is known of it, after a call that it has or has not responded to.
+    /// The peer's row in the fleet's status, after a call to it.
     pub(crate) fn row(&self, has_responded: bool, config: &Config) -> ListenerRow {
         let (state, problem) = match &self.route {
             _ if has_responded => (State::Up, None),
@@ -211,7 +216,7 @@ impl Peer {
             Route::Isolated => (State::Isolated, None),
             Route::Blocked(why) => (State::Down, Some(why.clone())),
             Route::Call(link) => match &link.history().failure {
-                // Without a fleet token it is no member, and must not make every result partial.
+                // Without a fleet token the peer is no member, and must not make every result partial.
                 Some(Failure { is_closed: true, .. }) => (State::Isolated, None),
                 Some(Failure { why, .. }) => (State::Down, Some(why.clone())),
                 None => (State::Down, Some("no response".to_owned())),
@@ -240,7 +245,7 @@ impl Link {
                 *self.history() = History { response: Some((now(), reply.summary.report.clone())), failure: None };
                 return Some(reply);
             }
-            // The words are part of the protocol: its code is the same for every refusal.
+            // The message is part of the protocol, because every refusal has the same status code.
             Ok(Err(status)) => (describe(&status), status.message() == crate::service::CLOSED),
             Err(_) => (no_response(limit), false),
         };

@@ -6,13 +6,13 @@ use std::sync::LazyLock;
 /// What may be done with an announced address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trust {
-    /// It is in a configured network.
+    /// The address is in a configured network.
     WithToken,
-    /// It is on loopback, and gets no credentials.
+    /// The address is on loopback, and gets no credentials.
     Anonymous,
-    /// It is on the loopback interface of another host.
+    /// The address is on the loopback interface of another host.
     Elsewhere,
-    /// It is never contacted.
+    /// The address is never contacted.
     Refused,
 }
 
@@ -43,15 +43,19 @@ pub(crate) static HOST: LazyLock<String> = LazyLock::new(|| {
 /// The address to announce for a socket that is bound to `bound`.
 ///
 /// # Errors
-/// If it is bound to all interfaces, and none of them is in a configured network.
+/// If the socket is bound to all interfaces, and none of them is in a configured network.
 pub fn reachable_address(config: &Config, bound: SocketAddr) -> Result<SocketAddr, Error> {
+    choose_address(config, bound, interface_addresses()).ok_or(Error::NoAddress)
+}
+
+/// The IP addresses of this host's interfaces.
+pub(crate) fn interface_addresses() -> impl Iterator<Item = IpAddr> {
     let interfaces = std::iter::once_with(nix::ifaddrs::getifaddrs).flatten().flatten();
-    let ips = interfaces.filter_map(|interface| {
+    interfaces.filter_map(|interface| {
         let address = interface.address?;
         let v4 = address.as_sockaddr_in().map(|address| IpAddr::from(address.ip()));
         v4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
-    });
-    choose_address(config, bound, ips).ok_or(Error::NoAddress)
+    })
 }
 
 fn choose_address(config: &Config, bound: SocketAddr, own: impl Iterator<Item = IpAddr>) -> Option<SocketAddr> {

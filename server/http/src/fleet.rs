@@ -1,4 +1,4 @@
-//! Makes this process's listener a member of its warehouse's fleet, and serves `/api/fleet`.
+//! Makes this process's listener a member of its warehouse's fleet, and serves the routes under `/api/fleet`.
 use crate::access::{TlsFiles, cut_off};
 use crate::bind_error::BindError;
 use crate::error::{self, reject_restricted};
@@ -12,7 +12,7 @@ use axum::{Json, Router};
 use futures::FutureExt;
 use futures::future::pending;
 use futures::stream::BoxStream;
-use metlog_fleet::{Announcer, Config, Fleet, Local, Member};
+use metlog_fleet::{Announcer, Config, Fleet, Local, Member, Profile};
 use metlog_listener::{Limits, Listener, Tls};
 use metlog_model::fleet::Report;
 use metlog_read::Permissions;
@@ -20,14 +20,14 @@ use metlog_read::peers::Peers;
 use metlog_runtime::budget::Budget;
 use metlog_runtime::openapi::Description;
 use metlog_store::Store;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tower::ServiceExt;
 
-/// The description of this file's route.
+/// The description of this file's routes.
 pub(crate) const OPENAPI: Description = Description::new(include_str!("fleet.json"));
 
 const KEY: &str = "fleet.listen";
@@ -37,10 +37,11 @@ const STORE_SINK: &str = "parquet";
 /// The address at which a listener serves its peers, bound but not yet served.
 pub struct PeerPort {
     socket: TcpListener,
-    /// Where peers reach it.
+    /// Where peers reach the listener.
     address: SocketAddr,
     tls: Option<Tls>,
     config: Config,
+    profile: Option<Profile>,
 }
 
 impl PeerPort {
@@ -60,10 +61,16 @@ impl PeerPort {
         if tls.is_none() && !address.ip().to_canonical().is_loopback() {
             tracing::warn!("peers read rows from {address} unencrypted: configure [fleet.tls]");
         }
-        Ok(PeerPort { socket, address, tls, config: config.clone() })
+        Ok(PeerPort { socket, address, tls, config: config.clone(), profile: None })
     }
 
-    /// The certificate that it shows its peers.
+    /// Has the listener announce this profile.
+    #[must_use]
+    pub fn with_profile(self, profile: Profile) -> PeerPort {
+        PeerPort { profile: Some(profile), ..self }
+    }
+
+    /// The certificate that the listener shows its peers.
     pub fn tls(&self) -> Option<Tls> {
         self.tls.clone()
     }
@@ -91,6 +98,9 @@ impl PeerPort {
         budget: Budget,
     ) -> (Arc<Member>, Announcer) {
         let member = Member::new(name, self.address, Arc::new(HotListener(listener.clone())));
+        if let Some(profile) = self.profile {
+            member.set_profile(profile).await;
+        }
         let routes = |is_protected| {
             let decoder = Arc::new(metlog_listener::decode_compact_segment);
             metlog_fleet::router(Arc::clone(&member), &self.config, is_protected, decoder, budget.clone())
@@ -138,9 +148,20 @@ impl Local for HotListener {
     }
 }
 
-/// The route.
+/// The routes.
 pub(crate) fn routes(fleet: Fleet) -> Router {
-    OPENAPI.register(Router::new(), Router::route, [("/api/fleet", get(status))]).with_state(fleet)
+    let routes = [("/api/fleet", get(status)), ("/api/fleet/overwriting", get(overwriting))];
+    OPENAPI.register(Router::new(), Router::route, routes).with_state(fleet)
+}
+
+async fn overwriting(permissions: Permissions, State(fleet): State<Fleet>) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
+        return response;
+    }
+    match fleet.overwriting().await {
+        Ok(problems) => Json(json!({"problems": problems})).into_response(),
+        Err(error) => error::response(StatusCode::INTERNAL_SERVER_ERROR, "internal", &error.to_string()),
+    }
 }
 
 async fn status(permissions: Permissions, State(fleet): State<Fleet>) -> Response {

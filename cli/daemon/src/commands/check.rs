@@ -5,12 +5,13 @@ use crate::client::runtime;
 use crate::config::{self, Config, Program};
 use crate::failure::Failure;
 use crate::output::plural::counted;
-use crate::startup::sinks;
+use crate::startup::{fleet, sinks};
 use metlog_formats::Socket;
 use metlog_http::certificate::Validity;
 use metlog_listener::config::At;
 use metlog_listener::{SERVERS, Tls};
 use metlog_sink::probe::probe_all;
+use metlog_store::Store;
 
 /// What can only be checked at run time.
 const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whether the data directory is writable";
@@ -27,7 +28,7 @@ pub fn run(program: Program, options: &CheckOptions) -> Result<(), Failure> {
     }
     print(&format!("{}: fine\n{}", options.config.display(), summary(&config)))?;
     config.warn_of_unused();
-    // They may exist only on the hosts that the file is for.
+    // The scrape jobs' files may exist only on the hosts that the configuration is for.
     config.scrape_file_problems().iter().for_each(|problem| tracing::warn!("{problem}"));
     let certificates = certificates(&config);
     certificates.iter().filter_map(Validity::warning).for_each(|warning| tracing::warn!("{warning}"));
@@ -56,7 +57,7 @@ fn certificates(config: &Config) -> Vec<Validity> {
     loaded.into_iter().filter_map(|(table, tls)| Validity::new(table, &tls?.ok()?)).collect()
 }
 
-/// Tries each sink. `broken` is what is known not to work.
+/// Tries each sink. `broken` has the problems that were found earlier.
 fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;
@@ -78,7 +79,7 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
                 false => print(&format!("gateway {url}: {checked}\n"))?,
             }
         }
-        // The sink is content with one gateway.
+        // The sink's own probe passes as soon as one gateway works.
         if broken.len() > known {
             tried.retain(|(name, _)| *name != metlog_sink::forward::NAME);
         }
@@ -89,7 +90,32 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
             Err(error) => broken.push(format!("sink.{name}: {error}")),
         }
     }
+    broken.extend(runtime.block_on(overwriting(config, &warehouse)));
     if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("; "))) }
+}
+
+/// The problem, if this listener and running ones would overwrite each other's points in carbon.
+async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
+    let profile = fleet::profile(config);
+    profile.carbon.as_ref()?;
+    let predicted = match fleet::open(config, warehouse, None) {
+        _ if config.sinks.forward.is_some() => Err(Failure::failed("a host behind gateways cannot see the others")),
+        Ok(Some(fleet)) => fleet.predict_overwriting(&config.listener.name, profile).await.map_err(Failure::failed),
+        Ok(None) => Err(Failure::failed("the fleet is turned off")),
+        Err(failure) => Err(failure),
+    };
+    match predicted {
+        Ok(problem) => Some(format!("sink.graphite: this listener {}", metlog_read::harmless(&problem?))),
+        Err(why) => {
+            if !config.sinks.naming.names_hosts() {
+                tracing::warn!(
+                    "sink.graphite: not checked whether other listeners have the same paths: {why}. If several hosts \
+                     send to this carbon, put {{hostname}} into `sink.graphite.prefix`"
+                );
+            }
+            None
+        }
+    }
 }
 
 /// Describes where a socket listens.

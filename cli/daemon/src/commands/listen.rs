@@ -36,7 +36,7 @@ pub struct Started<'s> {
     pub config: &'s Config,
     /// The listener.
     pub listener: &'s Listener,
-    /// Its warehouse.
+    /// The listener's warehouse.
     pub warehouse: Store,
     /// The listeners of that warehouse.
     pub fleet: Option<Fleet>,
@@ -59,7 +59,7 @@ pub struct Serving {
     pub has_ui: bool,
     /// True if SQL is served.
     pub has_sql: bool,
-    /// Lines that end the text at the start.
+    /// The last lines of the start-up text.
     pub hints: String,
 }
 
@@ -107,7 +107,7 @@ pub fn run<Bound>(
         }
         stopped
     })?;
-    // This waits for blocking tasks, so it comes while datagrams are still received.
+    // Dropping the runtime waits for blocking tasks, so it is done while datagrams are still received.
     drop(runtime);
     close(&listener, is_delivered)
 }
@@ -295,6 +295,11 @@ fn start_text(config: &Config, addresses: &[(String, String)], serving: &Serving
     }
     line("data", &config.listener.data.display().to_string());
     line("warehouse", config.sinks.parquet.place());
+    let carbon = &config.sinks.graphite.config.address;
+    if !carbon.is_empty() {
+        let prefix = config.sinks.naming.prefix_of(&config.listener.hostname);
+        line("graphite", &format!("{carbon}  paths begin with {prefix}stats"));
+    }
     text + hints
 }
 

@@ -50,7 +50,8 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         if options.fleet {
             return show_fleet(&server, options.json).await;
         }
-        let health: Value = json(&server, "/health", true).await?;
+        let mut health: Value = json(&server, "/health", true).await?;
+        add_overwriting(&server, &mut health).await;
         let warehouse: Value = json(&server, "/api/warehouse", false).await.unwrap_or_default();
         let merging: Option<MergeStatus> = serde_json::from_value(warehouse["merging"].clone()).ok();
         let loss = merging.as_ref().and_then(MergeStatus::loss_warning).map(|loss| metlog_read::harmless(&loss).to_string());
@@ -62,7 +63,7 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         let Some(ledger) = optional(&server, "/api/ledger").await? else {
             let address = server.address();
             eprint!("{}", notices(&health));
-            let loss = loss.or_else(|| health["problems"][0].as_str().map(str::to_owned));
+            let loss = loss.or_else(|| health["problems"][0].as_str().map(metlog_read::harmless));
             if in_warehouse.is_empty() && loss.is_none() {
                 return Err(Failure::failed(format!("{address} {NO_LEDGER}")));
             }
@@ -95,6 +96,16 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         print(&text)?;
         wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))
     })
+}
+
+/// Adds a problem if listeners overwrite each other in carbon. `/health` lacks it, because finding out takes
+/// requests to the store. A server outside a fleet lacks the route.
+async fn add_overwriting(server: &ApiClient, health: &mut Value) {
+    let overwriting = json(server, "/api/fleet/overwriting", false).await.unwrap_or_default();
+    let Some(problems) = health.get_mut("problems").and_then(Value::as_array_mut) else { return };
+    for problem in overwriting["problems"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        problems.push(format!("graphite: {problem}").into());
+    }
 }
 
 async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {

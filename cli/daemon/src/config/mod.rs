@@ -62,11 +62,11 @@ pub struct Config {
     pub query: QueryConfig,
     /// Who has access.
     pub access: AccessConfig,
-    /// Who else has, by the word of a trusted proxy.
+    /// The groups that have access through a trusted proxy.
     pub groups: Groups,
     /// The other listeners of the warehouse; `None` if they are ignored.
     pub fleet: Option<fleet::FleetConfig>,
-    /// The page.
+    /// The web UI.
     pub web: WebConfig,
     /// Where alert notifications go.
     pub alert: AlertConfig,
@@ -85,7 +85,7 @@ pub struct Config {
 /// A configuration file, and how it was read.
 #[derive(Clone)]
 pub struct Source {
-    /// Its path.
+    /// The file's path.
     pub file: PathBuf,
     context: Context,
 }
@@ -101,7 +101,11 @@ impl Source {
     fn read(&self) -> Result<Config, LoadError> {
         let unreadable = |source| LoadError::Unreadable { file: self.file.clone(), source };
         let text = std::fs::read_to_string(&self.file).map_err(unreadable)?;
-        let config = from_text(&self.file.display().to_string(), &text, &self.context)?;
+        let mut config = from_text(&self.file.display().to_string(), &text, &self.context)?;
+        let is_warehouse_in_data = config.sinks.forward.is_none() && !config.settings.has("sink.parquet.url");
+        let data = is_warehouse_in_data.then_some(config.listener.data.as_path());
+        let file = self.context.folder.join(&self.file);
+        config.sinks.graphite.set_resend_arguments(&config.listener.hostname, &file, data);
         Ok(Config { source: Some(self.clone()), ..config })
     }
 

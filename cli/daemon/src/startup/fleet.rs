@@ -2,7 +2,7 @@
 use super::reload::{self, Reloader};
 use crate::config::Config;
 use crate::failure::Failure;
-use metlog_fleet::{Announcer, Fleet, Member};
+use metlog_fleet::{Announcer, Fleet, Member, Profile};
 use metlog_http::PeerPort;
 use metlog_listener::Listener;
 use metlog_store::Store;
@@ -18,6 +18,12 @@ pub async fn bind(config: &Config) -> Result<Option<PeerPort>, Failure> {
     PeerPort::bind(&fleet.peers, fleet.certificate.as_ref()).await.map(Some).map_err(super::ports::not_started)
 }
 
+/// What the configuration's listener announces about its metrics.
+pub fn profile(config: &Config) -> Profile {
+    let listener = &config.listener;
+    Profile::new(&listener.hostname, &listener.data, config.sinks.graphite.target(&listener.hostname))
+}
+
 /// Serves and announces a listener.
 pub async fn join(
     port: Option<PeerPort>,
@@ -26,7 +32,7 @@ pub async fn join(
     warehouse: &Store,
     reloader: &Reloader,
 ) -> Option<(Arc<Member>, Announcer)> {
-    let port = port?;
+    let port = port?.with_profile(profile(config));
     reload::certificate(reloader, "fleet.tls", port.tls(), |config| config.fleet.as_ref()?.certificate.clone());
     let (protection, is_protected) = watch::channel(config.requires_authentication());
     reloader.add(move |change| {

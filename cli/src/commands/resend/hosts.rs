@@ -1,0 +1,220 @@
+//! Decides whose rows are sent, and up to which time the table has all of them.
+//!
+//! The table knows a listener only by its host name. The fleet's announcements link that to the listener's state.
+use super::rows::Span;
+use crate::arguments::ResendOptions;
+use crate::config::Config;
+use crate::failure::Failure;
+use chrono::{DateTime, SecondsFormat};
+use metlog_fleet::{Fleet, KnownListener};
+use metlog_model::fleet::{ListenerRow, State};
+use metlog_model::time::SECOND;
+use metlog_read::harmless;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// How long after its end a window is surely among a listener's rows, in µs.
+const CLOSING_TIME: i64 = 2 * SECOND;
+/// How long a sealed segment is assumed to need to reach a healthy store, in µs.
+const STORING_TIME: i64 = 5 * SECOND;
+/// The most host names in a message.
+const NAMES_MAX: usize = 10;
+
+/// The listeners of the warehouse at one moment.
+pub struct Listeners {
+    /// `None` if the fleet is turned off.
+    known: Option<Vec<KnownListener>>,
+    now: i64,
+    /// How long a value waits for its window to end and then to be stored, in µs.
+    usual_wait: i64,
+}
+
+impl Listeners {
+    /// Fails if the listeners cannot be listed.
+    pub async fn ask(fleet: Option<&Fleet>, config: &Config) -> Result<Listeners, Failure> {
+        let now = chrono::Utc::now().timestamp_micros();
+        let wait = config.listener.statsd_windows.flush_interval + config.sinks.parquet.roll_after;
+        let mut listeners = Listeners { known: None, now, usual_wait: wait.as_micros() as i64 + STORING_TIME };
+        if let Some(fleet) = fleet {
+            // A command can wait for the first listing for longer than a query does.
+            fleet.refresh().await;
+            match fleet.listeners().await.map_err(Failure::failed)? {
+                (_, Some(error)) => return Err(Failure::failed(error)),
+                (known, None) => listeners.known = Some(known),
+            }
+        }
+        Ok(listeners)
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &KnownListener> {
+        self.known.iter().flatten()
+    }
+
+    fn of_host<'a>(&'a self, hostname: &'a str) -> impl Iterator<Item = &'a KnownListener> {
+        self.iter().filter(move |listener| hostname_of(listener) == Some(hostname))
+    }
+
+    /// The names of the listeners whose unstored rows cannot be read.
+    pub fn unreachable(&self) -> BTreeSet<String> {
+        self.iter().filter(|listener| listener.row.state != State::Up).map(|it| it.row.name.clone()).collect()
+    }
+
+    /// The time up to which the table has all windows of a listener.
+    fn complete_until(&self, row: &ListenerRow) -> i64 {
+        match row.state {
+            State::Up => self.now - CLOSING_TIME,
+            _ if row.report.ledger.held == 0 => row.last_contact.min(self.now),
+            _ => (row.last_contact - self.usual_wait).saturating_sub((row.report.lag_seconds * 1e6) as i64),
+        }
+    }
+
+    /// True if a listener may hold rows of the range that queries do not see.
+    fn may_withhold(&self, row: &ListenerRow, range: &Range<i64>) -> bool {
+        let is_hidden = match row.state {
+            State::Up | State::Stopped => false,
+            State::Isolated => row.report.ledger.held > 0,
+            State::Down | State::Gone => range.start <= row.last_contact + self.usual_wait,
+        };
+        is_hidden && self.complete_until(row) < range.end
+    }
+
+    /// Fails if two listeners have had this host name at once, but sent to different places.
+    fn require_one_destination(&self, hostname: &str, range: &Range<i64>) -> Result<(), Failure> {
+        let mut sinks = Vec::new();
+        for KnownListener { row, profile, .. } in self.of_host(hostname) {
+            if let Some(profile) = profile
+                && let Some(carbon) = &profile.carbon
+                && row.last_contact >= range.start
+            {
+                sinks.push((row, profile.started_at, carbon));
+            }
+        }
+        for (at, (row, started_at, carbon)) in sinks.iter().enumerate() {
+            for (other, other_started_at, other_carbon) in &sinks[..at] {
+                let is_concurrent = *started_at <= other.last_contact && *other_started_at <= row.last_contact;
+                if is_concurrent && !carbon.shares_paths_with(other_carbon) {
+                    return Err(Failure::failed(harmless(&format!(
+                        "{} and {} send to different paths or carbons, but their rows cannot be told apart: both have \
+                         the listener.hostname {hostname}. --all-listeners sends them combined",
+                        other.name, row.name
+                    ))));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn hostname_of(listener: &KnownListener) -> Option<&str> {
+    listener.profile.as_ref().map(|profile| profile.hostname.as_str())
+}
+
+/// The hosts whose rows are sent.
+pub struct Hosts {
+    /// By host name, the time up to which the table has all of the host's windows.
+    complete_until: BTreeMap<String, i64>,
+    /// The listeners that may have rows of the range which the table lacks, each with the time after which they do.
+    withholding: Vec<(String, i64)>,
+}
+
+impl Hosts {
+    /// `spans` has the hosts with rows in or near the range. Fails if the choice is unknown or ambiguous.
+    pub fn select(
+        options: &ResendOptions,
+        config: &Config,
+        listeners: &Listeners,
+        spans: BTreeMap<String, Span>,
+        range: &Range<i64>,
+    ) -> Result<Hosts, Failure> {
+        let mut selected = BTreeSet::new();
+        for name in &options.listeners {
+            selected.insert(resolve(name, config, listeners, &spans)?);
+        }
+        if selected.is_empty() {
+            selected.extend(spans.iter().filter(|(_, span)| span.first < range.end).map(|(name, _)| name.clone()));
+            if selected.len() > 1 && !config.sinks.naming.names_hosts() && !options.all_listeners {
+                return Err(Failure::usage(format!(
+                    "the hosts {} would get the same paths, since sink.graphite.prefix has no {{hostname}}: choose \
+                     one with --listener, or combine them with --all-listeners",
+                    list(selected.iter())
+                )));
+            }
+        }
+        let last_window = |hostname: &str| spans.get(hostname).and_then(|span| span.last_window);
+        let mut hosts = Hosts { complete_until: BTreeMap::new(), withholding: Vec::new() };
+        for hostname in &selected {
+            if !options.all_listeners {
+                listeners.require_one_destination(hostname, range)?;
+            }
+            let announced = listeners.of_host(hostname).map(|listener| listeners.complete_until(&listener.row));
+            // A listener stores its windows in order, so a stored one vouches for all before it.
+            let until = announced.chain(last_window(hostname)).max().unwrap_or(i64::MIN);
+            hosts.complete_until.insert(hostname.clone(), until);
+        }
+
+        let has_unannounced = selected.iter().any(|hostname| listeners.of_host(hostname).next().is_none());
+        let is_past_range = |hostname: &str| last_window(hostname) >= Some(options.to);
+        for listener in listeners.iter().filter(|listener| listeners.may_withhold(&listener.row, range)) {
+            let is_wanted = match hostname_of(listener) {
+                Some(hostname) if listener.row.state == State::Isolated && is_past_range(hostname) => false,
+                _ if options.listeners.is_empty() => true,
+                Some(hostname) => selected.contains(hostname),
+                None => has_unannounced,
+            };
+            if is_wanted {
+                hosts.withholding.push((listener.row.name.clone(), listeners.complete_until(&listener.row)));
+            }
+        }
+        let usually_stored = listeners.now - listeners.usual_wait;
+        let is_stored = !selected.is_empty() && selected.iter().all(|hostname| is_past_range(hostname));
+        if listeners.known.is_none() && usually_stored < options.to && !is_stored {
+            hosts.withholding.push(("the listeners".to_owned(), usually_stored));
+        }
+        Ok(hosts)
+    }
+
+    /// The host names.
+    pub fn names(&self) -> Vec<&str> {
+        self.complete_until.keys().map(String::as_str).collect()
+    }
+
+    /// By host name, the time up to which the table has all of the host's windows.
+    pub fn complete_until(&self) -> BTreeMap<String, i64> {
+        self.complete_until.clone()
+    }
+
+    /// Fails if part of the range may not have been in the table.
+    pub fn require_complete(&self) -> Result<(), Failure> {
+        let Some(since) = self.withholding.iter().map(|(_, since)| *since).min() else { return Ok(()) };
+        let since = DateTime::from_timestamp_micros(since).unwrap_or_default();
+        Err(Failure::failed(format!(
+            "rows after {} may be missing, because {} had not stored them: run this again when they are stored",
+            since.to_rfc3339_opts(SecondsFormat::Secs, true),
+            list(self.withholding.iter().map(|(name, _)| name))
+        )))
+    }
+}
+
+/// The host name that a `--listener` stands for.
+fn resolve(
+    name: &str,
+    config: &Config,
+    listeners: &Listeners,
+    spans: &BTreeMap<String, Span>,
+) -> Result<String, Failure> {
+    if spans.contains_key(name) || name == config.listener.hostname || listeners.of_host(name).next().is_some() {
+        return Ok(name.to_owned());
+    }
+    let announced = listeners.iter().find(|listener| listener.row.name == name).and_then(hostname_of);
+    let own = (name == config.listener.name).then_some(config.listener.hostname.as_str());
+    announced.or(own).map(str::to_owned).ok_or_else(|| {
+        let hosts = if spans.is_empty() { "none".to_owned() } else { list(spans.keys()) };
+        Failure::usage(format!("--listener: `{name}` is not known; hosts with metrics at that time: {hosts}"))
+    })
+}
+
+/// The first few names, safe for a terminal.
+fn list<'a>(mut names: impl Iterator<Item = &'a String>) -> String {
+    let shown: Vec<String> = names.by_ref().take(NAMES_MAX).map(|name| harmless(name)).collect();
+    shown.join(", ") + if names.next().is_some() { " and others" } else { "" }
+}

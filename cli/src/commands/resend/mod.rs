@@ -1,0 +1,187 @@
+//! `metlog resend`: sends a time range of the table `metrics` to carbon again.
+//!
+//! `hosts` decides whose rows are sent, `rows` reads them in time order, and `windows` rebuilds the windows that the
+//! listeners closed. The Graphite sink then makes the same points of them as it did live.
+mod hosts;
+mod rows;
+mod windows;
+
+use super::print;
+use crate::arguments::{AddressOptions, ResendOptions};
+use crate::config::{self, Config};
+use crate::failure::Failure;
+use crate::output::logs;
+use crate::output::plural::counted;
+use crate::startup::{fleet, sinks};
+use chrono::{DateTime, SecondsFormat};
+use hosts::{Hosts, Listeners};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use metlog_model::time::{HOUR, SECOND};
+use metlog_model::window::MetricData;
+use metlog_sink::graphite::{Resend, Resent};
+use metlog_store::Store;
+use rows::{MetricsTable, Row};
+use tokio::runtime::Runtime;
+use windows::Windows;
+
+/// The finest retention that Graphite's examples for statsd have.
+const USUAL_FINEST_RETENTION: i64 = 6 * HOUR;
+
+/// Sends the range, and prints what was sent.
+///
+/// # Errors
+/// If the result in carbon would be wrong, the rows cannot be read, carbon does not take the points, or a listener has
+/// yet to store part of the range.
+pub fn run(options: &ResendOptions) -> Result<(), Failure> {
+    let file = options.config.config.as_deref();
+    let mut config = config::load(file, options.config.data.as_deref(), &AddressOptions::default())?;
+    if options.from > options.to {
+        return Err(Failure::usage("--from is later than --to"));
+    }
+    config.sinks.graphite.config.address = destination(options, &config)?;
+    let warehouse = open_warehouse(options, &config)?;
+    Runtime::new().map_err(Failure::failed)?.block_on(resend(options, &config, warehouse))
+}
+
+/// Carbon's address.
+fn destination(options: &ResendOptions, config: &Config) -> Result<String, Failure> {
+    let graphite = &config.sinks.graphite;
+    let address = options.address.as_ref().unwrap_or(&graphite.config.address);
+    if address.is_empty() {
+        return Err(Failure::usage("no carbon to send to: pass --address, or a --config with sink.graphite.address"));
+    }
+    if graphite.is_aggregator() && *address == graphite.config.address && !options.force {
+        return Err(Failure::usage(format!(
+            "{address} adds up its points (sink.graphite.running_totals = false), so it would count those that it has \
+             twice. Pass --force if it lacks the whole range, or --address to send to another carbon"
+        )));
+    }
+    Ok(address.clone())
+}
+
+fn open_warehouse(options: &ResendOptions, config: &Config) -> Result<Store, Failure> {
+    let parquet = &config.sinks.parquet;
+    let Some(url) = options.warehouse.as_ref().or(parquet.url.as_ref()) else {
+        return Err(Failure::usage("a host with [sink.forward] has no warehouse: name its gateways' with --warehouse"));
+    };
+    if let Some(folder) = reqwest::Url::parse(url).ok().and_then(|url| url.to_file_path().ok())
+        && !folder.is_dir()
+    {
+        return Err(Failure::failed(format!("there is no warehouse in {}", folder.display())));
+    }
+    // Options for one kind of store do not apply to another.
+    let is_same_kind = parquet.url.as_ref().is_some_and(|own| own.split(':').next() == url.split(':').next());
+    sinks::open_url(url, if is_same_kind { &parquet.options } else { &[] })
+}
+
+async fn resend(options: &ResendOptions, config: &Config, warehouse: Store) -> Result<(), Failure> {
+    let settings = &config.listener.statsd_windows;
+    let idle_after = settings.idle_after.as_micros() as i64;
+    // Whole intervals, because a part of an interval's timestamped values would replace their total in carbon.
+    let interval = (settings.flush_interval.as_micros() as i64).max(SECOND);
+    let start_of_interval = |time: i64| time - time.rem_euclid(interval);
+    let range = start_of_interval(options.from)..start_of_interval(options.to) + interval;
+    // Earlier rows tell which series are idle when the range begins.
+    let read = range.start - idle_after..range.end;
+
+    let fleet = fleet::open(config, &warehouse, None)?;
+    let listeners = Listeners::ask(fleet.as_ref(), config).await?;
+    let table = MetricsTable::new(config, warehouse, fleet, listeners.unreachable())?;
+    let spans = table.spans(&(read.start..read.end + idle_after)).await?;
+    let hosts = Hosts::select(options, config, &listeners, spans, &range)?;
+    if range.start < chrono::Utc::now().timestamp_micros() - USUAL_FINEST_RETENTION {
+        logs::say("warning: beyond its finest retention, carbon keeps only the last window of each step");
+    }
+
+    let is_combined = !config.sinks.naming.names_hosts();
+    let mut sending = Sending {
+        resend: config.sinks.graphite.sink(&config.listener).resend(),
+        windows: Windows::new(range.start, idle_after, hosts.complete_until(), is_combined),
+        start: range.start,
+        old_timers: 0,
+        has_moved_counts: false,
+    };
+    let hours = table.hours(&read, &hosts.names()).await?;
+    let bar = progress_bar(hours.len());
+    for hour in hours {
+        let mut rows = table.rows(&hour, &hosts.names()).await?;
+        while let Some(batch) = rows.next().await? {
+            sending.add(batch).await?;
+        }
+        bar.inc(1);
+    }
+    sending.close_before(range.end).await?;
+    let Resent { points, is_confirmed } = sending.resend.finish().await.map_err(Failure::failed)?;
+    bar.finish_and_clear();
+
+    let address = &config.sinks.graphite.config.address;
+    let [from, to] = [range.start, range.end - interval].map(time_text);
+    print(&format!("Sent {} from {from} to {to} to carbon at {address}.\n", counted(points, "point")))?;
+    if points > 0 && !is_confirmed {
+        logs::say("warning: the receiver never closes a connection, so it has not confirmed the points");
+    }
+    if sending.has_moved_counts {
+        logs::say(
+            "warning: some counters were sent both with and without `|T`. Those counts are now at their own times, so \
+             at the ends of the range some may be missing or doubled",
+        );
+    }
+    if sending.old_timers > 0 {
+        let timers = counted(sending.old_timers, "row");
+        logs::say(&format!("warning: left out {timers} of timers that were stored without all of their statistics"));
+    }
+    hosts.require_complete()
+}
+
+/// Takes rows in time order, and passes their windows and timestamped values on to the sink.
+struct Sending {
+    resend: Resend,
+    windows: Windows,
+    /// The start of the range. Earlier rows only tell which series are alive.
+    start: i64,
+    old_timers: u64,
+    /// True if a count goes to its own time, although its listener sent it with a later window.
+    has_moved_counts: bool,
+}
+
+impl Sending {
+    async fn add(&mut self, rows: Vec<Row>) -> Result<(), Failure> {
+        for row in rows {
+            self.close_before(row.time()).await?;
+            let is_in_range = row.time() >= self.start;
+            match row {
+                Row::OfWindow(row) => self.windows.add(row),
+                Row::Timestamped(value) if is_in_range => {
+                    let is_count = matches!(value.metric.data, MetricData::Counter { .. });
+                    self.has_moved_counts |= is_count && self.windows.has(&value.hostname, &value.metric);
+                    self.resend.add_values(&[value]).await.map_err(Failure::failed)?;
+                }
+                Row::OldTimer { .. } if is_in_range => self.old_timers += 1,
+                Row::Timestamped(_) | Row::OldTimer { .. } => (),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the windows that end before this time.
+    async fn close_before(&mut self, time: i64) -> Result<(), Failure> {
+        while let Some(windows) = self.windows.close_next_before(time) {
+            for window in &windows {
+                self.resend.add_window(window).await.map_err(Failure::failed)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A bar on stderr, if that is a terminal.
+fn progress_bar(hours: usize) -> ProgressBar {
+    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} hours {elapsed}");
+    let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
+    ProgressBar::new(hours as u64).with_style(style).with_finish(ProgressFinish::AndClear)
+}
+
+/// RFC 3339, of a time in µs.
+fn time_text(time: i64) -> String {
+    DateTime::from_timestamp_micros(time).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true)
+}

@@ -1,0 +1,120 @@
+//! Rebuilds listeners' windows from their rows. No I/O or clock.
+//!
+//! The table has a row only for a series that received a value. Carbon also got a zero, or a gauge's last value, for
+//! each window in which the series was idle, until `statsd.idle_after`. Those are put back here, as the listener's
+//! `Closer` makes them. Memory holds the live series, however long the range is.
+use super::rows::WindowRow;
+use metlog_model::window::{Metric, MetricData, Window};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A series' name, kind and tags, in the order of a window's rows.
+type Series = (Arc<str>, &'static str, Arc<[(String, String)]>);
+
+/// The open windows of all hosts.
+pub struct Windows {
+    hosts: BTreeMap<Arc<str>, Host>,
+    /// The earliest end of an open window.
+    next_end: Option<i64>,
+    /// Windows that end before this time are not returned.
+    start: i64,
+    idle_after: i64,
+    is_combined: bool,
+}
+
+/// One host's open window, and its live series.
+#[derive(Default)]
+struct Host {
+    /// A later window without rows may only be missing from the table. Its zeros would replace counts in carbon.
+    complete_until: i64,
+    /// The end of the open window; `None` while the host has no live series.
+    end: Option<i64>,
+    length: i64,
+    fresh: Vec<Metric>,
+    /// For each series, the end of its last window with a value, and what it reports while idle.
+    live: BTreeMap<Series, (i64, MetricData)>,
+}
+
+impl Windows {
+    /// Times are in µs. Only the hosts in `complete_until` get windows. If `is_combined`, the hosts share their paths,
+    /// and so their windows.
+    pub fn new(start: i64, idle_after: i64, complete_until: BTreeMap<String, i64>, is_combined: bool) -> Windows {
+        let mut hosts = BTreeMap::new();
+        for (hostname, complete_until) in complete_until {
+            hosts.insert(hostname.into(), Host { complete_until, ..Host::default() });
+        }
+        Windows { hosts, next_end: None, start, idle_after, is_combined }
+    }
+
+    /// Adds a row. All windows that end before it must have been closed.
+    pub fn add(&mut self, row: WindowRow) {
+        let WindowRow { end, length, hostname, name, kind, tags, data } = row;
+        let Some(host) = self.hosts.get_mut(hostname.as_str()) else { return };
+        host.end = Some(end);
+        host.length = length;
+        self.next_end = Some(end);
+        let series = (Arc::clone(&name), kind, Arc::clone(&tags));
+        let Some(data) = data else {
+            host.live.remove(&series);
+            return;
+        };
+        host.live.insert(series, (end, idle_data(&data)));
+        host.fresh.push(Metric { name, tags, fresh: true, data });
+    }
+
+    /// True if the host's windows have this series at present.
+    pub fn has(&self, hostname: &str, metric: &Metric) -> bool {
+        let series = (Arc::clone(&metric.name), metric.data.kind(), Arc::clone(&metric.tags));
+        self.hosts.get(hostname).is_some_and(|host| host.live.contains_key(&series))
+    }
+
+    /// Closes the earliest open windows, unless they end at or after this time.
+    pub fn close_next_before(&mut self, time: i64) -> Option<Vec<Window>> {
+        let end = self.next_end.filter(|end| *end < time)?;
+        let mut windows: Vec<Window> = Vec::new();
+        for (hostname, host) in self.hosts.iter_mut().filter(|(_, host)| host.end == Some(end)) {
+            let rows = host.close(end, self.idle_after);
+            if end < self.start || rows.is_empty() {
+                continue;
+            }
+            let length = host.length;
+            match windows.iter_mut().filter(|_| self.is_combined).find(|window| window.length == length) {
+                Some(window) => window.rows.extend(rows),
+                None => {
+                    let hostname = Arc::clone(hostname);
+                    windows.push(Window { end, length, hostname, values: 0, bad_lines: 0, packets: 0, lines: 0, rows });
+                }
+            }
+        }
+        for window in &mut windows {
+            window.rows.sort_by(|a, b| (&a.name, a.data.kind(), &a.tags).cmp(&(&b.name, b.data.kind(), &b.tags)));
+        }
+        self.next_end = self.hosts.values().filter_map(|host| host.end).min();
+        Some(windows)
+    }
+}
+
+impl Host {
+    /// The rows of the open window. The next window is then open.
+    fn close(&mut self, end: i64, idle_after: i64) -> Vec<Metric> {
+        let mut rows = std::mem::take(&mut self.fresh);
+        self.live.retain(|_, (last_value, _)| *last_value > end - idle_after);
+        if !rows.is_empty() || end <= self.complete_until {
+            for ((name, _, tags), (_, data)) in self.live.iter().filter(|(_, (last_value, _))| *last_value < end) {
+                rows.push(Metric { name: Arc::clone(name), tags: Arc::clone(tags), fresh: false, data: data.clone() });
+            }
+        }
+        self.end = (!self.live.is_empty()).then_some(end + self.length);
+        rows
+    }
+}
+
+/// What a series reports in a window without values, after one with this data.
+fn idle_data(data: &MetricData) -> MetricData {
+    match data {
+        MetricData::Counter { .. } => MetricData::Counter { count: 0.0 },
+        MetricData::Gauge { value } => MetricData::Gauge { value: *value },
+        MetricData::Set { .. } => MetricData::Set { count: 0 },
+        MetricData::Timer(_) => MetricData::Timer(None),
+    }
+}

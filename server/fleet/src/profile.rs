@@ -1,0 +1,167 @@
+//! What a listener announces about its metrics, and which listeners therefore overwrite each other in carbon.
+use crate::announcement::now;
+use crate::carbon::CarbonTarget;
+use metlog_model::fleet::{ListenerRow, State};
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::path::Path;
+
+/// The most other listeners that one problem names.
+const NAMES_MAX: usize = 3;
+
+/// The settings of a listener that decide where its metrics end up.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Profile {
+    /// The host name in its rows of `metrics`.
+    pub hostname: String,
+    /// Its data directory.
+    pub data: String,
+    /// When its process started, in µs since 1970 UTC.
+    pub started_at: i64,
+    /// Where its Graphite sink writes, if it has one.
+    pub carbon: Option<CarbonTarget>,
+}
+
+impl Profile {
+    /// The profile of a listener that starts now.
+    pub fn new(hostname: &str, data: &Path, carbon: Option<CarbonTarget>) -> Profile {
+        Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at: now(), carbon }
+    }
+}
+
+/// A listener's state with its profile.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct KnownListener {
+    /// Its state.
+    pub row: ListenerRow,
+    /// `None` for a host that forwards to gateways, and for releases that announce no profile.
+    pub profile: Option<Profile>,
+}
+
+/// A Graphite sink that is running, as far as anyone knows.
+#[derive(Clone, Copy)]
+struct RunningSink<'a> {
+    name: &'a str,
+    target: &'a CarbonTarget,
+    started_at: i64,
+    last_contact: i64,
+}
+
+impl<'a> RunningSink<'a> {
+    fn from_listener(KnownListener { row, profile }: &'a KnownListener) -> Option<RunningSink<'a>> {
+        let profile = profile.as_ref().filter(|_| matches!(row.state, State::Up | State::Isolated))?;
+        let target = profile.carbon.as_ref()?;
+        Some(RunningSink { name: &row.name, target, started_at: profile.started_at, last_contact: row.last_contact })
+    }
+
+    /// An isolated listener that was killed looks alive for a while. To keep its successor from being blamed, each of
+    /// the two must have been heard from since the other started.
+    fn overwrites(&self, other: &RunningSink<'_>) -> bool {
+        self.name != other.name
+            && self.started_at <= other.last_contact
+            && other.started_at <= self.last_contact
+            && self.target.overwrites(other.target)
+    }
+
+    fn problem(&self, others: &[RunningSink<'_>]) -> Option<String> {
+        let overwritten = others.iter().filter(|other| self.overwrites(other));
+        let names: Vec<&str> = overwritten.map(|other| other.name).take(NAMES_MAX + 1).collect();
+        let names = match names.len() {
+            0 => return None,
+            1..=NAMES_MAX => names.join(", "),
+            _ => format!("{} and others", names[..NAMES_MAX].join(", ")),
+        };
+        Some(self.target.describe_overwriting(&names))
+    }
+}
+
+/// Sets the `problem` of each listener that overwrites another's points.
+pub(crate) fn mark_overwriting(listeners: &mut [KnownListener]) {
+    let mut by_prefix = HashMap::<&str, Vec<RunningSink<'_>>>::new();
+    for sink in listeners.iter().filter_map(RunningSink::from_listener) {
+        by_prefix.entry(sink.target.prefix()).or_default().push(sink);
+    }
+    let mut problems = Vec::new();
+    for (at, listener) in listeners.iter().enumerate() {
+        if let Some(sink) = RunningSink::from_listener(listener)
+            && let Some(problem) = sink.problem(&by_prefix[sink.target.prefix()])
+        {
+            problems.push((at, problem));
+        }
+    }
+    for (at, problem) in problems {
+        listeners[at].row.problem = Some(problem);
+    }
+}
+
+/// The problem that a listener with this configured name and profile would have beside the others. It may be running
+/// already, and is then one of them.
+pub(crate) fn predict_overwriting(name: &str, profile: &Profile, listeners: &[KnownListener]) -> Option<String> {
+    let mut own = RunningSink { name: "", target: profile.carbon.as_ref()?, started_at: 0, last_contact: i64::MAX };
+    for listener in listeners {
+        let Some(announced) = &listener.profile else { continue };
+        let stored_name = &listener.row.name;
+        // A stored name may be the configured one followed by an ID.
+        let has_name = stored_name == name || stored_name.rsplit_once('.').is_some_and(|(start, _)| start == name);
+        let is_own = announced.hostname == profile.hostname && (has_name || announced.data == profile.data);
+        if is_own && matches!(listener.row.state, State::Up | State::Isolated) && announced.started_at > own.started_at
+        {
+            own.name = stored_name;
+            own.started_at = announced.started_at;
+        }
+    }
+    own.problem(&Vec::from_iter(listeners.iter().filter_map(RunningSink::from_listener)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::carbon::Naming;
+
+    fn profile(hostname: &str) -> Profile {
+        let carbon = CarbonTarget::new("10.0.0.9:2003", &Naming::default(), hostname, false);
+        Profile::new(hostname, Path::new("/data"), Some(carbon))
+    }
+
+    /// A listener whose host name is its name without an ID.
+    fn listener(name: &str, state: State, started_at: i64, last_contact: i64) -> KnownListener {
+        let row = ListenerRow { name: name.to_owned(), state, last_contact, ..ListenerRow::default() };
+        KnownListener { row, profile: Some(Profile { started_at, ..profile(name.split('.').next().unwrap()) }) }
+    }
+
+    #[test]
+    fn only_listeners_that_run_at_the_same_time_overwrite_each_other() {
+        for (other, expected) in [
+            (listener("b", State::Up, 1, 9), true),
+            (listener("b", State::Isolated, 1, 6), true),
+            (listener("b", State::Isolated, 1, 4), false),
+            (listener("b", State::Stopped, 1, 6), false),
+            (listener("b", State::Down, 1, 6), false),
+            (listener("b", State::Gone, 1, 6), false),
+            (KnownListener { profile: None, ..listener("b", State::Up, 1, 9) }, false),
+        ] {
+            let mut listeners = [listener("a", State::Up, 5, 9), other];
+            mark_overwriting(&mut listeners);
+            assert_eq!(listeners.each_ref().map(|it| it.row.problem.is_some()), [expected; 2], "{listeners:?}");
+        }
+    }
+
+    #[test]
+    fn a_problem_names_a_few_of_the_others() {
+        let mut listeners = ["a", "b", "c", "d", "e"].map(|name| listener(name, State::Up, 1, 9));
+        mark_overwriting(&mut listeners);
+        let warning = listeners[1].row.warning().unwrap();
+        assert!(warning.starts_with("b shares its paths in carbon at 10.0.0.9:2003 with a, c, d and others,"));
+    }
+
+    #[test]
+    fn a_configuration_does_not_overwrite_its_own_listener_or_the_one_before() {
+        let listeners = [listener("a", State::Isolated, 1, 4), listener("a.3f9c", State::Up, 5, 9)];
+        assert_eq!(predict_overwriting("a", &profile("a"), &listeners), None);
+        assert_eq!(predict_overwriting("renamed", &profile("a"), &listeners), None);
+        assert!(predict_overwriting("a", &profile("b"), &listeners).unwrap().contains("with a, a.3f9c,"));
+    }
+}
