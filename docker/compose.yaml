@@ -41,6 +41,22 @@ x-store: &store
   AWS_ACCESS_KEY_ID: metlog
   AWS_SECRET_ACCESS_KEY: metlog-demo
 
+x-host: &host
+  <<: *metlog
+  profiles: [hosts]
+  command: [listen, --config, /etc/metlog/metlog.toml]
+  environment: *store
+  depends_on:
+    store: {condition: service_started}
+    graphite: {condition: service_started}
+  stop_grace_period: 60s
+
+x-login: &login
+  <<: *demo
+  image: docker.io/library/python:3.13-slim
+  command: [python3, /app/login.py]
+  volumes: [./demo/login.py:/app/login.py:ro, ../clients/python/src/metlog:/app/metlog:ro]
+
 services:
   listener:
     <<: *metlog
@@ -54,7 +70,7 @@ services:
       - 127.0.0.1:8125:8125/udp
       - 127.0.0.1:4317:4317
       - 127.0.0.1:4318:4318
-    # The listener can start without them. This makes it stop before they do.
+    # The listener can start without these services. Depending on them makes it stop first.
     depends_on:
       store: {condition: service_started}
       graphite: {condition: service_started}
@@ -71,17 +87,41 @@ services:
   # carbon and graphite-web. The image's own statsd is not used.
   graphite:
     image: docker.io/graphiteapp/graphite-statsd:1.1.10-5
+    # The image's carbon creates 50 files a minute, and discards the points of further new paths. A timer has 14 paths.
+    entrypoint:
+      - sh
+      - -c
+      - sed -i 's/^MAX_CREATES_PER_MINUTE.*/MAX_CREATES_PER_MINUTE = inf/' /opt/graphite/conf/carbon.conf && exec /entrypoint
     volumes: [graphite:/opt/graphite/storage]
     ports: [127.0.0.1:2003:2003, 127.0.0.1:8080:80]
 
   login:
-    <<: *demo
-    image: docker.io/library/python:3.13-slim
-    command: [python3, /app/login.py]
+    <<: *login
     environment: {<<: *client, METLOG_LOGGER: login, METLOG_STATSD_PREFIX: login}
-    volumes: [./demo/login.py:/app/login.py:ro, ../clients/python/src/metlog:/app/metlog:ro]
 
-  # Its profile also starts the services that its dashboard shows.
+  # Two more hosts, each with a listener and an application. demo/host.toml shows how Graphite sums them.
+  web-1:
+    <<: *host
+    hostname: web-1
+    volumes: [./demo/host.toml:/etc/metlog/metlog.toml:ro, web-1:/var/lib/metlog]
+  web-2:
+    <<: *host
+    hostname: web-2
+    volumes: [./demo/host.toml:/etc/metlog/metlog.toml:ro, web-2:/var/lib/metlog]
+  login-1:
+    <<: *login
+    profiles: [hosts]
+    environment: {METLOG_HOST: web-1, METLOG_LOGGER: login, METLOG_STATSD_PREFIX: login}
+    depends_on:
+      web-1: {condition: service_healthy}
+  login-2:
+    <<: *login
+    profiles: [hosts]
+    environment: {METLOG_HOST: web-2, METLOG_LOGGER: login, METLOG_STATSD_PREFIX: login}
+    depends_on:
+      web-2: {condition: service_healthy}
+
+  # The profile `grafana` also starts the services that the dashboard shows.
   grafana:
     profiles: [grafana]
     image: docker.io/grafana/grafana:12.2.0
@@ -136,12 +176,12 @@ services:
   node-2: {<<: *prober, hostname: node-2, environment: {ZONE: a, RACK: a2}}
   node-3: {<<: *prober, hostname: node-3, environment: {ZONE: b, RACK: b1}}
 
-  # Only the probers use it, to find each other.
+  # The probers use ZooKeeper to find each other.
   zookeeper:
     profiles: [mesh]
     image: docker.io/library/zookeeper:3.8
 
-  # The listener writes to it with METLOG_LISTENER_FILE=listener-kafka.toml.
+  # The listener writes to Kafka with METLOG_LISTENER_FILE=listener-kafka.toml.
   kafka:
     profiles: [kafka]
     image: docker.io/apache/kafka:4.4.0
@@ -155,7 +195,7 @@ services:
       KAFKA_CONTROLLER_QUORUM_VOTERS: 1@localhost:9093
       KAFKA_LOG_DIRS: /var/lib/kafka/data
       KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: 0
-      # The defaults of these are for three brokers or more.
+      # The defaults of these settings are for three brokers or more.
       KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS: 1
       KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 1
       KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS: 1
@@ -165,6 +205,8 @@ services:
 
 volumes:
   journal:
+  web-1:
+  web-2:
   warehouse:
   graphite:
   kafka:

@@ -36,13 +36,16 @@ def prometheus(service):
     return stand_in("prometheus", *flags.split(), mounts={"/prometheus.yml": mount["source"]})
 
 
-def graphite(_):
-    """Only the image's carbon."""
+def graphite(service):
+    """Only the image's carbon, with the image's limit on new files. The service's entrypoint edits that limit."""
     settings = [f"{name}_DIR = {GRAPHITE_STORAGE}" for name in ("STORAGE", "LOG", "PID")]
-    settings += [f"LOCAL_DATA_DIR = {GRAPHITE_STORAGE}/whisper", "ENABLE_TAGS = False", "MAX_CREATES_PER_MINUTE = inf"]
+    settings += [f"LOCAL_DATA_DIR = {GRAPHITE_STORAGE}/whisper", "ENABLE_TAGS = False", "MAX_CREATES_PER_MINUTE = 50"]
     settings += ["LINE_RECEIVER_INTERFACE = 0.0.0.0", "LINE_RECEIVER_PORT = 2003"]
     schemas = "[all]\npattern = .*\nretentions = 10s:1h\n"
     directory = folder({"carbon.conf": "\n".join(["[cache]", *settings]), "storage-schemas.conf": schemas})
+    *shell, script = service["entrypoint"]
+    sh(*shell, script.replace("/opt/graphite/conf", str(directory)).replace("exec /entrypoint", "true"))
+    assert "MAX_CREATES_PER_MINUTE = inf" in (directory / "carbon.conf").read_text()
     return stand_in("carbon-cache", "--config=/conf/carbon.conf", "--nodaemon", "start", mounts={"/conf": directory})
 
 
@@ -101,6 +104,11 @@ def check_tables(listener):
     assert column(listener.exec, "select count(*) from messages", "--strict")[0] > 0
 
 
+def check_carbon(graphite, path):
+    fetch = ["whisper-fetch", "--json", f"{GRAPHITE_STORAGE}/whisper/{path.replace('.', '/')}.wsp"]
+    eventually(f"carbon has {path}", lambda: any(json.loads(graphite.exec(*fetch))["values"]))
+
+
 def resolve(*options, **variables):
     command = ["docker-compose", "-f", DOCKER / "compose.yaml", *options, "config", "--format=json"]
     return json.loads(sh(*command, env=os.environ | variables))["services"]
@@ -126,9 +134,8 @@ def pipeline(binary):
     assert plain == with_kafka, "the listener's two files differ in more than Kafka"
     with Network() as network:
         containers = start_all(network, services, binary)
-        for path in ("counters/login/logins/count", "timers/login/login_time/upper"):
-            fetch = ["whisper-fetch", "--json", f"{GRAPHITE_STORAGE}/whisper/stats/{path}.wsp"]
-            eventually(f"carbon has {path}", lambda: any(json.loads(containers["graphite"].exec(*fetch))["values"]))
+        for path in ("stats.counters.login.logins.count", "stats.timers.login.login_time.upper"):
+            check_carbon(containers["graphite"], path)
         bucket = ["--config=/etc/metlog/metlog.toml", "--warehouse=s3://metlog/warehouse"]
         query = "select payload from messages where logger = 'login'"
         eventually("messages are in S3", lambda: column(containers["listener"].exec, query, *bucket))
@@ -146,6 +153,8 @@ def compose(binary):
         listener = containers["listener"]
         check_tables(listener)
         check_grafana(listener)
+        for host in ("web-1", "web-2"):
+            check_carbon(containers["graphite"], f"hosts.{host}.stats.counters.login.logins.count")
         consumed = containers["kafka"].exec(*java(
             "/opt/kafka", CONSOLE_CONSUMER, "--topic", "distributedTrace", "--bootstrap-server", "kafka:9092", "--from-beginning",
             "--max-messages", 1, "--timeout-ms", 180000))

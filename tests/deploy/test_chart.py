@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import ssl
 import subprocess
 import textwrap
@@ -81,6 +82,28 @@ def test_only_a_server_with_a_replica_leaves_the_service_without_its_store(rende
         probes = dict(re.findall(r"(\w+)Probe:\n.*health, ([-\w]+)", deployment))
         assert probes == {"startup": "--live", "liveness": "--live", "readiness": readiness}
         assert (("PodDisruptionBudget", "server") in objects) == (replicas > 1)
+
+
+@pytest.mark.parametrize(
+    ("kind", "graphite", "warns"),
+    [
+        ("DaemonSet", {"address": "carbon:2003"}, True),
+        ("DaemonSet", {"address": "carbon:2003", "prefix": "hosts.{hostname}"}, False),
+        ("DaemonSet", {"address": "carbon:2023", "running_totals": False}, False),
+        ("DaemonSet", None, False),
+        ("Deployment", {"address": "carbon:2003"}, False),
+    ],
+)
+def test_the_notes_warn_of_nodes_with_the_same_paths_in_carbon(conda_program, tmp_path, kind, graphite, warns):
+    sink = {"parquet": {"url": "file:///shared"}, "graphite": graphite}
+    (tmp_path / "values.yaml").write_text(json.dumps({"listener": {"kind": kind, "config": {"sink": sink}}}))
+    # `helm template` leaves the notes out, so they are rendered into one more template.
+    chart = shutil.copytree(CHART, tmp_path / "metlog")
+    notes = '{{ include "metlog/templates/NOTES.txt" . | toJson }}'
+    (chart / "templates/notes.yaml").write_text(f"kind: Notes\ntext: {notes}\n")
+    command = [conda_program("helm", "helm"), "template", "metlog", chart, "--set=image.repository=metlog"]
+    rendered = subprocess.check_output([*command, "--values", tmp_path / "values.yaml"], text=True)
+    assert "Send messages" in rendered and ("overwrite each other" in rendered) == warns
 
 
 def test_a_numeric_tag_and_null_values_render(render, tmp_path):

@@ -6,13 +6,14 @@ The guide is followed from its text, up to its part on Hive, which `tests/engine
 import os
 import re
 import runpy
+import socket
 import subprocess
 import sys
 
 import requests
-from manual_reader import ROOT
+from manual_reader import ROOT, Reader
 from metlog_process import until
-from path_guide import open_guide
+from path_guide import PAGE, open_guide
 from s3_server import CREDENTIALS
 
 # For each client: how many messages, counts and timings a run sends, and the names of its counter and timer.
@@ -40,7 +41,7 @@ def run_clients(reader):
 
 
 def total_in_graphite(reader, path):
-    parameters = {"target": path, "from": "-30min", "format": "json"}
+    parameters = {"target": f"sumSeries(hosts.*.{path})", "from": "-30min", "format": "json"}
     found = requests.get(f"http://127.0.0.1:{reader.port(8080)}/render", parameters, timeout=60).json()
     return sum(value or 0 for series in found for value, _ in series["datapoints"])
 
@@ -56,6 +57,20 @@ def check_client(reader, context, client):
     assert context.sql(query).to_pylist() == [{"messages": 2 * count, "counts": count, "timings": count}]
 
 
+def check_second_host(binary, first, directory):
+    """Another host follows the guide with the same file, and the guide's own query of Graphite then covers both."""
+    (directory / "metlog.toml").write_text(
+        '[listener]\nname = "second"\nhostname = "second"\n' + (first.directory / "metlog.toml").read_text()
+    )
+    with Reader(binary, PAGE, directory, variables=CREDENTIALS) as second:
+        second.start("metlog up --config metlog.toml")
+        with socket.socket(type=socket.SOCK_DGRAM) as client:
+            client.sendto(b"shop.logins:4|c\nshop.login_time:500|ms", ("127.0.0.1", second.port(8125)))
+        query = re.search(r"```sh\n(curl .*?)```", (ROOT / "docs" / PAGE).read_text(), re.DOTALL)[1]
+        first.run(query.replace("8080", str(first.port(8080))), "logins,…,7.0\nslowest,…,500.0\n")
+        second.run("metlog status")
+
+
 def test_from_the_clients_to_graphite_and_a_bucket(binary, seaweedfs, tmp_path_factory, monkeypatch):
     with open_guide(binary, seaweedfs, tmp_path_factory) as reader:
         reader.follow("Query with Hive")
@@ -68,6 +83,7 @@ def test_from_the_clients_to_graphite_and_a_bucket(binary, seaweedfs, tmp_path_f
             monkeypatch.setenv(name, value)
         context = runpy.run_path("report.py")["context"]
         run_clients(reader)
+        check_second_host(binary, reader, tmp_path_factory.mktemp("second"))
         reader.stop()
         for client in SENT:
             check_client(reader, context, client)

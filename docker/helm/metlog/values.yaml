@@ -27,6 +27,9 @@ listener:
   podMetadata: true
   # The web UI and SQL are reachable only through `kubectl port-forward` until config.access has users, tokens, groups or insecure.
   # Until then, access.tls is left out too.
+  # In Graphite, each node of a DaemonSet needs its own paths, since carbon keeps only the last point of a path:
+  #   config: {sink: {graphite: {address: "carbon.monitoring:2003", prefix: "hosts.{hostname}"}}}
+  # {hostname} is the node's name. Graphite adds the nodes up: sumSeries(hosts.*.stats.counters.logins.count)
   config: {}
   # Environment variables, kept in a Secret. Refer to them in `config` as "${env:NAME}".
   secrets: {}

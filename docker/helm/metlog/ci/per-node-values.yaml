@@ -1,4 +1,4 @@
-# A listener on every node, with S3, Kafka, ZooKeeper, a token, signed datagrams and container logs.
+# A listener on every node, with S3, Graphite, Kafka, ZooKeeper, a token, signed datagrams and container logs.
 listener:
   kind: DaemonSet
   containerLogs: true
@@ -14,6 +14,7 @@ listener:
     statsd: {percentiles: [90, 99.9]}
     sink:
       parquet: {url: "s3://logs/metlog", options: {region: eu-central-1}}
+      graphite: {address: "carbon.monitoring:2003", prefix: "hosts.{hostname}"}
       kafka:
         transactions: false
         properties: {security.protocol: sasl_plaintext, sasl.mechanism: PLAIN, sasl.username: metlog, sasl.password: "${env:KAFKA_PASSWORD}"}
