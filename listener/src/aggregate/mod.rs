@@ -20,6 +20,7 @@ pub use closer::Closer;
 pub(crate) use gauges::Gauges;
 pub use identity::{NAME_BYTES_MAX, TAGS_BYTES_MAX};
 pub use state::{State, v01};
+pub(crate) use timer::Weights;
 
 use crate::config::WindowConfig;
 use census::Load;
@@ -154,7 +155,10 @@ impl Aggregator {
             index.restore(identity.clone(), series.last_value, series.gauge);
         }
         let mut is_open = vec![false; series.len()];
-        for (at, data) in data {
+        for (at, mut data) in data {
+            if let Data::Timer(samples) = &mut data {
+                samples.assume_equal_weights();
+            }
             if let Some(is_open) = is_open.get_mut(at as usize) {
                 *is_open = true;
             }

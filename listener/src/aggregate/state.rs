@@ -1,7 +1,7 @@
 //! The serialisable aggregation state at the start of a segment.
 use super::identity::Identity;
 use super::part::Data;
-use super::{Gauges, Open};
+use super::{Gauges, Open, Weights};
 use metlog_formats::statsd::MetricKind;
 use metlog_model::sent::TimerTypes;
 use serde::{Deserialize, Serialize};
@@ -69,7 +69,25 @@ impl State {
         self.data.iter().filter_map(types).collect()
     }
 
-    /// Puts them back.
+    /// The weights of the open window's sampled timers, by series index, for a section of their own.
+    pub(crate) fn timer_weights(&self) -> BTreeMap<u32, Box<Weights>> {
+        let weights = |(series, data): &(u32, Data)| match data {
+            Data::Timer(samples) => Some((*series, samples.weights.clone()?)),
+            _ => None,
+        };
+        self.data.iter().filter_map(weights).collect()
+    }
+
+    /// Restores what [`State::timer_weights`] returned.
+    pub(crate) fn set_timer_weights(&mut self, mut weights: BTreeMap<u32, Box<Weights>>) {
+        for (series, data) in &mut self.data {
+            if let Data::Timer(samples) = data {
+                samples.weights = weights.remove(series);
+            }
+        }
+    }
+
+    /// Restores what [`State::timer_types`] returned.
     pub(crate) fn set_timer_types(&mut self, types: Vec<TimerTypes>) {
         let mut types = types.into_iter();
         for (_, data) in &mut self.data {

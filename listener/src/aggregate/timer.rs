@@ -2,12 +2,17 @@
 //!
 //! Samples are kept as sorted runs of equal values, so memory is bounded by the distinct values and not by
 //! the rate. Sums are taken over the sorted values, so they do not depend on the order of arrival.
+//!
+//! As in Etsy's statsd, sample rates change only `count`. The sketch weighs each sample by its own rate.
+mod weights;
+
+pub(crate) use weights::Weights;
+
 use metlog_model::sent::TimerTypes;
 use metlog_model::window::{Percentile, Timer};
 use serde::{Deserialize, Serialize};
 use sketches_ddsketch::{Config, DDSketch};
 
-/// Size of a run.
 const RUN_BYTES: usize = size_of::<(f64, u64)>();
 /// Samples are sorted into the runs once this many are pending, or as many as there are runs.
 const PENDING_MAX: usize = 1_024;
@@ -16,21 +21,30 @@ const PENDING_MAX: usize = 1_024;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Samples {
     pending: Vec<f64>,
-    runs: Vec<(f64, u64)>,
-    /// Samples scaled by their rates.
+    /// Each distinct value with its number of samples, ascending.
+    runs: Box<[(f64, u64)]>,
+    /// The number of samples, each divided by its rate.
     scaled: f64,
     #[serde(skip)]
     pub(super) types: TimerTypes,
+    /// `None` if every sample weighs 1. Like `types`, the weights have their own section in a state file.
+    #[serde(skip)]
+    pub(super) weights: Option<Box<Weights>>,
 }
 
 impl Samples {
     /// Adds one sample taken at `rate`. Returns the growth in bytes.
     #[inline(always)]
     pub fn add(&mut self, value: f64, rate: f64) -> usize {
-        self.scaled += 1.0 / rate;
+        let mut grown = 0;
+        if rate == 1.0 && self.weights.is_none() {
+            self.scaled += 1.0;
+        } else {
+            grown = self.weigh(value, 1.0 / rate);
+        }
         let room = self.pending.capacity();
         self.pending.push(value);
-        let grown = (self.pending.capacity() - room) * size_of::<f64>();
+        grown += (self.pending.capacity() - room) * size_of::<f64>();
         if self.pending.len() < PENDING_MAX.max(self.runs.len()) {
             return grown;
         }
@@ -39,8 +53,33 @@ impl Samples {
         grown + (self.runs.len() - before) * RUN_BYTES
     }
 
+    /// Records the weight of a sample that is about to be added. Returns the growth in bytes.
+    #[inline(never)]
+    fn weigh(&mut self, value: f64, weight: f64) -> usize {
+        self.scaled += weight;
+        let is_first = self.pending.is_empty() && self.runs.is_empty();
+        let weights = self.weights.get_or_insert_with(|| Box::new(Weights::new(if is_first { weight } else { 1.0 })));
+        if weight == weights.usual() { 0 } else { weights.add_exception(value, weight) }
+    }
+
+    /// Gives every sample the mean weight, if the samples come from a saved state that has only their total weight.
+    pub(super) fn assume_equal_weights(&mut self) {
+        let samples = self.count() as f64;
+        if self.weights.is_none() && self.scaled != samples {
+            self.weights = Some(Box::new(Weights::new(self.scaled / samples)));
+        }
+    }
+
+    /// The number of samples as received.
+    fn count(&self) -> u64 {
+        self.pending.len() as u64 + self.runs.iter().map(|(_, count)| count).sum::<u64>()
+    }
+
     /// Merges in later samples from the same window.
     pub fn merge(&mut self, later: &Samples) {
+        if self.weights.is_some() || later.weights.is_some() {
+            self.merge_weights(later.clone());
+        }
         self.scaled += later.scaled;
         self.types.add(later.types);
         self.pending.extend_from_slice(&later.pending);
@@ -48,13 +87,20 @@ impl Samples {
         self.runs = merged(&self.runs, &later.runs);
     }
 
+    fn merge_weights(&mut self, mut later: Samples) {
+        later.settle();
+        let unsampled = || Box::new(Weights::new(1.0));
+        self.weights.get_or_insert_with(unsampled).merge(&later.weights.unwrap_or_else(unsampled), &later.runs);
+    }
+
     /// Sorts pending samples into the runs.
     #[inline(never)]
     fn settle(&mut self) {
-        match self.pending.iter().all(|value| value.is_sign_positive()) {
+        if self.pending.iter().all(|value| value.is_sign_positive()) {
             // Positive floats sort like their bits, which take fewer instructions to compare.
-            true => self.pending.sort_unstable_by_key(|value| value.to_bits()),
-            false => self.pending.sort_unstable_by(f64::total_cmp),
+            self.pending.sort_unstable_by_key(|value| value.to_bits());
+        } else {
+            self.pending.sort_unstable_by(f64::total_cmp);
         }
         let mut new: Vec<(f64, u64)> = Vec::new();
         for value in self.pending.drain(..) {
@@ -63,7 +109,7 @@ impl Samples {
                 None => new.push((value, 1)),
             }
         }
-        self.runs = if self.runs.is_empty() { new } else { merged(&self.runs, &new) };
+        self.runs = if self.runs.is_empty() { new.into() } else { merged(&self.runs, &new) };
     }
 
     /// The statistics, or `None` if there are no samples. `percents` are as configured; negative ones count from the
@@ -72,7 +118,7 @@ impl Samples {
         self.settle();
         let lower = self.runs.first()?.0;
         let upper = self.runs.last()?.0;
-        let samples: u64 = self.runs.iter().map(|(_, count)| count).sum();
+        let samples = self.count();
         let Sums { sum, sum_squares } = sums(self.runs.iter().copied());
         let mean = sum / samples as f64;
         let squares: f64 = self.runs.iter().map(|(value, count)| (value - mean).powi(2) * *count as f64).sum();
@@ -92,7 +138,7 @@ impl Samples {
             median,
             std: (squares / samples as f64).sqrt(),
             percentiles: percents.iter().filter_map(|percent| self.percentile(*percent, samples)).collect(),
-            sketch: self.sketch(samples),
+            sketch: self.sketch(),
         })
     }
 
@@ -111,19 +157,26 @@ impl Samples {
         Some(Percentile { percent, count, mean: sum / count as f64, bound, sum, sum_squares })
     }
 
-    /// Samples are weighted by their rate, rounded for the timer as a whole.
-    fn sketch(&self, samples: u64) -> Vec<u8> {
-        let weight = ((self.scaled / samples as f64).round() as u64).max(1);
+    /// A sketch counts in whole numbers, while the rate 0.4 gives a weight of 2.5. Each run's rounding error is carried
+    /// to the next run, so the count below any value is off by at most a half.
+    fn sketch(&self) -> Vec<u8> {
         let mut sketch = DDSketch::new(Config::defaults());
-        for (value, count) in &self.runs {
-            sketch.add_with_count(*value, count * weight);
+        let mut carried = 0.0;
+        for (value, samples) in &self.runs {
+            let mut count = *samples;
+            if let Some(weights) = &self.weights {
+                let weight = weights.total(*value, *samples) + carried;
+                carried = weight - weight.round();
+                count = weight.round() as u64;
+            }
+            sketch.add_with_count(*value, count);
         }
         self.types.mark(&sketch.to_java_bytes())
     }
 }
 
 /// Merges two sorted lists of runs.
-fn merged(a: &[(f64, u64)], b: &[(f64, u64)]) -> Vec<(f64, u64)> {
+fn merged(a: &[(f64, u64)], b: &[(f64, u64)]) -> Box<[(f64, u64)]> {
     let mut runs = Vec::with_capacity(a.len().max(b.len()));
     let mut a = a.iter().copied().peekable();
     let mut b = b.iter().copied().peekable();
@@ -146,7 +199,7 @@ fn merged(a: &[(f64, u64)], b: &[(f64, u64)]) -> Vec<(f64, u64)> {
         };
         match next {
             Some(run) => runs.push(run),
-            None => return runs,
+            None => return runs.into(),
         }
     }
 }
@@ -159,10 +212,12 @@ struct Sums {
 }
 
 fn sums(runs: impl Iterator<Item = (f64, u64)>) -> Sums {
-    runs.fold(Sums::default(), |Sums { sum, sum_squares }, (value, count)| Sums {
-        sum: sum + value * count as f64,
-        sum_squares: sum_squares + value * value * count as f64,
-    })
+    let mut sums = Sums::default();
+    for (value, count) in runs {
+        sums.sum += value * count as f64;
+        sums.sum_squares += value * value * count as f64;
+    }
+    sums
 }
 
 /// The sample at an index in the sorted list.
@@ -187,72 +242,4 @@ fn part(runs: &[(f64, u64)], mut skipped: u64, mut count: u64) -> impl Iterator<
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    fn samples(values: &[f64]) -> Samples {
-        let mut samples = Samples::default();
-        for value in values {
-            samples.add(*value, 1.0);
-        }
-        samples
-    }
-
-    fn close(a: f64, b: f64) -> bool {
-        (a - b).abs() <= 1e-9 * a.abs().max(b.abs()).max(1.0)
-    }
-
-    /// Golden test: the results Etsy's statsd gives for its own well-known example.
-    #[test]
-    fn golden() {
-        let timer = samples(&[450., 120., 553., 994., 334., 844., 675., 496.]).statistics(&[90.0, -25.0]).unwrap();
-        assert_eq!((timer.count, timer.sum, timer.sum_squares), (8.0, 4466.0, 3_036_278.0));
-        assert_eq!((timer.lower, timer.upper, timer.mean, timer.median), (120.0, 994.0, 558.25, 524.5));
-        assert!(close(timer.std, 260.560_333_704_115_46));
-        let upper = &timer.percentiles[0];
-        assert_eq!(
-            (upper.count, upper.mean, upper.bound, upper.sum, upper.sum_squares),
-            (7, 496., 844., 3472., 2_048_242.)
-        );
-        let top = &timer.percentiles[1];
-        assert_eq!((top.count, top.bound, top.sum), (2, 844.0, 1838.0));
-    }
-
-    proptest! {
-        /// Compares with the naive approach: sort the list, slice it, sum it.
-        #[test]
-        fn as_a_naive_list(values in prop::collection::vec(-50i32..50, 1..3_000), percent in prop::sample::select(vec![0.01, 50.0, 90.0, 99.9, 100.0, -10.0, -100.0])) {
-            let mut list: Vec<f64> = values.iter().map(|v| f64::from(*v) / 2.0).collect();
-            let timer = samples(&list).statistics(&[percent]).unwrap();
-            list.sort_by(f64::total_cmp);
-            let n = list.len();
-            prop_assert!(close(timer.sum, list.iter().sum()));
-            prop_assert_eq!(timer.upper, list[n - 1]);
-            prop_assert_eq!(timer.median, if n % 2 == 1 { list[n / 2] } else { (list[n / 2 - 1] + list[n / 2]) / 2.0 });
-            let count = if n == 1 { 1 } else { ((percent.abs() / 100.0 * n as f64) + 0.5).floor() as usize };
-            match timer.percentiles.first() {
-                None => prop_assert_eq!(count, 0),
-                Some(found) => {
-                    let part = if percent > 0.0 { &list[..count] } else { &list[n - count..] };
-                    prop_assert_eq!(found.count, count as u64);
-                    prop_assert_eq!(found.bound, if percent > 0.0 { part[count - 1] } else { part[0] });
-                    prop_assert!(close(found.sum, part.iter().sum()));
-                    prop_assert!(close(found.sum_squares, part.iter().map(|v| v * v).sum()));
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn a_sketch_weighs_samples_by_their_rate() {
-        let mut samples = Samples::default();
-        samples.add(10.0, 0.1);
-        samples.add(20.0, 0.1);
-        let timer = samples.statistics(&[]).unwrap();
-        assert_eq!(timer.count, 20.0);
-        let sketch = DDSketch::from_java_bytes(&timer.sketch).unwrap();
-        assert_eq!(sketch.count(), 20);
-        assert!((sketch.quantile(0.99).unwrap().unwrap() / 20.0 - 1.0).abs() < 0.02);
-    }
-}
+mod tests;

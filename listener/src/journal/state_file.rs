@@ -10,6 +10,7 @@ use crate::positions::Positions;
 use crate::senders::Senders;
 use metlog_model::sent::TimerTypes;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,7 @@ const SENDERS: (&str, u32) = ("senders", 1);
 const TOTALS: (&str, u32) = ("totals", 1);
 const HISTORIES: (&str, u32) = ("histories", 2);
 const TIMER_TYPES: (&str, u32) = ("timer_types", 1);
+const TIMER_WEIGHTS: (&str, u32) = ("timer_weights", 1);
 const GAUGES: (&str, u32) = ("gauges", 1);
 const REQUESTS: (&str, u32) = ("requests", 1);
 const POSITIONS: (&str, u32) = ("positions", 1);
@@ -67,6 +69,10 @@ pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     if !timer_types.is_empty() {
         section(&mut bytes, TIMER_TYPES, &postcard::to_allocvec(&timer_types).map_err(io::Error::other)?);
     }
+    let timer_weights = state.aggregate.timer_weights();
+    if !timer_weights.is_empty() {
+        section(&mut bytes, TIMER_WEIGHTS, &postcard::to_allocvec(&timer_weights).map_err(io::Error::other)?);
+    }
     if state.aggregate.gauges != Gauges::default() {
         section(&mut bytes, GAUGES, &postcard::to_allocvec(&state.aggregate.gauges).map_err(io::Error::other)?);
     }
@@ -92,6 +98,7 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut totals = Some(Totals::default());
     let mut histories = Some(Histories::default());
     let mut timer_types = Some(Vec::<TimerTypes>::new());
+    let mut timer_weights = Some(BTreeMap::new());
     let mut gauges = Some(Gauges::default());
     let mut requests = None;
     let mut positions = Some(Positions::default());
@@ -105,6 +112,9 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
             (name, version) if (name, version) == (TIMER_TYPES.0.as_bytes(), TIMER_TYPES.1) => {
                 timer_types = read_as(content);
             }
+            (name, version) if (name, version) == (TIMER_WEIGHTS.0.as_bytes(), TIMER_WEIGHTS.1) => {
+                timer_weights = read_as(content);
+            }
             (name, version) if (name, version) == (GAUGES.0.as_bytes(), GAUGES.1) => gauges = read_as(content),
             (name, version) if (name, version) == (REQUESTS.0.as_bytes(), REQUESTS.1) => requests = read_as(content),
             (name, version) if (name, version) == (POSITIONS.0.as_bytes(), POSITIONS.1) => positions = read_as(content),
@@ -113,6 +123,7 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
         rest = after;
     }
     aggregate.as_mut()?.set_timer_types(timer_types?);
+    aggregate.as_mut()?.set_timer_weights(timer_weights?);
     aggregate.as_mut()?.gauges = gauges?;
     totals.as_mut()?.histories = histories?.into();
     Some(StateAt {
