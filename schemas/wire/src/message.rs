@@ -1,4 +1,4 @@
-//! The message: the fact that every part of metlog passes on.
+//! A message and its severity, as every part of metlog passes them on.
 
 /// How urgent a message is, 0 to 7 as in RFC 5424; defaults to 6 (informational).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,24 +74,24 @@ pub const ENV_VERSION_JSON: &str = "0.8";
 /// the rules that rewrite messages.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Message {
-    /// When it happened: µs since 1970-01-01 UTC.
+    /// When the event happened: µs since 1970-01-01 UTC.
     pub timestamp: i64,
-    /// What kind of fact it is: `login`, `counter`, `event`.
+    /// The kind of message, such as `login`, `counter` or `event`.
     pub r#type: String,
     /// The program, or part of it, that sent the message.
     pub logger: String,
-    /// How urgent it is.
+    /// How urgent the message is.
     pub severity: Severity,
-    /// The host that created it.
+    /// The host that created the message.
     pub hostname: String,
-    /// The process that created it.
+    /// The process that created the message.
     pub pid: i64,
-    /// Strings that classify it.
+    /// Labels to search the message by.
     pub tokens: Vec<String>,
-    /// The text itself.
+    /// The message's text.
     pub payload: String,
     /// Named values, flattened: nested ones have dotted keys.
     pub fields: Vec<(String, String)>,
-    /// Version of its envelope.
+    /// The version of the message's envelope.
     pub env_version: String,
 }

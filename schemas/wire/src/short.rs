@@ -1,6 +1,7 @@
 //! Validating, comparing, copying and searching short strings, a word at a time and inlined.
 //!
-//! Names, keys and tokens have a few bytes each. For them, the call into `from_utf8` or libc costs more than the work.
+//! Names, keys and tokens have a few bytes each, so the call into `from_utf8` or libc costs more than the work. A
+//! string of 4 to 32 bytes is handled as two pieces that may overlap: `logins` is `logi` and `gins`.
 //!
 //! Comparing reads nothing from an empty slice: glibc's AVX-512 `memcmp` does a masked load from its dangling pointer,
 //! which is slow on some processors.
@@ -21,7 +22,7 @@ pub fn utf8(bytes: &[u8]) -> Result<&str, Utf8Error> {
     Ok(unsafe { std::str::from_utf8_unchecked(bytes) })
 }
 
-/// The same result as `a == b`. It always reads both to the end, so it suits strings that are short or likely equal.
+/// The same result as `a == b`. Both strings are read to the end, which suits short or probably equal ones.
 #[inline(always)]
 pub fn equal(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && fold(a, b, |a, b| a ^ b) == 0
@@ -37,7 +38,7 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     /// Copies all of `N` to `2 * N` bytes, as two pieces that may overlap.
     #[inline(always)]
     fn copy<const N: usize>(to: &mut [MaybeUninit<u8>], bytes: &[u8]) {
-        // By value, or the compiler merges the copies of all sizes into one call of `memcpy`.
+        // The pieces are read by value, or the compiler merges the copies of all sizes into one call of `memcpy`.
         let piece = |at: usize| std::array::from_fn::<_, N, _>(|nth| bytes[at..][..N][nth]);
         let last = bytes.len() - N;
         let head = piece(0);
@@ -50,7 +51,9 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     match to.spare_capacity_mut().get_mut(..len) {
         Some(_) if len == 0 => return,
         Some(spare) if len < 4 => {
-            [0, len / 2, len - 1].into_iter().for_each(|at| spare[at] = MaybeUninit::new(bytes[at]))
+            spare[0] = MaybeUninit::new(bytes[0]);
+            spare[len / 2] = MaybeUninit::new(bytes[len / 2]);
+            spare[len - 1] = MaybeUninit::new(bytes[len - 1]);
         }
         Some(spare) if len < 8 => copy::<4>(spare, bytes),
         Some(spare) if len < 16 => copy::<8>(spare, bytes),
@@ -61,7 +64,8 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     unsafe { to.set_len(start + len) };
 }
 
-/// Repeats the items from `start` on, so that they are there `times` in all. It doubles them, and so makes few calls.
+/// Repeats the items from `start` on until they occur `times` times. Each step doubles the tail, so there are few
+/// copies.
 pub fn repeat_tail<T: Copy>(items: &mut Vec<T>, start: usize, times: usize) {
     let end = start + (items.len() - start) * times;
     items.truncate(end);
@@ -70,8 +74,8 @@ pub fn repeat_tail<T: Copy>(items: &mut Vec<T>, start: usize, times: usize) {
     }
 }
 
-/// The position of the first byte that `matches` marks. It gets eight bytes, and combines [`is_byte`] and [`is_below`]
-/// with `|`.
+/// The position of the first byte that `matches` marks. `matches` gets eight bytes as a word, and combines the results
+/// of [`is_byte`] and [`is_below`] with `|`.
 #[inline(always)]
 pub fn find(bytes: &[u8], matches: impl Fn(u64) -> u64) -> Option<usize> {
     let (words, rest) = bytes.as_chunks();
@@ -115,13 +119,13 @@ fn fold(a: &[u8], b: &[u8], combine: impl Fn(u64, u64) -> u64) -> u64 {
     pieces.unwrap_or(u64::MAX)
 }
 
-/// Combines the first `N` bytes of both, and the last `N`; `None` if they have fewer.
+/// Combines the first `N` bytes of both slices, and the last `N`; `None` if the slices are shorter than `N`.
 #[inline(always)]
 fn ends<const N: usize>(a: &[u8], b: &[u8], combine: impl Fn(&[u8; N], &[u8; N]) -> u64) -> Option<u64> {
     Some(combine(a.first_chunk()?, b.first_chunk()?) | combine(a.last_chunk()?, b.last_chunk()?))
 }
 
-/// Not inlined: the vectorised loop is long, and slow to start.
+/// [`fold`] for more than 32 bytes. Not inlined, because the vectorised loop is long, and slow to start.
 #[inline(never)]
 fn fold_long(a: &[u8], b: &[u8], combine: impl Fn(&[u8; 8], &[u8; 8]) -> u64) -> u64 {
     let last = ends(a, b, &combine).unwrap_or(u64::MAX);

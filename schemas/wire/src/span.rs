@@ -8,13 +8,13 @@ pub enum SpanKind {
     Unspecified,
     /// Within a program.
     Internal,
-    /// It served a request.
+    /// The span served a request.
     Server,
-    /// It sent a request and waited.
+    /// The span sent a request and waited for the response.
     Client,
-    /// It sent a message.
+    /// The span sent a message to a queue.
     Producer,
-    /// It received a message.
+    /// The span received a message from a queue.
     Consumer,
 }
 
@@ -29,7 +29,7 @@ impl SpanKind {
         SpanKind::Consumer,
     ];
 
-    /// Its name in the `kind` column.
+    /// The kind's name in the `kind` column.
     pub const fn word(self) -> &'static str {
         match self {
             SpanKind::Unspecified => "",
@@ -41,7 +41,7 @@ impl SpanKind {
         }
     }
 
-    /// Its number in OTLP.
+    /// The kind's number in OTLP.
     pub const fn number(self) -> i32 {
         self as i32
     }
@@ -65,7 +65,7 @@ pub enum Status {
     Unset,
     /// Explicitly marked as successful.
     Ok,
-    /// It failed.
+    /// The operation failed.
     Error,
 }
 
@@ -73,7 +73,7 @@ impl Status {
     /// All statuses, indexed by OTLP number.
     pub const ALL: [Status; 3] = [Status::Unset, Status::Ok, Status::Error];
 
-    /// Its name in the `status` column.
+    /// The status's name in the `status` column.
     pub const fn word(self) -> &'static str {
         match self {
             Status::Unset => "",
@@ -82,7 +82,7 @@ impl Status {
         }
     }
 
-    /// Its number in OTLP.
+    /// The status's number in OTLP.
     pub const fn number(self) -> i32 {
         self as i32
     }
@@ -105,7 +105,7 @@ pub enum Value<'a> {
     Str(&'a str),
     /// An integer.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Double(f64),
     /// A boolean.
     Bool(bool),

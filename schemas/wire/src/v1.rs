@@ -2,12 +2,26 @@
 //!
 //! The reader borrows from the datagram and allocates nothing. Numbers are little-endian; a *varint* is
 //! unsigned LEB128 of at most ten bytes; a *text* is a varint length and that many bytes of UTF-8; a
-//! *name* is one length byte and that many bytes of UTF-8.
-use crate::limits::MAC_BYTES;
-use crate::message::{ENV_VERSION_WIRE, Message, Severity};
+//! *name* is one length byte and that many bytes of UTF-8. A header or frame is read to its end before its strings are
+//! checked, so one that is both cut off and not UTF-8 is refused as cut off.
+//!
+//! ```
+//! use metlog_wire::v1::{Datagram, Draft, Encoder};
+//!
+//! let mut encoder = Encoder::new(1_432, 7, 4_242, "web1", "sync", None);
+//! let draft = Draft { r#type: "login", payload: "user 25", ..Draft::default() };
+//! assert!(encoder.push(0, &draft, ["browserid"].into_iter(), [].into_iter()).is_ok());
+//!
+//! let datagram = Datagram::decode(encoder.finish(0, 0))?;
+//! for message in datagram.messages() {
+//!     assert_eq!((message?.hostname, message?.payload), ("web1", "user 25"));
+//! }
+//! # Ok::<(), metlog_wire::v1::Refusal>(())
+//! ```
 mod encoder;
 mod heartbeat;
 mod ping;
+mod reader;
 mod span;
 mod span_draft;
 
@@ -17,9 +31,11 @@ pub use ping::{Pair, Ping, Probe};
 pub use span::{Attributes, EventView, Events, LinkView, Links, SpanView};
 pub use span_draft::{Encoded, SpanDraft};
 
+use crate::limits::MAC_BYTES;
+use crate::message::{ENV_VERSION_WIRE, Message, Severity};
 use crate::short;
 use hmac::{Hmac, KeyInit, Mac};
-use nom::{IResult, Parser, number::complete as number};
+use reader::Reader;
 use sha2::Sha256;
 
 /// The first bytes of every datagram. 0xF5 never occurs in UTF-8, so neither JSON nor statsd starts with it.
@@ -38,20 +54,20 @@ const MESSAGE_UNKNOWN: u8 = 0b1100_0000;
 /// Why a datagram or one of its messages was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// It does not begin with [`MAGIC`].
+    /// The datagram does not begin with [`MAGIC`].
     NotWire,
     /// A version or a flag that this reader does not know.
     UnknownVersion,
-    /// It ends inside a header, a frame or a value, or a length points outside of it.
+    /// The datagram ends inside a header, a frame or a value, or a length points beyond the datagram's end.
     Truncated,
     /// A string is not UTF-8.
     NotUtf8,
-    /// Signed, but not by this key over these bytes.
+    /// The signature is missing, or was not made with this key over these bytes.
     BadSignature,
 }
 
 impl Refusal {
-    /// The reason under which it is counted.
+    /// The reason under which the listener counts this refusal.
     pub const fn reason(self) -> &'static str {
         match self {
             Refusal::NotWire => "not_wire",
@@ -70,7 +86,7 @@ pub struct Header<'a> {
     pub sender: u64,
     /// Counts this sender's datagrams from 0: a gap is a loss.
     pub sequence: u64,
-    /// When its first message was added, µs since 1970 UTC. Message times are relative to this.
+    /// When the datagram's first message was added, µs since 1970 UTC. Message times are relative to this time.
     pub opened_at: i64,
     /// Messages this sender has dropped since it began.
     pub dropped: u64,
@@ -78,34 +94,34 @@ pub struct Header<'a> {
     pub pid: u32,
     /// The sending host.
     pub hostname: &'a str,
-    /// The default logger for its messages.
+    /// The logger of every message that names none.
     pub logger: &'a str,
-    /// The key that signed it, if any.
+    /// The id of the key that signed the datagram, if any.
     pub key_id: Option<&'a str>,
 }
 
 /// A message borrowed from a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MessageView<'a> {
-    /// µs since 1970 UTC.
+    /// The message's time, µs since 1970 UTC.
     pub timestamp: i64,
-    /// Its severity.
+    /// How urgent the message is.
     pub severity: Severity,
     /// The message type.
     pub r#type: &'a str,
-    /// Its own logger or the header's.
+    /// The message's own logger, or else the header's.
     pub logger: &'a str,
-    /// Its own hostname or the header's.
+    /// The message's own hostname, or else the header's.
     pub hostname: &'a str,
-    /// Its own pid or the header's.
+    /// The message's own pid, or else the header's.
     pub pid: i64,
-    /// Its own or [`ENV_VERSION_WIRE`].
+    /// The version of the message's envelope, by default [`ENV_VERSION_WIRE`].
     pub env_version: &'a str,
-    /// Its tokens.
+    /// Labels to search the message by.
     pub tokens: Texts<'a>,
-    /// Its text.
+    /// The message's text.
     pub payload: &'a str,
-    /// Its fields: key, value, key, value.
+    /// The message's fields, as alternating keys and values.
     pub fields: Texts<'a>,
 }
 
@@ -143,8 +159,9 @@ impl<'a> Iterator for Texts<'a> {
         if self.rest.is_empty() {
             return None;
         }
-        let (rest, bytes) = text_bytes(self.rest).ok()?;
-        self.rest = rest;
+        let mut reader = Reader::new(self.rest);
+        let bytes = reader.text().ok()?;
+        self.rest = reader.rest;
         short::utf8(bytes).ok()
     }
 }
@@ -152,9 +169,9 @@ impl<'a> Iterator for Texts<'a> {
 /// A datagram with a parsed header.
 #[derive(Debug, Clone, Copy)]
 pub struct Datagram<'a> {
-    /// What its messages share.
+    /// What the datagram's messages share.
     pub header: Header<'a>,
-    /// `Some`: it holds no messages and no sequence number, but says how many datagrams its sender has sent.
+    /// Set if the datagram has no messages and no sequence number, but says how many datagrams its sender has sent.
     pub heartbeat: Option<Heartbeat>,
     signed: &'a [u8],
     mac: &'a [u8],
@@ -170,7 +187,7 @@ impl<'a> Datagram<'a> {
         if !bytes.starts_with(&MAGIC) {
             return Err(Refusal::NotWire);
         }
-        // Another version may be shorter.
+        // The version is checked before the length, because another version may have a shorter preamble.
         if bytes.get(MAGIC.len()).is_some_and(|version| *version != VERSION) {
             return Err(Refusal::UnknownVersion);
         }
@@ -183,13 +200,12 @@ impl<'a> Datagram<'a> {
         let header_bytes = usize::from(u16::from_le_bytes([fixed[5], fixed[6]]));
         let body_end = bytes.len().checked_sub(if signed { MAC_BYTES } else { 0 }).ok_or(Refusal::Truncated)?;
         let header_end = PREAMBLE_BYTES + header_bytes;
-        let header = bytes[..body_end].get(PREAMBLE_BYTES..header_end).ok_or(Refusal::Truncated)?;
-        let (later, header) = header_fields(header, signed).map_err(refusal)?;
-        let header = header?;
+        let mut reader = Reader::new(bytes[..body_end].get(PREAMBLE_BYTES..header_end).ok_or(Refusal::Truncated)?);
+        let header = read_header(&mut reader, signed)?;
         let frames = &bytes[header_end..body_end];
         Ok(Datagram {
             header,
-            heartbeat: Heartbeat::read(&header, later, frames),
+            heartbeat: Heartbeat::read(&header, reader, frames),
             signed: &bytes[..body_end],
             mac: &bytes[body_end..],
             frames,
@@ -199,19 +215,19 @@ impl<'a> Datagram<'a> {
     /// Checks the signature in constant time.
     ///
     /// # Errors
-    /// [`Refusal::BadSignature`] if it is unsigned or the signature does not match.
+    /// [`Refusal::BadSignature`] if the datagram is unsigned or the signature does not match.
     pub fn verify(&self, key: &[u8]) -> Result<(), Refusal> {
         let mut mac = mac_of(key);
         mac.update(self.signed);
         mac.verify_slice(self.mac).map_err(|_| Refusal::BadSignature)
     }
 
-    /// Iterates over its frames, stopping after one that overruns the datagram.
+    /// Iterates over the frames, stopping after one that overruns the datagram.
     pub fn frames(&self) -> Frames<'a> {
         Frames { header: self.header, rest: self.frames }
     }
 
-    /// Iterates over its messages as a message-only reader would, treating any other frame as an unknown version.
+    /// Iterates over the messages as a message-only reader would, treating any other frame as an unknown version.
     pub fn messages(&self) -> Messages<'a> {
         Messages { header: self.header, rest: self.frames }
     }
@@ -253,18 +269,12 @@ impl<'a> Iterator for Frames<'a> {
             Ok(body) => body,
             Err(refusal) => return Some(Err(refusal)),
         };
-        match body.first().map_or(0, |flags| flags & MESSAGE_UNKNOWN) {
-            0 => {}
-            ping::FRAME_PING => {
-                return Some(ping::read(body, &self.header).map(|read| match read {
-                    ping::Read::Ping(ping) => Frame::Ping(ping),
-                    ping::Read::Probe(probe) => Frame::Probe(probe),
-                }));
-            }
-            // With both bits set it is a span from a later version, and is refused as such.
-            _ => return Some(span::span(body, &self.header).map(Frame::Span)),
-        }
-        Some(message(body, &self.header).map_err(refusal).and_then(|(_, message)| message).map(Frame::Message))
+        Some(match body.first().map_or(0, |flags| flags & MESSAGE_UNKNOWN) {
+            0 => read_message(body, &self.header).map(Frame::Message),
+            ping::FRAME_PING => ping::read(body, &self.header),
+            // A frame with both bits set is a span from a later version, and is refused as such.
+            _ => span::read(body, &self.header).map(Frame::Span),
+        })
     }
 }
 
@@ -284,7 +294,7 @@ impl<'a> Iterator for Messages<'a> {
             Ok(body) => body,
             Err(refusal) => return Some(Err(refusal)),
         };
-        Some(message(body, &self.header).map_err(refusal).and_then(|(_, message)| message))
+        Some(read_message(body, &self.header))
     }
 }
 
@@ -294,64 +304,10 @@ fn next_frame<'a>(left: &mut &'a [u8]) -> Option<Result<&'a [u8], Refusal>> {
     if left.is_empty() {
         return None;
     }
-    let Ok((rest, body)) = frame(left) else {
-        *left = &[];
-        return Some(Err(Refusal::Truncated));
-    };
-    *left = rest;
-    Some(Ok(body))
-}
-
-/// Any parse failure counts as truncation, except for a value of unknown type.
-fn refusal(error: nom::Err<nom::error::Error<&[u8]>>) -> Refusal {
-    match error {
-        nom::Err::Failure(_) => Refusal::UnknownVersion,
-        _ => Refusal::Truncated,
-    }
-}
-
-/// As nom's `take`, which is not inlined.
-#[inline(always)]
-fn take(length: usize, input: &[u8]) -> IResult<&[u8], &[u8]> {
-    let truncated = || nom::Err::Error(nom::error::make_error(input, nom::error::ErrorKind::Eof));
-    input.split_at_checked(length).map(|(taken, rest)| (rest, taken)).ok_or_else(truncated)
-}
-
-#[inline(always)]
-fn frame(input: &[u8]) -> IResult<&[u8], &[u8]> {
-    let (input, length) = take(2, input)?;
-    match u16::from_le_bytes([length[0], length[1]]) {
-        0 => Ok(long_frame(input).unwrap_or((input, &[]))),
-        length => take(length.into(), input),
-    }
-}
-
-/// After a length of 0 comes a `u32` length that no `u16` can hold; otherwise the frame is empty.
-#[cold]
-fn long_frame(input: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, input) = input.split_first_chunk()?;
-    let (body, rest) = input.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    (body.len() > usize::from(u16::MAX)).then_some((rest, body))
-}
-
-#[inline(always)]
-fn varint(mut input: &[u8]) -> IResult<&[u8], u64> {
-    match crate::varint::take(&mut input) {
-        Some(value) => Ok((input, value)),
-        None => Err(nom::Err::Error(nom::error::make_error(input, nom::error::ErrorKind::LengthValue))),
-    }
-}
-
-#[inline(always)]
-fn text_bytes(input: &[u8]) -> IResult<&[u8], &[u8]> {
-    let (input, length) = varint(input)?;
-    take(usize::try_from(length).unwrap_or(usize::MAX), input)
-}
-
-#[inline(always)]
-fn name_bytes(input: &[u8]) -> IResult<&[u8], &[u8]> {
-    let (input, length) = take(1, input)?;
-    take(length[0].into(), input)
+    let mut reader = Reader::new(left);
+    let body = reader.frame();
+    *left = if body.is_ok() { reader.rest } else { &[] };
+    Some(body)
 }
 
 #[inline(always)]
@@ -359,80 +315,70 @@ fn utf8(bytes: &[u8]) -> Result<&str, Refusal> {
     short::utf8(bytes).map_err(|_| Refusal::NotUtf8)
 }
 
-fn header_fields(input: &[u8], signed: bool) -> IResult<&[u8], Result<Header<'_>, Refusal>> {
-    let (input, (sender, sequence, opened_at, dropped, pid)) =
-        (number::le_u64, number::le_u64, number::le_i64, number::le_u64, number::le_u32).parse(input)?;
-    let (input, (hostname, logger)) = (name_bytes, name_bytes).parse(input)?;
-    let (input, key_id) = if signed { name_bytes(input).map(|(rest, id)| (rest, Some(id)))? } else { (input, None) };
-    let texts = || Ok((utf8(hostname)?, utf8(logger)?, key_id.map(utf8).transpose()?));
-    let header = texts().map(|(hostname, logger, key_id)| Header {
+fn read_header<'a>(reader: &mut Reader<'a>, signed: bool) -> Result<Header<'a>, Refusal> {
+    let sender = reader.u64()?;
+    let sequence = reader.u64()?;
+    let opened_at = reader.u64()?.cast_signed();
+    let dropped = reader.u64()?;
+    let pid = u32::from_le_bytes(reader.array()?);
+    let hostname = reader.name()?;
+    let logger = reader.name()?;
+    let key_id = if signed { Some(reader.name()?) } else { None };
+    Ok(Header {
         sender,
         sequence,
         opened_at,
         dropped,
         pid,
-        hostname,
-        logger,
-        key_id,
-    });
-    Ok((input, header))
+        hostname: utf8(hostname)?,
+        logger: utf8(logger)?,
+        key_id: key_id.map(utf8).transpose()?,
+    })
 }
 
 /// Bytes after a frame's last value are ignored, since a later version may add values there.
 #[inline(always)]
-fn message<'a>(input: &'a [u8], header: &Header<'a>) -> IResult<&'a [u8], Result<MessageView<'a>, Refusal>> {
-    let (input, flags) = take(1, input).map(|(rest, flags)| (rest, flags[0]))?;
+fn read_message<'a>(body: &'a [u8], header: &Header<'a>) -> Result<MessageView<'a>, Refusal> {
+    let mut reader = Reader::new(body);
+    let flags = reader.byte()?;
     if flags & MESSAGE_UNKNOWN != 0 {
-        return Ok((input, Err(Refusal::UnknownVersion)));
+        return Err(Refusal::UnknownVersion);
     }
-    let (input, (delta, r#type)) = (varint, name_bytes).parse(input)?;
-    let (input, logger) = optional(flags & MESSAGE_LOGGER != 0, name_bytes, input)?;
-    let (input, origin) = optional(flags & MESSAGE_ORIGIN != 0, (name_bytes, varint), input)?;
-    let (input, env_version) = optional(flags & MESSAGE_ENV_VERSION != 0, name_bytes, input)?;
-    let (input, (tokens, tokens_utf8)) = texts(input, 1)?;
-    let (input, payload) = text_bytes(input)?;
-    let (input, (fields, fields_utf8)) = texts(input, 2)?;
-    let checked = || {
-        if !(tokens_utf8 && fields_utf8) {
-            return Err(Refusal::NotUtf8);
-        }
-        Ok(MessageView {
-            timestamp: header.opened_at.saturating_add(unzigzag(delta)),
-            severity: Severity::new(flags & SEVERITY_MASK).unwrap_or_default(),
-            r#type: utf8(r#type)?,
-            logger: logger.map_or(Ok(header.logger), utf8)?,
-            hostname: origin.map_or(Ok(header.hostname), |(hostname, _)| utf8(hostname))?,
-            pid: origin.map_or(i64::from(header.pid), |(_, pid)| unzigzag(pid)),
-            env_version: env_version.map_or(Ok(ENV_VERSION_WIRE), utf8)?,
-            tokens,
-            payload: utf8(payload)?,
-            fields,
-        })
-    };
-    Ok((input, checked()))
+    let delta = reader.varint()?;
+    let r#type = reader.name()?;
+    let logger = if flags & MESSAGE_LOGGER != 0 { Some(reader.name()?) } else { None };
+    let origin = if flags & MESSAGE_ORIGIN != 0 { Some((reader.name()?, reader.varint()?)) } else { None };
+    let env_version = if flags & MESSAGE_ENV_VERSION != 0 { Some(reader.name()?) } else { None };
+    let (tokens, tokens_utf8) = read_texts(&mut reader, 1)?;
+    let payload = reader.text()?;
+    let (fields, fields_utf8) = read_texts(&mut reader, 2)?;
+    if !(tokens_utf8 && fields_utf8) {
+        return Err(Refusal::NotUtf8);
+    }
+    Ok(MessageView {
+        timestamp: header.opened_at.saturating_add(unzigzag(delta)),
+        severity: Severity::new(flags & SEVERITY_MASK).unwrap_or_default(),
+        r#type: utf8(r#type)?,
+        logger: logger.map_or(Ok(header.logger), utf8)?,
+        hostname: origin.map_or(Ok(header.hostname), |(hostname, _)| utf8(hostname))?,
+        pid: origin.map_or(i64::from(header.pid), |(_, pid)| unzigzag(pid)),
+        env_version: env_version.map_or(Ok(ENV_VERSION_WIRE), utf8)?,
+        tokens,
+        payload: utf8(payload)?,
+        fields,
+    })
 }
 
+/// Reads a count, then `count * each` strings; also returns whether all the strings are UTF-8.
 #[inline(always)]
-fn optional<'a, O>(
-    present: bool,
-    mut parser: impl Parser<&'a [u8], Output = O, Error = nom::error::Error<&'a [u8]>>,
-    input: &'a [u8],
-) -> IResult<&'a [u8], Option<O>> {
-    if present { parser.parse(input).map(|(rest, value)| (rest, Some(value))) } else { Ok((input, None)) }
-}
-
-/// Reads a count, then `count * each` strings; also returns whether all are UTF-8.
-#[inline(always)]
-fn texts(input: &[u8], each: u64) -> IResult<&[u8], (Texts<'_>, bool)> {
-    let (start, count) = varint(input)?;
-    let mut rest = start;
+fn read_texts<'a>(reader: &mut Reader<'a>, each: u64) -> Result<(Texts<'a>, bool), Refusal> {
+    let count = reader.varint()?;
+    let start = reader.rest;
     let mut valid = true;
     for _ in 0..count.saturating_mul(each) {
-        let (after, bytes) = text_bytes(rest)?;
-        valid &= short::utf8(bytes).is_ok();
-        rest = after;
+        valid &= short::utf8(reader.text()?).is_ok();
     }
-    Ok((rest, (Texts { rest: &start[..start.len() - rest.len()] }, valid)))
+    Ok((Texts { rest: reader.taken_since(start) }, valid))
 }
 
 fn unzigzag(value: u64) -> i64 {
@@ -450,7 +396,7 @@ fn mac_of(key: &[u8]) -> Hmac<Sha256> {
 /// A key and the name a listener knows it by.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SigningKey {
-    /// At most [`NAME_BYTES_MAX`](crate::limits::NAME_BYTES_MAX) bytes.
+    /// The key's name, of at most [`NAME_BYTES_MAX`](crate::limits::NAME_BYTES_MAX) bytes.
     pub id: String,
     /// The shared secret.
     pub secret: Vec<u8>,

@@ -14,10 +14,10 @@ pub fn put(mut value: u64, to: &mut Vec<u8>) {
     to.push(value as u8);
 }
 
-/// Takes a number off the front. If it does not end within [`BYTES_MAX`] bytes, nothing is taken.
+/// Takes a number off the front. If the number does not end within [`BYTES_MAX`] bytes, nothing is taken.
 #[inline(always)]
 pub fn take(bytes: &mut &[u8]) -> Option<u64> {
-    // Most are tags and lengths of one byte.
+    // Most numbers are tags and lengths of one byte.
     if let [first @ ..0x80, rest @ ..] = *bytes {
         *bytes = rest;
         return Some(u64::from(*first));

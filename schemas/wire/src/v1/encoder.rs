@@ -10,26 +10,26 @@ use hmac::Mac;
 /// A message to encode. Its parts are borrowed, and copied only into the datagram.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Draft<'a> {
-    /// µs since 1970 UTC.
+    /// The message's time, µs since 1970 UTC.
     pub timestamp: i64,
-    /// Its severity.
+    /// How urgent the message is.
     pub severity: Severity,
-    /// At most [`NAME_BYTES_MAX`] bytes.
+    /// The message's type, of at most [`NAME_BYTES_MAX`] bytes.
     pub r#type: &'a str,
-    /// At most [`NAME_BYTES_MAX`] bytes; `None`: the header's.
+    /// The message's logger, if not the header's; at most [`NAME_BYTES_MAX`] bytes.
     pub logger: Option<&'a str>,
     /// Hostname and pid, if they differ from the header's.
     pub origin: Option<(&'a str, i64)>,
-    /// Set if it differs from [`ENV_VERSION_WIRE`](crate::message::ENV_VERSION_WIRE).
+    /// The envelope's version, if not [`ENV_VERSION_WIRE`](crate::message::ENV_VERSION_WIRE).
     pub env_version: Option<&'a str>,
-    /// Its text.
+    /// The message's text.
     pub payload: &'a str,
 }
 
 /// Writes a datagram: a header first, then messages for as long as they fit, then [`Encoder::finish`].
 ///
-/// `sequence` and `dropped` are known only when the datagram leaves, so they are filled in last. It never
-/// allocates after [`Encoder::new`].
+/// `sequence` and `dropped` are known only when the datagram leaves, so they are filled in last. Adding messages and
+/// finishing never allocate.
 #[derive(Debug, Clone)]
 pub struct Encoder {
     /// Preallocated to the maximum datagram size, so that no write grows it. Holds the header and messages up to
@@ -46,7 +46,7 @@ pub struct Encoder {
 /// The message did not fit, and no part of it was added.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DoesNotFit {
-    /// It would not fit an empty datagram either.
+    /// True if the message would not fit an empty datagram either.
     pub never: bool,
 }
 
@@ -82,12 +82,12 @@ impl Encoder {
         Encoder { bytes, capacity, header_end: end, body_end: end, opened_at: 0, key, messages: 0 }
     }
 
-    /// How many messages it holds.
+    /// How many messages the datagram holds.
     pub fn messages(&self) -> u32 {
         self.messages
     }
 
-    /// True while it holds no message.
+    /// True while the datagram holds no message.
     pub fn is_empty(&self) -> bool {
         self.messages == 0
     }
@@ -98,7 +98,7 @@ impl Encoder {
         self.bytes.get(self.body_end..).unwrap_or_default()
     }
 
-    /// The size of its buffer in bytes: the largest datagram that it can write.
+    /// The size of the buffer in bytes, which is the largest datagram that this encoder can write.
     pub fn buffer_bytes(&self) -> usize {
         self.bytes.len()
     }
@@ -109,7 +109,7 @@ impl Encoder {
         Encoder { bytes: self.bytes[..end].to_vec(), capacity: self.body_end, key: self.key.clone(), ..*self }
     }
 
-    /// Removes its messages, keeping the header and the buffer.
+    /// Removes the messages, keeping the header and the buffer.
     pub fn clear(&mut self) {
         self.body_end = self.header_end;
         self.messages = 0;
@@ -140,7 +140,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Like [`Encoder::push`], but adds a span. It counts as a message.
+    /// Like [`Encoder::push`], but adds a span, which counts as a message.
     ///
     /// # Errors
     /// [`DoesNotFit`]: nothing was added.
@@ -148,7 +148,7 @@ impl Encoder {
         self.push_frame(now, |opened_at, room| span.put(opened_at, room))
     }
 
-    /// Like [`Encoder::push`], but adds a mesh result. It counts as a message.
+    /// Like [`Encoder::push`], but adds a mesh result, which counts as a message.
     ///
     /// # Errors
     /// [`DoesNotFit`]: nothing was added.
@@ -156,7 +156,7 @@ impl Encoder {
         self.push_frame(now, |opened_at, room| ping.put(opened_at, room))
     }
 
-    /// Like [`Encoder::push`], but adds a single mesh probe. It counts as a message.
+    /// Like [`Encoder::push`], but adds a single mesh probe, which counts as a message.
     ///
     /// # Errors
     /// [`DoesNotFit`]: nothing was added.
@@ -202,7 +202,7 @@ impl Encoder {
         let start = self.body_end;
         let mut room = Room { left: self.bytes.get_mut(start..self.capacity)? };
         let size = room.left.len();
-        // Written in place: a stack array would be read back before it is fully written.
+        // Length and flags are written in place: a stack array would be read back before it is fully written.
         *room.take(3)?.first_chunk_mut()? = [0, 0, flags];
         room.varint(zigzag(draft.timestamp.saturating_sub(self.opened_at)))?;
         room.name(draft.r#type)?;
@@ -282,7 +282,8 @@ impl Encoder {
     }
 }
 
-/// A datagram's free space, filled from the front with one bounds check per value. `None` means that it does not fit.
+/// A datagram's free space, filled from the front with one bounds check per value. Each method returns `None` if its
+/// value does not fit.
 pub(super) struct Room<'a> {
     left: &'a mut [u8],
 }
@@ -309,6 +310,13 @@ impl<'a> Room<'a> {
             value >>= 7;
         }
         self.byte(value as u8)
+    }
+
+    pub(super) fn varints(&mut self, values: &[u64]) -> Option<()> {
+        for value in values {
+            self.varint(*value)?;
+        }
+        Some(())
     }
 
     #[inline]

@@ -1,11 +1,13 @@
 //! The heartbeat: a datagram without messages in which a silent sender repeats how many datagrams it has sent.
 //!
-//! Without it, the loss of a sender's last datagrams would go unnoticed until its next one, if any. A heartbeat has no
-//! sequence number of its own, so it may be sent and lost any number of times. Its three values follow the ordinary
-//! header, where older readers skip them. Such a reader sees an empty datagram 0 from sender [`HEARTBEAT_SENDER`], and
-//! counts no message, no loss and nothing rejected.
+//! Suppose that a sender sends datagrams 0 to 4 and falls silent, and that 3 and 4 are lost. No later datagram shows
+//! the gap, but a heartbeat with `next = 5` does.
+//!
+//! A heartbeat has no sequence number of its own, so it may be sent and lost any number of times. The heartbeat's three
+//! values follow the ordinary header, where older readers skip them. Such a reader sees an empty datagram 0 from sender
+//! [`HEARTBEAT_SENDER`], and counts no message, no loss and nothing rejected.
 use super::Header;
-use nom::{Parser, number::complete as number};
+use super::reader::Reader;
 
 /// The placeholder sender in a heartbeat's header, used with sequence number 0.
 pub const HEARTBEAT_SENDER: u64 = 0;
@@ -20,26 +22,27 @@ pub const HEARTBEAT_SENDER: u64 = 0;
 /// window applies if the sender is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The sender, as in the headers of its other datagrams.
+    /// The sender's identity, as in the headers of its ordinary datagrams.
     pub sender: u64,
-    /// The sequence number of its next datagram: how many it has sent so far.
+    /// The sequence number of the sender's next datagram, which is the number of datagrams sent so far.
     pub next: u64,
-    /// Messages and statsd values that it has dropped since it started, as [`Header::dropped`].
+    /// Messages and statsd values that the sender has dropped since it started, as [`Header::dropped`].
     pub dropped: u64,
 }
 
 impl Heartbeat {
     /// Reads what follows the last value of a header; `None` if the datagram is an ordinary one.
-    pub(super) fn read(header: &Header<'_>, rest: &[u8], frames: &[u8]) -> Option<Heartbeat> {
+    pub(super) fn read(header: &Header<'_>, mut rest: Reader<'_>, frames: &[u8]) -> Option<Heartbeat> {
         if header.sender != HEARTBEAT_SENDER || header.sequence != 0 || !frames.is_empty() {
             return None;
         }
-        let mut values = (number::le_u64::<_, nom::error::Error<&[u8]>>, number::le_u64, number::le_u64);
-        let (_, (sender, next, dropped)) = values.parse(rest).ok()?;
+        let sender = rest.u64().ok()?;
+        let next = rest.u64().ok()?;
+        let dropped = rest.u64().ok()?;
         Some(Heartbeat { sender, next, dropped })
     }
 
-    /// Writes it after the header's last value.
+    /// Appends the heartbeat's three values to a header.
     pub(super) fn write(self, header: &mut Vec<u8>) {
         for value in [self.sender, self.next, self.dropped] {
             header.extend_from_slice(&value.to_le_bytes());

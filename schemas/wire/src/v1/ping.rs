@@ -1,8 +1,8 @@
 //! Mesh results in a datagram: a pair's result for an interval, and single probes. Both are read in place and written
 //! from borrowed data, so the same types serve both directions.
 use super::encoder::Room;
-use super::{Header, Refusal, name_bytes, text_bytes, unzigzag, utf8, varint, zigzag};
-use nom::{IResult, Parser};
+use super::reader::Reader;
+use super::{Frame, Header, Refusal, unzigzag, utf8, zigzag};
 
 /// The frame flag that marks a mesh result, unless the span flag is also set.
 pub(super) const FRAME_PING: u8 = 0b1000_0000;
@@ -17,15 +17,15 @@ const PROBE_FLAGS: u64 = PROBE_RTT | PROBE_HOST_LATE;
 pub struct Pair<'a> {
     /// The probing node; each name at most [`NAME_BYTES_MAX`](crate::limits::NAME_BYTES_MAX) bytes.
     pub source: &'a str,
-    /// Its zone; may be empty, as may the other zone and both racks.
+    /// The source's zone. Zones and racks may be empty.
     pub source_zone: &'a str,
-    /// Its rack.
+    /// The source's rack.
     pub source_rack: &'a str,
     /// The probed node.
     pub target: &'a str,
-    /// Its zone.
+    /// The target's zone.
     pub target_zone: &'a str,
-    /// Its rack.
+    /// The target's rack.
     pub target_rack: &'a str,
     /// The kind of probe: `udp`, `tcp`, …
     pub kind: &'a str,
@@ -36,7 +36,7 @@ pub struct Pair<'a> {
 pub struct Ping<'a> {
     /// Start of the interval, µs since 1970 UTC.
     pub timestamp: i64,
-    /// Its length, µs.
+    /// The interval's length, µs.
     pub interval: u64,
     /// The nodes and probe kind.
     pub pair: Pair<'a>,
@@ -66,7 +66,7 @@ pub struct Ping<'a> {
     pub host_late: u64,
     /// Measured round trips, excluding late probes and connections that retransmitted a SYN.
     pub rtt_count: u64,
-    /// Shortest round trip, µs; 0, like the others, if none was measured.
+    /// Shortest round trip, µs. If none was measured, this is 0, as are `rtt_max` and `rtt_sum`.
     pub rtt_min: u64,
     /// Longest round trip, µs.
     pub rtt_max: u64,
@@ -79,25 +79,25 @@ pub struct Ping<'a> {
 /// A single probe.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Probe<'a> {
-    /// When it was sent, µs since 1970 UTC.
+    /// When the probe was sent, µs since 1970 UTC.
     pub timestamp: i64,
     /// The nodes and probe kind.
     pub pair: Pair<'a>,
-    /// Its payload size in bytes.
+    /// The probe's payload size in bytes.
     pub payload_bytes: u64,
-    /// Source port; 0 if it has none.
+    /// Source port; 0 if the probe has none.
     pub source_port: u64,
-    /// The interval that it belongs to, as [`Ping::sequence`].
+    /// The interval that the probe belongs to, as [`Ping::sequence`].
     pub sequence: u64,
-    /// Its zero-based index in the interval's probe train.
+    /// The probe's zero-based index among those of its interval.
     pub number: u64,
-    /// Its outcome: `received`, `lost_forward`, `lost_reverse`, `lost_unknown`, `refused` or `failed`.
+    /// The probe's outcome: `received`, `lost_forward`, `lost_reverse`, `lost_unknown`, `refused` or `failed`.
     pub outcome: &'a str,
     /// Round trip, µs; `None`: not measured.
     pub rtt: Option<u64>,
     /// SYNs that the kernel retransmitted.
     pub syn_retransmits: u64,
-    /// True if either host delayed it.
+    /// True if either host delayed the probe.
     pub host_late: bool,
     /// How late the source was, µs.
     pub source_late: u64,
@@ -107,14 +107,16 @@ pub struct Probe<'a> {
 
 impl Pair<'_> {
     fn put(&self, room: &mut Room<'_>) -> Option<()> {
-        [self.source, self.source_zone, self.source_rack, self.target, self.target_zone, self.target_rack, self.kind]
-            .into_iter()
-            .try_for_each(|name| room.name(name))
+        let Pair { source, source_zone, source_rack, target, target_zone, target_rack, kind } = *self;
+        for name in [source, source_zone, source_rack, target, target_zone, target_rack, kind] {
+            room.name(name)?;
+        }
+        Some(())
     }
 }
 
 impl Ping<'_> {
-    /// Writes it without its frame's length. `None`: it does not fit.
+    /// Writes the result's frame, without the length in front. Returns `None` if the frame does not fit.
     pub(super) fn put(&self, opened_at: i64, room: &mut Room<'_>) -> Option<()> {
         room.byte(FRAME_PING)?;
         room.varint(zigzag(self.timestamp.saturating_sub(opened_at)))?;
@@ -139,13 +141,13 @@ impl Ping<'_> {
             self.rtt_sum,
             self.sketch.len() as u64,
         ];
-        numbers.into_iter().try_for_each(|number| room.varint(number))?;
+        room.varints(&numbers)?;
         room.bytes(self.sketch)
     }
 }
 
 impl Probe<'_> {
-    /// As [`Ping::put`].
+    /// Writes the probe's frame, without the length in front. Returns `None` if the frame does not fit.
     pub(super) fn put(&self, opened_at: i64, room: &mut Room<'_>) -> Option<()> {
         room.byte(FRAME_PING | PING_SINGLE)?;
         room.varint(zigzag(self.timestamp.saturating_sub(opened_at)))?;
@@ -153,72 +155,64 @@ impl Probe<'_> {
         room.name(self.outcome)?;
         let flag = |present: bool, flag: u64| if present { flag } else { 0 };
         let flags = flag(self.rtt.is_some(), PROBE_RTT) | flag(self.host_late, PROBE_HOST_LATE);
-        [flags, self.payload_bytes, self.source_port, self.sequence, self.number]
-            .into_iter()
-            .chain([self.rtt.unwrap_or_default(), self.syn_retransmits, self.source_late, self.target_late])
-            .try_for_each(|number| room.varint(number))
+        room.varints(&[flags, self.payload_bytes, self.source_port, self.sequence, self.number])?;
+        room.varints(&[self.rtt.unwrap_or_default(), self.syn_retransmits, self.source_late, self.target_late])
     }
 }
 
-/// The contents of a mesh frame.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Read<'a> {
-    Ping(Ping<'a>),
-    Probe(Probe<'a>),
-}
-
-/// Reads a frame with the [`FRAME_PING`] bit. Bytes after its last value are ignored.
-pub(super) fn read<'a>(body: &'a [u8], header: &Header<'a>) -> Result<Read<'a>, Refusal> {
-    let (flags, rest) = body.split_first().ok_or(Refusal::Truncated)?;
+/// Reads a frame with the [`FRAME_PING`] bit. Bytes after the frame's last value are ignored.
+pub(super) fn read<'a>(body: &'a [u8], header: &Header<'a>) -> Result<Frame<'a>, Refusal> {
+    let mut reader = Reader::new(body);
+    let flags = reader.byte()?;
     if flags & !FLAGS_KNOWN != 0 {
         return Err(Refusal::UnknownVersion);
     }
-    let read = if flags & PING_SINGLE == 0 { ping(rest, header) } else { probe(rest, header) };
-    read.map_err(|_| Refusal::Truncated)?.1
+    let timestamp = header.opened_at.saturating_add(unzigzag(reader.varint()?));
+    let mut names = PairNames::default();
+    for name in &mut names {
+        *name = reader.name()?;
+    }
+    if flags & PING_SINGLE == 0 {
+        read_ping(&mut reader, timestamp, names).map(Frame::Ping)
+    } else {
+        read_probe(&mut reader, timestamp, names).map(Frame::Probe)
+    }
 }
 
-type Parsed<'a, O> = IResult<&'a [u8], Result<O, Refusal>>;
+/// The fields of a [`Pair`], before they are checked to be UTF-8.
+type PairNames<'a> = [&'a [u8]; 7];
 
-/// Reads `N` varints.
-fn numbers<const N: usize>(mut input: &[u8]) -> IResult<&[u8], [u64; N]> {
+fn checked_pair(names: PairNames<'_>) -> Result<Pair<'_>, Refusal> {
+    let [source, source_zone, source_rack, target, target_zone, target_rack, kind] = names;
+    Ok(Pair {
+        source: utf8(source)?,
+        source_zone: utf8(source_zone)?,
+        source_rack: utf8(source_rack)?,
+        target: utf8(target)?,
+        target_zone: utf8(target_zone)?,
+        target_rack: utf8(target_rack)?,
+        kind: utf8(kind)?,
+    })
+}
+
+fn read_varints<const N: usize>(reader: &mut Reader<'_>) -> Result<[u64; N], Refusal> {
     let mut numbers = [0; N];
     for number in &mut numbers {
-        (input, *number) = varint(input)?;
+        *number = reader.varint()?;
     }
-    Ok((input, numbers))
+    Ok(numbers)
 }
 
-fn pair(input: &[u8]) -> Parsed<'_, Pair<'_>> {
-    let one = name_bytes;
-    let (input, (source, source_zone, source_rack)) = (one, one, one).parse(input)?;
-    let (input, (target, target_zone, target_rack, kind)) = (one, one, one, one).parse(input)?;
-    let checked = || {
-        Ok(Pair {
-            source: utf8(source)?,
-            source_zone: utf8(source_zone)?,
-            source_rack: utf8(source_rack)?,
-            target: utf8(target)?,
-            target_zone: utf8(target_zone)?,
-            target_rack: utf8(target_rack)?,
-            kind: utf8(kind)?,
-        })
-    };
-    Ok((input, checked()))
-}
-
-fn ping<'a>(input: &'a [u8], header: &Header<'a>) -> Parsed<'a, Read<'a>> {
-    let (input, timestamp) = varint(input)?;
-    let (input, pair) = pair(input)?;
-    let (input, [interval, payload_bytes, source_port, sequence]) = numbers(input)?;
-    let (input, [sent, received, lost_forward, lost_reverse, lost_unknown]) = numbers(input)?;
-    let (input, [timeouts, refused, syn_retransmits, host_late]) = numbers(input)?;
-    let (input, [rtt_count, rtt_min, rtt_max, rtt_sum]) = numbers(input)?;
-    let (input, sketch) = text_bytes(input)?;
-    let timestamp = header.opened_at.saturating_add(unzigzag(timestamp));
-    let whole = |pair| Ping {
+fn read_ping<'a>(reader: &mut Reader<'a>, timestamp: i64, names: PairNames<'a>) -> Result<Ping<'a>, Refusal> {
+    let [interval, payload_bytes, source_port, sequence] = read_varints(reader)?;
+    let [sent, received, lost_forward, lost_reverse, lost_unknown] = read_varints(reader)?;
+    let [timeouts, refused, syn_retransmits, host_late] = read_varints(reader)?;
+    let [rtt_count, rtt_min, rtt_max, rtt_sum] = read_varints(reader)?;
+    let sketch = reader.text()?;
+    Ok(Ping {
         timestamp,
         interval,
-        pair,
+        pair: checked_pair(names)?,
         payload_bytes,
         source_port,
         sequence,
@@ -236,34 +230,28 @@ fn ping<'a>(input: &'a [u8], header: &Header<'a>) -> Parsed<'a, Read<'a>> {
         rtt_max,
         rtt_sum,
         sketch,
-    };
-    Ok((input, pair.map(|pair| Read::Ping(whole(pair)))))
+    })
 }
 
-fn probe<'a>(input: &'a [u8], header: &Header<'a>) -> Parsed<'a, Read<'a>> {
-    let (input, timestamp) = varint(input)?;
-    let (input, pair) = pair(input)?;
-    let (input, outcome) = name_bytes(input)?;
-    let (input, [flags, payload_bytes, source_port, sequence, number]) = numbers(input)?;
-    let (input, [rtt, syn_retransmits, source_late, target_late]) = numbers(input)?;
-    let checked = || {
-        if flags & !PROBE_FLAGS != 0 {
-            return Err(Refusal::UnknownVersion);
-        }
-        Ok(Read::Probe(Probe {
-            timestamp: header.opened_at.saturating_add(unzigzag(timestamp)),
-            pair: pair?,
-            payload_bytes,
-            source_port,
-            sequence,
-            number,
-            outcome: utf8(outcome)?,
-            rtt: (flags & PROBE_RTT != 0).then_some(rtt),
-            syn_retransmits,
-            host_late: flags & PROBE_HOST_LATE != 0,
-            source_late,
-            target_late,
-        }))
-    };
-    Ok((input, checked()))
+fn read_probe<'a>(reader: &mut Reader<'a>, timestamp: i64, names: PairNames<'a>) -> Result<Probe<'a>, Refusal> {
+    let outcome = reader.name()?;
+    let [flags, payload_bytes, source_port, sequence, number] = read_varints(reader)?;
+    let [rtt, syn_retransmits, source_late, target_late] = read_varints(reader)?;
+    if flags & !PROBE_FLAGS != 0 {
+        return Err(Refusal::UnknownVersion);
+    }
+    Ok(Probe {
+        timestamp,
+        pair: checked_pair(names)?,
+        payload_bytes,
+        source_port,
+        sequence,
+        number,
+        outcome: utf8(outcome)?,
+        rtt: (flags & PROBE_RTT != 0).then_some(rtt),
+        syn_retransmits,
+        host_late: flags & PROBE_HOST_LATE != 0,
+        source_late,
+        target_late,
+    })
 }

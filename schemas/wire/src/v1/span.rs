@@ -1,9 +1,7 @@
 //! Spans in a datagram: read in place without allocating, and fully validated before being returned.
-use super::{
-    Header, MESSAGE_ORIGIN, Refusal, name_bytes, number, optional, refusal, text_bytes, unzigzag, utf8, varint,
-};
+use super::reader::Reader;
+use super::{Header, MESSAGE_ORIGIN, Refusal, unzigzag, utf8};
 use crate::span::{SpanKind, Status, Value};
-use nom::{IResult, Parser};
 
 /// The frame flag that marks a span.
 pub(super) const FRAME_SPAN: u8 = 0b0100_0000;
@@ -30,45 +28,45 @@ pub struct SpanView<'a> {
     pub trace_id: [u8; 16],
     /// The span id; all zeros means missing.
     pub span_id: [u8; 8],
-    /// The parent; zeros for a root.
+    /// The parent span's id; zeros for a root.
     pub parent_span_id: [u8; 8],
     /// Start, ns since 1970 UTC.
     pub start_unix_nanos: i64,
-    /// How long it took, ns.
+    /// The span's duration, ns.
     pub duration_nanos: i64,
     /// W3C trace flags.
     pub flags: u32,
-    /// Its role in a call.
+    /// The span's role in a call.
     pub kind: SpanKind,
-    /// How it ended.
+    /// How the span ended.
     pub status: Status,
-    /// Why it failed.
+    /// Why the operation failed; may be empty.
     pub status_message: &'a str,
-    /// The operation.
+    /// The operation's name.
     pub name: &'a str,
     /// W3C `tracestate`.
     pub trace_state: &'a str,
-    /// Its trace's sampling probability, if known.
+    /// The probability with which the span's trace was sampled, if known.
     pub sampling_probability: Option<f64>,
-    /// Its own service or the header's logger.
+    /// The span's own service, or else the header's logger.
     pub service: &'a str,
-    /// Its own hostname or the header's.
+    /// The span's own hostname, or else the header's.
     pub hostname: &'a str,
-    /// Its own pid or the header's.
+    /// The span's own pid, or else the header's.
     pub pid: i64,
-    /// Attributes of its own resource.
+    /// Attributes of the span's resource, such as `service.version`.
     pub resource: Attributes<'a>,
-    /// Its attributes.
+    /// The span's attributes.
     pub attributes: Attributes<'a>,
-    /// Its events.
+    /// What happened during the span.
     pub events: Events<'a>,
-    /// Its links.
+    /// Other spans that this span is related to.
     pub links: Links<'a>,
-    /// Attributes that were left out.
+    /// The number of attributes that the sender left out.
     pub dropped_attributes: u32,
-    /// Events that were left out.
+    /// The number of events that the sender left out.
     pub dropped_events: u32,
-    /// Links that were left out.
+    /// The number of links that the sender left out.
     pub dropped_links: u32,
 }
 
@@ -82,25 +80,20 @@ impl<'a> Iterator for Attributes<'a> {
     type Item = (&'a str, Value<'a>);
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let (rest, pair) = attribute(self.rest).ok()?;
-        self.rest = rest;
-        pair.ok()
+        next_item(&mut self.rest, read_attribute)
     }
 }
 
 /// Something that happened during a span.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EventView<'a> {
-    /// ns since 1970 UTC.
+    /// The event's time, ns since 1970 UTC.
     pub unix_nanos: i64,
-    /// Its name.
+    /// The event's name.
     pub name: &'a str,
-    /// Its attributes.
+    /// The event's attributes.
     pub attributes: Attributes<'a>,
-    /// Attributes that were left out.
+    /// The number of attributes that the sender left out.
     pub dropped_attributes: u32,
 }
 
@@ -115,29 +108,24 @@ impl<'a> Iterator for Events<'a> {
     type Item = EventView<'a>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let (rest, event) = event(self.rest, self.start).ok()?;
-        self.rest = rest;
-        event.ok()
+        next_item(&mut self.rest, |reader| read_event(reader, self.start))
     }
 }
 
 /// Another span that a span is related to.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LinkView<'a> {
-    /// Its trace.
+    /// The linked span's trace id.
     pub trace_id: [u8; 16],
-    /// Its id.
+    /// The linked span's id.
     pub span_id: [u8; 8],
-    /// Its W3C `tracestate`.
+    /// The linked span's W3C `tracestate`.
     pub trace_state: &'a str,
-    /// Its W3C flags.
+    /// The linked span's W3C trace flags.
     pub flags: u32,
     /// Attributes of the link.
     pub attributes: Attributes<'a>,
-    /// Attributes that were left out.
+    /// The number of attributes that the sender left out.
     pub dropped_attributes: u32,
 }
 
@@ -151,136 +139,128 @@ impl<'a> Iterator for Links<'a> {
     type Item = LinkView<'a>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let (rest, link) = link(self.rest).ok()?;
-        self.rest = rest;
-        link.ok()
+        next_item(&mut self.rest, read_link)
     }
 }
 
-/// The parsed value, or why it is refused despite being complete.
-type Read<'a, T> = IResult<&'a [u8], Result<T, Refusal>>;
+/// The outer error ends reading, because the item's end is unknown. The inner error is a complete item with invalid
+/// UTF-8, and is reported only after the whole span has been read.
+type Parsed<T> = Result<Result<T, Refusal>, Refusal>;
 
-/// Reads a span frame. Bytes after its last value are ignored, since a later version may add values there.
-pub(super) fn span<'a>(input: &'a [u8], header: &Header<'a>) -> Result<SpanView<'a>, Refusal> {
-    // Checked first, since anything may follow unknown flags.
-    let is_known = |flags: &u8| flags & !FLAGS_KNOWN == 0 && SpanKind::of_number((flags & KIND_MASK).into()).is_some();
-    if !input.first().is_some_and(is_known) {
+/// Reads a span frame. Bytes after the frame's last value are ignored, since a later version may add values there.
+pub(super) fn read<'a>(body: &'a [u8], header: &Header<'a>) -> Result<SpanView<'a>, Refusal> {
+    let reader = &mut Reader::new(body);
+    let flags = reader.byte()?;
+    // The flags are checked first, since anything may follow unknown ones.
+    if flags & !FLAGS_KNOWN != 0 {
         return Err(Refusal::UnknownVersion);
     }
-    parts(input, header).map_err(refusal).and_then(|(_, span)| span)
-}
-
-fn parts<'a>(input: &'a [u8], header: &Header<'a>) -> Read<'a, SpanView<'a>> {
-    let (input, flags) = number::u8(input)?;
-    let (input, (trace_id, span_id, parent_span_id)) = (id::<16>, id::<8>, id::<8>).parse(input)?;
-    let (input, (start, duration, trace_flags, status)) = (varint, varint, count, number::u8).parse(input)?;
-    let (input, (message, name, trace_state)) = (text_bytes, text_bytes, text_bytes).parse(input)?;
-    let (input, probability) = optional(status & STATUS_PROBABILITY != 0, number::le_f64, input)?;
-    let (input, service) = optional(flags & SPAN_SERVICE != 0, name_bytes, input)?;
-    let (input, origin) = optional(flags & MESSAGE_ORIGIN != 0, (name_bytes, varint), input)?;
-    let (input, resource) = optional(flags & SPAN_RESOURCE != 0, attributes, input)?;
-    let start = header.opened_at.saturating_mul(1_000).saturating_add(unzigzag(start));
-    let (input, own) = attributes(input)?;
-    let (input, events) = listed(input, |input| event(input, start).map(|(rest, event)| (rest, event.map(drop))))?;
-    let (input, links) = listed(input, |input| link(input).map(|(rest, link)| (rest, link.map(drop))))?;
-    let (input, (dropped_attributes, dropped_events, dropped_links)) = (count, count, count).parse(input)?;
-    let checked = || {
-        if status & STATUS_UNKNOWN != 0 {
-            return Err(Refusal::UnknownVersion);
-        }
-        Ok(SpanView {
-            trace_id,
-            span_id,
-            parent_span_id,
-            start_unix_nanos: start,
-            duration_nanos: unzigzag(duration),
-            flags: trace_flags,
-            kind: SpanKind::of_number((flags & KIND_MASK).into()).unwrap_or_default(),
-            status: Status::of_number((status & STATUS_MASK).into()).ok_or(Refusal::UnknownVersion)?,
-            status_message: utf8(message)?,
-            name: utf8(name)?,
-            trace_state: utf8(trace_state)?,
-            sampling_probability: probability,
-            service: service.map_or(Ok(header.logger), utf8)?,
-            hostname: origin.map_or(Ok(header.hostname), |(hostname, _)| utf8(hostname))?,
-            pid: origin.map_or(i64::from(header.pid), |(_, pid)| unzigzag(pid)),
-            resource: resource.unwrap_or_else(|| Ok(Attributes::default()))?,
-            attributes: own?,
-            events: Events { start, rest: events? },
-            links: Links { rest: links? },
-            dropped_attributes,
-            dropped_events,
-            dropped_links,
-        })
-    };
-    Ok((input, checked()))
-}
-
-fn id<const N: usize>(input: &[u8]) -> IResult<&[u8], [u8; N]> {
-    match input.split_first_chunk::<N>() {
-        Some((id, rest)) => Ok((rest, *id)),
-        None => Err(nom::Err::Error(nom::error::make_error(input, nom::error::ErrorKind::Eof))),
+    let kind = SpanKind::of_number((flags & KIND_MASK).into()).ok_or(Refusal::UnknownVersion)?;
+    let trace_id = reader.array()?;
+    let span_id = reader.array()?;
+    let parent_span_id = reader.array()?;
+    let start = header.opened_at.saturating_mul(1_000).saturating_add(unzigzag(reader.varint()?));
+    let duration_nanos = unzigzag(reader.varint()?);
+    let trace_flags = reader.varint_u32()?;
+    let status = reader.byte()?;
+    let status_message = reader.text()?;
+    let name = reader.text()?;
+    let trace_state = reader.text()?;
+    let sampling_probability = if status & STATUS_PROBABILITY != 0 { Some(reader.f64()?) } else { None };
+    let service = if flags & SPAN_SERVICE != 0 { Some(reader.name()?) } else { None };
+    let origin = if flags & MESSAGE_ORIGIN != 0 { Some((reader.name()?, reader.varint()?)) } else { None };
+    let resource = if flags & SPAN_RESOURCE != 0 { read_attributes(reader)? } else { Ok(Attributes::default()) };
+    let attributes = read_attributes(reader)?;
+    let events = read_list(reader, |reader| read_event(reader, start))?;
+    let links = read_list(reader, read_link)?;
+    let dropped_attributes = reader.varint_u32()?;
+    let dropped_events = reader.varint_u32()?;
+    let dropped_links = reader.varint_u32()?;
+    if status & STATUS_UNKNOWN != 0 {
+        return Err(Refusal::UnknownVersion);
     }
+    Ok(SpanView {
+        trace_id,
+        span_id,
+        parent_span_id,
+        start_unix_nanos: start,
+        duration_nanos,
+        flags: trace_flags,
+        kind,
+        status: Status::of_number((status & STATUS_MASK).into()).ok_or(Refusal::UnknownVersion)?,
+        status_message: utf8(status_message)?,
+        name: utf8(name)?,
+        trace_state: utf8(trace_state)?,
+        sampling_probability,
+        service: service.map_or(Ok(header.logger), utf8)?,
+        hostname: origin.map_or(Ok(header.hostname), |(hostname, _)| utf8(hostname))?,
+        pid: origin.map_or(i64::from(header.pid), |(_, pid)| unzigzag(pid)),
+        resource: resource?,
+        attributes: attributes?,
+        events: Events { start, rest: events? },
+        links: Links { rest: links? },
+        dropped_attributes,
+        dropped_events,
+        dropped_links,
+    })
 }
 
-/// A 32-bit number; larger values saturate.
-fn count(input: &[u8]) -> IResult<&[u8], u32> {
-    varint(input).map(|(rest, count)| (rest, u32::try_from(count).unwrap_or(u32::MAX)))
-}
-
-/// Reads a count and that many items, and returns their bytes.
-fn listed<'a>(input: &'a [u8], item: impl Fn(&'a [u8]) -> Read<'a, ()>) -> Read<'a, &'a [u8]> {
-    let (start, count) = varint(input)?;
-    let mut rest = start;
+/// Reads a count and that many items, and returns the items' bytes.
+fn read_list<'a, T>(reader: &mut Reader<'a>, read_item: impl Fn(&mut Reader<'a>) -> Parsed<T>) -> Parsed<&'a [u8]> {
+    let count = reader.varint()?;
+    let start = reader.rest;
     let mut fault = None;
     for _ in 0..count {
-        let (after, read) = item(rest)?;
-        fault = fault.or(read.err());
-        rest = after;
+        fault = fault.or(read_item(reader)?.err());
     }
-    let items = &start[..start.len() - rest.len()];
-    Ok((rest, fault.map_or(Ok(items), Err)))
+    Ok(fault.map_or(Ok(reader.taken_since(start)), Err))
 }
 
-fn attributes(input: &[u8]) -> Read<'_, Attributes<'_>> {
-    let (rest, items) = listed(input, |input| attribute(input).map(|(rest, pair)| (rest, pair.map(drop))))?;
-    Ok((rest, items.map(|rest| Attributes { rest })))
+/// Takes the next item off the bytes that [`read_list`] returned.
+fn next_item<'a, T>(rest: &mut &'a [u8], read_item: impl Fn(&mut Reader<'a>) -> Parsed<T>) -> Option<T> {
+    let mut reader = Reader::new(rest);
+    let item = read_item(&mut reader).ok()?;
+    *rest = reader.rest;
+    item.ok()
 }
 
-fn attribute(input: &[u8]) -> Read<'_, (&str, Value<'_>)> {
-    let (input, (key, letter)) = (text_bytes, number::u8).parse(input)?;
-    let (rest, value) = match letter {
-        TEXT => text_bytes(input).map(|(rest, text)| (rest, utf8(text).map(Value::Str)))?,
-        INT => varint(input).map(|(rest, number)| (rest, Ok(Value::Int(unzigzag(number)))))?,
-        DOUBLE => number::le_f64(input).map(|(rest, number)| (rest, Ok(Value::Double(number))))?,
-        FALSE | TRUE => (input, Ok(Value::Bool(letter == TRUE))),
-        BYTES => text_bytes(input).map(|(rest, bytes)| (rest, Ok(Value::Bytes(bytes))))?,
-        NESTED => text_bytes(input).map(|(rest, bytes)| (rest, Ok(Value::Nested(bytes))))?,
-        // Its length is unknown too, so nothing after it can be read.
-        _ => return Err(nom::Err::Failure(nom::error::make_error(input, nom::error::ErrorKind::Switch))),
+fn read_attributes<'a>(reader: &mut Reader<'a>) -> Parsed<Attributes<'a>> {
+    Ok(read_list(reader, read_attribute)?.map(|rest| Attributes { rest }))
+}
+
+fn read_attribute<'a>(reader: &mut Reader<'a>) -> Parsed<(&'a str, Value<'a>)> {
+    let key = reader.text()?;
+    let value = match reader.byte()? {
+        TEXT => utf8(reader.text()?).map(Value::Str),
+        INT => Ok(Value::Int(unzigzag(reader.varint()?))),
+        DOUBLE => Ok(Value::Double(reader.f64()?)),
+        FALSE => Ok(Value::Bool(false)),
+        TRUE => Ok(Value::Bool(true)),
+        BYTES => Ok(Value::Bytes(reader.text()?)),
+        NESTED => Ok(Value::Nested(reader.text()?)),
+        // A value of an unknown type has an unknown length, so nothing after the value can be read.
+        _ => return Err(Refusal::UnknownVersion),
     };
-    Ok((rest, value.and_then(|value| Ok((utf8(key)?, value)))))
+    Ok(value.and_then(|value| Ok((utf8(key)?, value))))
 }
 
-fn event(input: &[u8], start: i64) -> Read<'_, EventView<'_>> {
-    let (input, (time, name)) = (varint, text_bytes).parse(input)?;
-    let (input, attributes) = attributes(input)?;
-    let (rest, dropped_attributes) = count(input)?;
-    let unix_nanos = start.saturating_add(unzigzag(time));
-    let checked = || Ok(EventView { unix_nanos, name: utf8(name)?, attributes: attributes?, dropped_attributes });
-    Ok((rest, checked()))
+fn read_event<'a>(reader: &mut Reader<'a>, span_start: i64) -> Parsed<EventView<'a>> {
+    let unix_nanos = span_start.saturating_add(unzigzag(reader.varint()?));
+    let name = reader.text()?;
+    let attributes = read_attributes(reader)?;
+    let dropped_attributes = reader.varint_u32()?;
+    Ok(attributes
+        .and_then(|attributes| Ok(EventView { unix_nanos, name: utf8(name)?, attributes, dropped_attributes })))
 }
 
-fn link(input: &[u8]) -> Read<'_, LinkView<'_>> {
-    let (input, (trace_id, span_id, trace_state, flags)) = (id::<16>, id::<8>, text_bytes, count).parse(input)?;
-    let (input, attributes) = attributes(input)?;
-    let (rest, dropped_attributes) = count(input)?;
-    let checked = || {
-        let trace_state = utf8(trace_state)?;
-        Ok(LinkView { trace_id, span_id, trace_state, flags, attributes: attributes?, dropped_attributes })
-    };
-    Ok((rest, checked()))
+fn read_link<'a>(reader: &mut Reader<'a>) -> Parsed<LinkView<'a>> {
+    let trace_id = reader.array()?;
+    let span_id = reader.array()?;
+    let trace_state = reader.text()?;
+    let flags = reader.varint_u32()?;
+    let attributes = read_attributes(reader)?;
+    let dropped_attributes = reader.varint_u32()?;
+    Ok(attributes.and_then(|attributes| {
+        Ok(LinkView { trace_id, span_id, trace_state: utf8(trace_state)?, flags, attributes, dropped_attributes })
+    }))
 }

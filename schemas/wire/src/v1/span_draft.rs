@@ -20,12 +20,12 @@ impl Encoded {
         self.count
     }
 
-    /// True if it is empty.
+    /// True if there are no items.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Their size in bytes.
+    /// The encoded size of all items, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes.len()
     }
@@ -70,21 +70,13 @@ impl Encoded {
         self.attributes(attributes);
     }
 
-    /// Writes an event's or link's attributes, with none omitted, and ends the item.
+    /// Ends an event or link: writes its attributes, then 0 as the number of omitted ones.
     fn attributes<'t>(&mut self, attributes: impl ExactSizeIterator<Item = (&'t str, Value<'t>)>) {
-        self.attributes_without(attributes, 0);
-    }
-
-    fn attributes_without<'t>(
-        &mut self,
-        attributes: impl ExactSizeIterator<Item = (&'t str, Value<'t>)>,
-        dropped: u32,
-    ) {
         varint::put(attributes.len() as u64, &mut self.bytes);
         for (key, value) in attributes {
             put_attribute(&mut self.bytes, key, value);
         }
-        varint::put(dropped.into(), &mut self.bytes);
+        varint::put(0, &mut self.bytes);
         self.count += 1;
     }
 
@@ -132,48 +124,48 @@ fn put_attribute(bytes: &mut Vec<u8>, key: &str, value: Value<'_>) {
 /// A span to encode.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SpanDraft<'a> {
-    /// The trace.
+    /// The trace's id.
     pub trace_id: [u8; 16],
-    /// Its id.
+    /// The span's id.
     pub span_id: [u8; 8],
-    /// The parent; zeros for a root.
+    /// The parent span's id; zeros for a root.
     pub parent_span_id: [u8; 8],
     /// Start, ns since 1970 UTC.
     pub start_unix_nanos: i64,
-    /// How long it took, ns.
+    /// The span's duration, ns.
     pub duration_nanos: i64,
     /// W3C trace flags.
     pub flags: u32,
-    /// Its role in a call.
+    /// The span's role in a call.
     pub kind: SpanKind,
-    /// How it ended.
+    /// How the span ended.
     pub status: Status,
-    /// Why it failed.
+    /// Why the operation failed; may be empty.
     pub status_message: &'a str,
-    /// The operation.
+    /// The operation's name.
     pub name: &'a str,
     /// W3C `tracestate`.
     pub trace_state: &'a str,
-    /// The probability with which its trace was sampled, if it is known.
+    /// The probability with which the span's trace was sampled, if known.
     pub sampling_probability: Option<f64>,
-    /// Set if it differs from the header's logger; at most [`NAME_BYTES_MAX`](crate::limits::NAME_BYTES_MAX) bytes.
+    /// The span's service, if not the header's logger; at most [`NAME_BYTES_MAX`](crate::limits::NAME_BYTES_MAX) bytes.
     pub service: Option<&'a str>,
     /// Hostname and pid, if they differ from the header's.
     pub origin: Option<(&'a str, i64)>,
-    /// Attributes of its own resource.
+    /// Attributes of the span's resource, such as `service.version`.
     pub resource: Option<&'a Encoded>,
-    /// Its attributes, if any.
+    /// The span's attributes, if any.
     pub attributes: Option<&'a Encoded>,
-    /// Its events, if any.
+    /// The span's events, if any.
     pub events: Option<&'a Encoded>,
-    /// Its links, if any.
+    /// The span's links, if any.
     pub links: Option<&'a Encoded>,
-    /// Attributes, events and links that were left out.
+    /// How many attributes, events and links were left out, in that order.
     pub dropped: [u32; 3],
 }
 
 impl SpanDraft<'_> {
-    /// Writes it without its frame's length. `None`: it does not fit.
+    /// Writes the span's frame, without the length in front. Returns `None` if the frame does not fit.
     pub(super) fn put(&self, opened_at: i64, room: &mut Room<'_>) -> Option<()> {
         let flag = |present: bool, flag: u8| if present { flag } else { 0 };
         room.byte(
@@ -209,7 +201,7 @@ impl SpanDraft<'_> {
         items(self.attributes, room)?;
         items(self.events, room)?;
         items(self.links, room)?;
-        self.dropped.into_iter().try_for_each(|count| room.varint(count.into()))
+        room.varints(&self.dropped.map(u64::from))
     }
 }
 

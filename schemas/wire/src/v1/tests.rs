@@ -124,7 +124,7 @@ fn a_signature_covers_every_byte_of_a_heartbeat() {
 }
 
 /// Scenario: a sender whose id happens to equal the heartbeat id, and bytes that are nearly a heartbeat.
-/// Guarantees: they are read as they were before heartbeats existed.
+/// Guarantees: both are read as ordinary datagrams.
 #[test]
 fn what_is_no_heartbeat_is_an_ordinary_datagram() {
     let heartbeat = encoder(512, None).heartbeat(5, 6, 7);
