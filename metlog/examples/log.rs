@@ -5,7 +5,7 @@ use log::{LevelFilter, debug, error, info, warn};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let guard = metlog::init(metlog::Config::from_env()?)?;
-    // Where there is a logger already, `.also(logger, level)` keeps it.
+    // To keep an existing logger as well, chain it with `.also(logger, level)`.
     metlog::Log::new().level(LevelFilter::Debug).level_of("hyper", LevelFilter::Warn).install()?;
 
     info!(port = 8080; "started");

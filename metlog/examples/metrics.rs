@@ -7,7 +7,7 @@ use std::time::Instant;
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let guard = metlog::init(metlog::Config::from_env()?)?;
     metrics::set_global_recorder(metlog::Recorder::new())?;
-    // What is no time must be described; a histogram that is not described is taken for seconds.
+    // A histogram without a description is assumed to be in seconds, so any other unit must be described.
     describe_histogram!("response.size", Unit::Bytes, "Bytes of a response's body");
 
     let requests = gauge!("requests.open");

@@ -8,42 +8,42 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// A captured span. Attribute values are formatted as strings.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CapturedSpan {
-    /// The trace, 32 hexadecimal digits.
+    /// The trace's id, 32 hexadecimal digits.
     pub trace_id: String,
-    /// Its id, 16 digits.
+    /// The span's id, 16 hexadecimal digits.
     pub span_id: String,
     /// The parent's id, 16 digits; zeros for a root.
     pub parent_span_id: String,
-    /// Its name.
+    /// The operation's name.
     pub name: String,
-    /// Its service.
+    /// The span's own service, or else the client's logger.
     pub service: String,
-    /// Its role in a call.
+    /// The span's role in a call.
     pub kind: SpanKind,
-    /// How it ended.
+    /// How the span ended.
     pub status: Status,
     /// The status description.
     pub status_message: String,
     /// Start, ns since 1970 UTC.
     pub start_unix_nanos: i64,
-    /// How long it took, ns.
+    /// The span's duration, ns.
     pub duration_nanos: i64,
     /// W3C trace flags, plus OTLP's remote-parent bits.
     pub flags: u32,
     /// W3C `tracestate`.
     pub trace_state: String,
-    /// Its attributes.
+    /// The span's attributes, as keys and values.
     pub attributes: Vec<(String, String)>,
-    /// Its events with their attributes.
+    /// The name and attributes of each event.
     pub events: Vec<(String, Vec<(String, String)>)>,
-    /// The trace and span IDs of its links.
+    /// The trace and span IDs of each link.
     pub links: Vec<(String, String)>,
-    /// Attributes, events and links that were left out.
+    /// How many attributes, events and links were left out, in that order.
     pub dropped: [u32; 3],
 }
 
 impl CapturedSpan {
-    fn of(view: &SpanView<'_>) -> CapturedSpan {
+    fn from_view(view: &SpanView<'_>) -> CapturedSpan {
         CapturedSpan {
             trace_id: hex(&view.trace_id),
             span_id: hex(&view.span_id),
@@ -76,7 +76,8 @@ fn texts(attributes: Attributes<'_>) -> Vec<(String, String)> {
     attributes.map(|(key, value)| (key.to_owned(), text(value))).collect()
 }
 
-/// Keeps everything that was sent to it, without bound, until it is taken or cleared. Clones share what they keep.
+/// Everything that was sent to a capturing destination, kept without bound until taken or cleared. Clones share the
+/// data.
 ///
 /// Call [`flush`](crate::flush) before reading, because the sender thread delivers asynchronously.
 #[derive(Debug, Clone, Default)]
@@ -104,7 +105,7 @@ impl Captured {
         let datagrams = kept.datagrams.iter().filter_map(|bytes| Datagram::decode(bytes).ok());
         let frames = datagrams.flat_map(|datagram| datagram.frames()).flatten();
         frames
-            .filter_map(|frame| if let Frame::Span(view) = frame { Some(CapturedSpan::of(&view)) } else { None })
+            .filter_map(|frame| if let Frame::Span(view) = frame { Some(CapturedSpan::from_view(&view)) } else { None })
             .collect()
     }
 

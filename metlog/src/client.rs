@@ -3,7 +3,8 @@ use crate::config::{Config, ConfigError};
 use crate::emitter::Emitter;
 use crate::message::MessageBuilder;
 use crate::outcome::{Outcome, Stats};
-use crate::statsd::{Number, Statsd};
+use crate::statsd::{Number, Statsd, Tags};
+use crate::tagged::Tagged;
 use crate::timer::Timer;
 use crate::trace::{Context, Entered, Span, To};
 use metlog_wire::v1::{Ping, Probe};
@@ -59,7 +60,7 @@ impl Client {
         &self.owner.emitter
     }
 
-    /// True if another clone will close it.
+    /// True if another clone of this client exists, so that dropping this one will not close the pipe.
     pub(crate) fn is_shared(&self) -> bool {
         Arc::strong_count(&self.owner) > 1
     }
@@ -126,7 +127,7 @@ impl Client {
 
     /// Like [`Client::count`], sampled at `rate`; the listener scales it up again.
     pub fn count_with_rate(&self, name: &str, increment: impl Number, rate: f64) -> Outcome {
-        Statsd::on(&self.emitter().statsd, |statsd| statsd.count(name, increment.quantity(), rate))
+        Statsd::on(&self.emitter().statsd, |statsd| statsd.count(name, increment.quantity(), rate, ""))
     }
 
     /// Sets a gauge. The value may be negative.
@@ -136,7 +137,7 @@ impl Client {
 
     /// Like [`Client::gauge`], sampled at `rate`.
     pub fn gauge_with_rate(&self, name: &str, value: impl Number, rate: f64) -> Outcome {
-        Statsd::on(&self.emitter().statsd, |statsd| statsd.gauge(name, value.quantity(), rate))
+        Statsd::on(&self.emitter().statsd, |statsd| statsd.gauge(name, value.quantity(), rate, ""))
     }
 
     /// Adds to a gauge, or subtracts from it.
@@ -151,7 +152,7 @@ impl Client {
 
     /// Like [`Client::timing`], sampled at `rate`; the listener scales the count up again.
     pub fn timing_with_rate(&self, name: &str, elapsed: Duration, rate: f64) -> Outcome {
-        self.emitter().timing(name, elapsed, rate)
+        self.emitter().timing(name, elapsed, rate, "")
     }
 
     /// Adds a member to a set; the listener counts distinct members.
@@ -161,7 +162,7 @@ impl Client {
 
     /// Like [`Client::set`], sampled at `rate`. A count of distinct members cannot be scaled up.
     pub fn set_with_rate(&self, name: &str, member: impl Display, rate: f64) -> Outcome {
-        Statsd::on(&self.emitter().statsd, |statsd| statsd.set(name, &member, rate))
+        Statsd::on(&self.emitter().statsd, |statsd| statsd.set(name, &member, rate, ""))
     }
 
     /// Measures the time until the guard is dropped.
@@ -180,14 +181,20 @@ impl Client {
         run()
     }
 
-    /// Returns a cadence client on the same queue, for tags, histograms and distributions; `None` if statsd is off. Its
-    /// calls allocate but do not block.
+    /// Adds tags to a counter, gauge, timer or set: `client.with_tags([("region", "eu")]).incr("orders")`.
+    pub fn with_tags(&self, tags: impl IntoIterator<Item = (impl Display, impl Display)>) -> Tagged<'_> {
+        Tagged::new(Some(self.emitter()), Tags::new(tags))
+    }
+
+    /// Returns a cadence client on the same queue, for histograms and distributions; `None` if statsd is off. cadence's
+    /// calls allocate but do not block. To keep fractions of a millisecond, pass an
+    /// [`ExactDuration`](crate::ExactDuration).
     pub fn statsd(&self) -> Option<&cadence::StatsdClient> {
         self.emitter().statsd.as_ref().map(Statsd::cadence)
     }
 
     /// Waits up to [`Config::flush_timeout`] for everything queued so far to be sent, and returns false on timeout.
-    /// Services rarely need it: dropping the last client does the same.
+    /// Services rarely need to flush, because dropping the last client does the same.
     pub fn flush(&self) -> bool {
         self.emitter().pipes.flush()
     }

@@ -1,4 +1,4 @@
-//! Where datagrams go: written as text in a configuration, or one of the two that serve tests.
+//! Where datagrams go: an address from a configuration, or the capturing and discarding destinations for tests.
 use crate::capture::Captured;
 use std::fmt;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ pub(crate) enum Target {
 }
 
 impl Destination {
-    /// A destination that captures what is sent, for tests; read it from the second value.
+    /// A destination for tests, and the [`Captured`] that collects what is sent there.
     pub fn capture() -> (Destination, Captured) {
         let captured = Captured::default();
         (Destination(Target::Capture(captured.clone())), captured)
@@ -43,7 +43,7 @@ impl Destination {
         Destination(Target::Unix(path.into()))
     }
 
-    /// `None` unless `host` is a name or an IP address. One of IPv6 may be in brackets.
+    /// A UDP destination; `None` unless `host` is a name or an IP address. An IPv6 address may be in brackets.
     pub(crate) fn from_host(host: &str, port: u16) -> Option<Destination> {
         let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
         let is_name = host.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));

@@ -1,4 +1,4 @@
-//! The state behind every call, and which instance of it is the process-wide one.
+//! The state behind every call of a client, and the process-wide instance of that state.
 use crate::config::Settings;
 use crate::outcome::Outcome;
 use crate::pipe::Pipes;
@@ -8,20 +8,20 @@ use metlog_wire::v1::Encoded;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Set by [`init`](crate::init).
+/// The process-wide emitter, which [`init`](crate::init) sets.
 pub(crate) static GLOBAL: Slot<Emitter> = Slot::empty();
 
 /// The field, and the attribute of a resource, that holds the service's version.
 pub(crate) const VERSION: &str = "service.version";
 
-/// Shared by [`Client`](crate::Client) and the crate's free functions.
+/// One client's settings and queues, shared by [`Client`](crate::Client) and the crate's free functions.
 #[derive(Debug)]
 pub(crate) struct Emitter {
     pub(crate) settings: Arc<Settings>,
     pub(crate) pipes: Arc<Pipes>,
-    /// `None`: `statsd = false`.
+    /// `None` if statsd is turned off.
     pub(crate) statsd: Option<Statsd>,
-    /// No filter is set.
+    /// True if no filter is configured, so that every message passes.
     pub(crate) unfiltered: bool,
     /// The attributes that spans have besides service, host and process, if any.
     pub(crate) resource: Option<Encoded>,
@@ -48,7 +48,7 @@ impl Emitter {
         GLOBAL.get()
     }
 
-    /// `disabled_timers` says which names are not timed.
+    /// True if statsd is on and `disabled_timers` does not cover this timer.
     pub(crate) fn is_timed(&self, name: &str) -> bool {
         let settings = &self.settings;
         self.statsd.is_some()
@@ -56,17 +56,18 @@ impl Emitter {
             && (settings.disabled_timers.is_empty() || !settings.disabled_timers.contains(name))
     }
 
-    pub(crate) fn timing(&self, name: &str, elapsed: Duration, rate: f64) -> Outcome {
+    pub(crate) fn timing(&self, name: &str, elapsed: Duration, rate: f64, tags: &str) -> Outcome {
         if !self.is_timed(name) {
             return Outcome::Off;
         }
         if !sample::takes(rate) {
             return Outcome::SampledOut;
         }
-        self.timed(name, elapsed, rate)
+        self.timed(name, elapsed, rate, tags)
     }
 
-    pub(crate) fn timed(&self, name: &str, elapsed: Duration, rate: f64) -> Outcome {
-        Statsd::on(&self.statsd, |statsd| statsd.timed(name, elapsed, rate))
+    /// Sends a duration that the caller has already sampled at `rate`.
+    pub(crate) fn timed(&self, name: &str, elapsed: Duration, rate: f64, tags: &str) -> Outcome {
+        Statsd::on(&self.statsd, |statsd| statsd.timed(name, elapsed, rate, tags))
     }
 }

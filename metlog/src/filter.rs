@@ -9,7 +9,7 @@ pub struct Filters {
     pub severity_max: Option<Severity>,
     /// Filters out these types.
     pub type_blacklist: HashSet<String>,
-    /// If not empty: filters out every other type.
+    /// The only types that are sent, unless this set is empty.
     pub type_whitelist: HashSet<String>,
     /// As `severity_max`, for single types.
     pub type_severity_max: HashMap<String, Severity>,

@@ -4,14 +4,15 @@ use crate::config::{Config, ConfigError};
 use crate::emitter::{Emitter, GLOBAL};
 use crate::message::MessageBuilder;
 use crate::outcome::{Outcome, Stats};
-use crate::statsd::{Number, Statsd};
+use crate::statsd::{Number, Statsd, Tags};
+use crate::tagged::Tagged;
 use crate::timer::Timer;
 use crate::trace::{Context, Entered, Span, To};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Held by unit tests that set up the process's client, or rely on there being none.
+/// A lock for unit tests that set up the process-wide client, or rely on there being none.
 #[cfg(test)]
 pub(crate) static TEST_TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
 
@@ -24,8 +25,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// The process's client, to pass it on. While a clone of it exists, dropping the guard does not close it, but
-    /// flushes.
+    /// The process-wide client, to clone and pass on. While a clone exists, dropping the guard only flushes the client.
     pub fn client(&self) -> &Client {
         &self.client
     }
@@ -43,8 +43,7 @@ impl Drop for Guard {
     }
 }
 
-/// Sets up the client of this process. Called again, it replaces the one before, which its own guard still
-/// flushes.
+/// Sets up the process-wide client. A second call replaces the first client, which the first guard still flushes.
 ///
 /// # Errors
 /// If the configuration is invalid; then nothing has changed.
@@ -120,7 +119,7 @@ pub fn count(name: &str, increment: impl Number) -> Outcome {
 
 /// As [`count`], sampled at `rate`; the listener scales it up again.
 pub fn count_with_rate(name: &str, increment: impl Number, rate: f64) -> Outcome {
-    on_statsd(|statsd| statsd.count(name, increment.quantity(), rate))
+    on_statsd(|statsd| statsd.count(name, increment.quantity(), rate, ""))
 }
 
 /// Sets a gauge. The value may be negative.
@@ -130,7 +129,7 @@ pub fn gauge(name: &str, value: impl Number) -> Outcome {
 
 /// As [`gauge`], sampled at `rate`.
 pub fn gauge_with_rate(name: &str, value: impl Number, rate: f64) -> Outcome {
-    on_statsd(|statsd| statsd.gauge(name, value.quantity(), rate))
+    on_statsd(|statsd| statsd.gauge(name, value.quantity(), rate, ""))
 }
 
 /// Adds to a gauge, or subtracts from it.
@@ -145,7 +144,7 @@ pub fn timing(name: &str, elapsed: Duration) -> Outcome {
 
 /// As [`timing`], sampled at `rate`; the listener scales the count up again.
 pub fn timing_with_rate(name: &str, elapsed: Duration, rate: f64) -> Outcome {
-    Emitter::global().map_or(Outcome::Off, |emitter| emitter.timing(name, elapsed, rate))
+    Emitter::global().map_or(Outcome::Off, |emitter| emitter.timing(name, elapsed, rate, ""))
 }
 
 /// Adds a member to a set; the listener counts distinct members.
@@ -155,7 +154,7 @@ pub fn set(name: &str, member: impl Display) -> Outcome {
 
 /// As [`set`], sampled at `rate`. A count of distinct members cannot be scaled up.
 pub fn set_with_rate(name: &str, member: impl Display, rate: f64) -> Outcome {
-    on_statsd(|statsd| statsd.set(name, &member, rate))
+    on_statsd(|statsd| statsd.set(name, &member, rate, ""))
 }
 
 /// Measures the time until the guard is dropped.
@@ -185,14 +184,23 @@ pub fn time<R>(name: &str, run: impl FnOnce() -> R) -> R {
     run()
 }
 
-/// Returns a cadence client on the same queue, for tags, histograms and distributions; `None` before [`init`] or if
-/// statsd is off.
+/// Adds tags to a counter, gauge, timer or set.
+///
+/// ```
+/// metlog::with_tags([("region", "eu")]).incr("orders");
+/// ```
+pub fn with_tags(tags: impl IntoIterator<Item = (impl Display, impl Display)>) -> Tagged<'static> {
+    Tagged::new(None, Tags::new(tags))
+}
+
+/// Returns a cadence client on the same queue, for histograms and distributions; `None` before [`init`] or if statsd
+/// is off. To keep fractions of a millisecond, pass an [`ExactDuration`](crate::ExactDuration).
 pub fn statsd() -> Option<&'static cadence::StatsdClient> {
     Emitter::global()?.statsd.as_ref().map(Statsd::cadence)
 }
 
-/// Waits until everything queued so far has been sent, at most for [`Config::flush_timeout`]. Returns false
-/// if it has not. A service does not need it: dropping the guard does the same.
+/// Waits up to [`Config::flush_timeout`] for everything queued so far to be sent, and returns false on timeout.
+/// Services rarely need to flush, because dropping the guard does the same.
 pub fn flush() -> bool {
     Emitter::global().is_none_or(|emitter| emitter.pipes.flush())
 }

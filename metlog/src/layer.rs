@@ -58,7 +58,7 @@ impl Layer {
         Layer { client: Some(client), ..Layer::default() }
     }
 
-    /// The type of its messages. Default: [`LAYER_TYPE_DEFAULT`].
+    /// Sets the type of the messages. Default: [`LAYER_TYPE_DEFAULT`].
     pub fn of_type(mut self, r#type: impl Into<String>) -> Layer {
         self.r#type = r#type.into();
         self
@@ -141,13 +141,14 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
         let Some(emitter) = self.emitter() else { return };
         let found = self.scopes.fields_of(event);
         let metadata = event.metadata();
-        let message = MessageBuilder::new(Some(emitter), found.payload.as_str())
+        let mut message = MessageBuilder::new(Some(emitter), found.payload.as_str())
             .of_type(&self.r#type)
             .logger(metadata.target())
             .severity(severity(*metadata.level()));
-        let with_fields =
-            found.fields.iter().fold(message, |message, (name, value)| message.field(name, value.as_str()));
-        with_fields.send_record();
+        for (name, value) in &found.fields {
+            message = message.field(name, value.as_str());
+        }
+        message.send_record();
     }
 }
 
@@ -200,7 +201,7 @@ mod tests {
         message.fields.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 
-    /// Scenario: the README's filter, beside a layer without one, for whose sake the hidden spans exist.
+    /// Scenario: a layer with the README's filter, beside an unfiltered layer that keeps the hidden spans enabled.
     #[test]
     fn a_filtered_layer_has_the_fields_of_the_spans_that_it_sees() {
         let (destination, captured) = Destination::capture();

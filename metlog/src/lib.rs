@@ -88,12 +88,12 @@
 //! loses what is still queued. In a forked child the first call starts a queue, a sender thread and an identity of its
 //! own. Do not call this library from signal handlers.
 //!
-//! Deliberately absent: retries (the listener sees each lost datagram as a gap), an async runtime, and anything
-//! that a listener can do as well.
+//! The client deliberately has no retries (the listener sees each lost datagram as a gap), no async runtime, and
+//! nothing that a listener can do as well.
 //!
 //! # Features
-//! None is on by default: `tracing` (a subscriber layer), `log` (a logger), `metrics` (a recorder) and `tower` (layers
-//! for axum, hyper and tonic). See also `README.md` and `MIGRATING.md`.
+//! All features are off by default: `tracing` (a subscriber layer), `log` (a logger), `metrics` (a recorder) and
+//! `tower` (layers for axum, hyper and tonic). See also `README.md` and `MIGRATING.md`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod capture;
@@ -116,6 +116,7 @@ mod records;
 mod sampling;
 mod slot;
 mod statsd;
+mod tagged;
 mod text;
 mod timer;
 #[cfg(feature = "tower")]
@@ -132,7 +133,7 @@ pub use global::statsd;
 pub use global::{
     Guard, count, count_with_rate, flush, flush_timeout, gauge, gauge_delta, gauge_with_rate, incr, incr_with_rate,
     init, message, send, set, set_with_rate, span, span_of, start_span, start_span_of, stats, time, timer,
-    timer_with_rate, timing, timing_with_rate,
+    timer_with_rate, timing, timing_with_rate, with_tags,
 };
 #[cfg(feature = "tracing")]
 pub use layer::{LAYER_TYPE_DEFAULT, Layer};
@@ -148,7 +149,8 @@ pub use recorder::{RECORDER_SERIES_MAX, Recorder};
 #[cfg(feature = "log")]
 pub use records::{LOG_TYPE_DEFAULT, Log};
 pub use sampling::Sampling;
-pub use statsd::Number;
+pub use statsd::{ExactDuration, Number};
+pub use tagged::Tagged;
 pub use timer::Timer;
 pub use trace::{Context, Entered, Format, Instrument, Instrumented, SPAN_PARTS_MAX, Span, current as current_context};
 

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// The identity in the header of every datagram of one process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Origin {
-    /// Random; a forked child gets its own.
+    /// A random sender ID; a forked child gets its own.
     pub sender: u64,
     /// The calling process.
     pub pid: u32,
@@ -17,7 +17,7 @@ impl Origin {
     ///
     /// `RandomState` alone would not do: a forked child inherits its keys, so pid, time and a count are
     /// hashed in.
-    pub fn of_this_process() -> Origin {
+    pub fn new() -> Origin {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let pid = std::process::id();
         let mut hasher = RandomState::new().build_hasher();
@@ -28,7 +28,7 @@ impl Origin {
     }
 }
 
-/// The host's name as the kernel has it; `localhost` where it has none.
+/// The kernel's hostname, or `localhost` if there is none.
 #[cfg(unix)]
 pub(crate) fn hostname() -> String {
     let mut name = [0u8; 256];
@@ -61,13 +61,13 @@ pub(crate) fn now() -> i64 {
 #[inline]
 pub(crate) fn nanos() -> i64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the pointer is that of a live `timespec` that nobody else sees, and nothing else is written. It cannot
-    // fail for this clock; if it did, the time would be 0.
+    // SAFETY: the pointer is that of a live `timespec` that nobody else sees, and nothing else is written. The call
+    // cannot fail for this clock; if it did, the time would be 0.
     #[allow(unsafe_code)]
     unsafe {
         libc::clock_gettime(libc::CLOCK_REALTIME, &mut time);
     }
-    #[allow(clippy::unnecessary_cast, reason = "their width is the platform's")]
+    #[allow(clippy::unnecessary_cast, reason = "the fields' width depends on the platform")]
     (time.tv_sec as i64).wrapping_mul(1_000_000_000).wrapping_add(time.tv_nsec as i64)
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn nanos() -> i64 {
 /// A moment in µs since 1970 UTC.
 #[inline]
 pub(crate) fn micros(at: SystemTime) -> i64 {
-    // Not `as_micros`: that divides 128 bits.
+    // `Duration::as_micros` is avoided, because it calculates in 128 bits.
     let micros = |age: Duration| {
         let seconds = i64::try_from(age.as_secs()).unwrap_or(i64::MAX);
         seconds.saturating_mul(1_000_000).saturating_add(age.subsec_micros().into())
@@ -105,8 +105,8 @@ mod tests {
 
     #[test]
     fn two_identities_of_one_process_differ() {
-        let a = Origin::of_this_process();
-        let b = Origin::of_this_process();
+        let a = Origin::new();
+        let b = Origin::new();
         assert_ne!(a.sender, b.sender);
         assert_eq!((a.pid, b.pid), (std::process::id(), std::process::id()));
     }

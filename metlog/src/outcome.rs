@@ -3,15 +3,15 @@
 /// The result of a call. Safe to ignore, because losses are counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// Queued. It is sent within 100 ms, plus up to 20 ms for a full socket or 1 s for a DNS lookup.
+    /// The item is queued, and is sent within 100 ms, plus up to 20 ms for a full socket or 1 s for a DNS lookup.
     Queued,
-    /// A configured filter rejected it.
+    /// A configured filter rejected the message.
     Filtered,
-    /// Its sample rate left it out this time.
+    /// Sampling left this value or span out.
     SampledOut,
     /// The queue was full, or the value was not finite. Counted as dropped.
     Dropped,
-    /// Larger than a datagram may be. Counted as dropped.
+    /// The item is larger than a datagram may be. Counted as dropped.
     Oversize,
     /// Sending is turned off: no [`init`](crate::init), `statsd = false` or a disabled timer.
     Off,
@@ -19,7 +19,7 @@ pub enum Outcome {
 
 /// One client's running totals in this process. A forked child starts again at zero.
 ///
-/// `queued` messages of this process were each sent in one of `datagrams`, or are still in the queue.
+/// Each message counted in `queued` was sent in one of the `datagrams`, or is still in the queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Messages that entered the queue.

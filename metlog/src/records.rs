@@ -15,7 +15,7 @@ pub const LOG_TYPE_DEFAULT: &str = "log";
 const PAYLOAD_BYTES_INLINE: usize = 512;
 
 thread_local! {
-    /// Guards against recursion from a value's formatter or the other logger.
+    /// True while this thread is logging. Guards against recursion from a value's formatter or the chained logger.
     static LOGGING: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -49,17 +49,14 @@ pub struct Log {
     client: Option<Client>,
     r#type: String,
     level: LevelFilter,
-    /// Longest target first.
+    /// The levels of single targets, longest target first.
     levels: Vec<(String, LevelFilter)>,
     other: Option<(Box<dyn log::Log>, LevelFilter)>,
 }
 
 impl Default for Log {
     fn default() -> Log {
-        let client = Default::default();
-        let levels = Default::default();
-        let other = Default::default();
-        Log { client, r#type: LOG_TYPE_DEFAULT.into(), level: LevelFilter::Info, levels, other }
+        Log { client: None, r#type: LOG_TYPE_DEFAULT.into(), level: LevelFilter::Info, levels: Vec::new(), other: None }
     }
 }
 
@@ -75,7 +72,7 @@ impl Log {
         Log { client: Some(client), ..Log::default() }
     }
 
-    /// The type of its messages. Default: [`LOG_TYPE_DEFAULT`].
+    /// Sets the type of the messages. Default: [`LOG_TYPE_DEFAULT`].
     pub fn of_type(mut self, r#type: impl Into<String>) -> Log {
         self.r#type = r#type.into();
         self
@@ -94,14 +91,14 @@ impl Log {
         self
     }
 
-    /// Also forwards records to another logger, regardless of the levels here. `level` is the most verbose one it
-    /// wants.
+    /// Also forwards records to another logger, regardless of the levels here. `level` is the most verbose level that
+    /// the other logger wants.
     pub fn also(mut self, logger: impl log::Log + 'static, level: LevelFilter) -> Log {
         self.other = Some((Box::new(logger), level));
         self
     }
 
-    /// Installs it as the global logger, and sets `log`'s maximum level accordingly.
+    /// Installs this logger as the global one, and sets `log`'s maximum level accordingly.
     ///
     /// # Errors
     /// If there is a logger already. Then nothing has changed.
@@ -125,15 +122,16 @@ impl Log {
     }
 
     fn takes(&self, metadata: &Metadata<'_>) -> bool {
-        let is_of =
-            |of: &str| metadata.target().strip_prefix(of).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
-        let level = self.levels.iter().find(|(of, _)| is_of(of)).map_or(self.level, |(_, level)| *level);
+        let covers = |module: &str| {
+            metadata.target().strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+        };
+        let level = self.levels.iter().find(|(module, _)| covers(module)).map_or(self.level, |(_, level)| *level);
         metadata.level() <= level
     }
 
     fn send(&self, emitter: &Emitter, record: &Record<'_>) {
         let mut payload = InlineText::<PAYLOAD_BYTES_INLINE>::default();
-        let _ = write!(payload, "{}", record.args()); // where a `Display` fails, as far as it came
+        let _ = write!(payload, "{}", record.args()); // if a `Display` fails, the text so far is kept
         let mut found = RecordKeyValues::default();
         let _ = record.key_values().visit(&mut found);
         let mut source = InlineText::<PAYLOAD_BYTES_INLINE>::default();
@@ -174,7 +172,7 @@ impl log::Log for Log {
 
     fn log(&self, record: &Record<'_>) {
         let takes = self.takes(record.metadata());
-        let Some(_once) = Once::enter() else {
+        let Some(_guard) = LoggingGuard::enter() else {
             if let Some(emitter) = self.emitter().filter(|_| takes) {
                 emitter.pipes.current().count_dropped();
             }
@@ -207,18 +205,19 @@ impl fmt::Debug for Log {
     }
 }
 
-/// Until it is dropped, also by a panic, this thread logs nothing else.
-struct Once;
+/// Marks this thread as logging until the guard is dropped, which also happens in a panic.
+struct LoggingGuard;
 
-impl Once {
-    fn enter() -> Option<Once> {
-        // Where the thread ends, there is nothing to remember it by: rather nothing than for ever.
+impl LoggingGuard {
+    fn enter() -> Option<LoggingGuard> {
+        // A thread that is ending has no flag any more. Its records are dropped rather than risk endless recursion.
         let was = LOGGING.try_with(|logging| logging.replace(true)).unwrap_or(true);
-        (!was).then(|| Once) // not made, and so not dropped, where it was
+        // A guard must not even be created for a nested record, because dropping the guard clears the flag.
+        if was { None } else { Some(LoggingGuard) }
     }
 }
 
-impl Drop for Once {
+impl Drop for LoggingGuard {
     fn drop(&mut self) {
         let _ = LOGGING.try_with(|logging| logging.set(false));
     }
@@ -239,13 +238,13 @@ impl<'kvs> VisitSource<'kvs> for RecordKeyValues {
     }
 }
 
-/// A value as it is written in a field.
+/// The text of a key-value's value, as it is sent in a field.
 #[derive(Default)]
 struct Text(String);
 
 impl VisitValue<'_> for Text {
     fn visit_any(&mut self, value: kv::Value<'_>) -> Result<(), kv::Error> {
-        let _ = write!(self.0, "{value}"); // where a `Display` fails, as far as it came
+        let _ = write!(self.0, "{value}"); // if a `Display` fails, the text so far is kept
         Ok(())
     }
 

@@ -1,17 +1,17 @@
 //! Which traces are sampled: decided once, at the root, and passed on.
 use std::fmt::Write;
 
-/// Random bits of a trace id that decide, as OpenTelemetry's threshold has them.
+/// How many low bits of a trace id are compared with the threshold, as OpenTelemetry specifies.
 const BITS: u32 = 56;
-/// Digits of a threshold.
+/// The hexadecimal digits of a threshold in `tracestate`.
 const DIGITS: usize = 14;
 
 /// How new traces are sampled.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Sampling {
-    /// All of them.
+    /// Every new trace is sampled.
     All,
-    /// None of them. Traces that a caller has sampled are still continued.
+    /// No new trace is sampled. Traces that a caller has sampled are still continued.
     None,
     /// A fraction from 0 to 1. It is recorded in `tracestate` (`ot=th:…`), so that span counts can be scaled up.
     Share(f64),
@@ -28,14 +28,14 @@ impl Sampling {
         }
     }
 
-    /// Whether a new trace is sampled, and the state that says how likely that was.
+    /// Returns whether a new trace is sampled, and the `tracestate` that records the probability: `ot=th:c` for 25 %.
     pub(crate) fn decide(self, trace_id: [u8; 16]) -> (bool, String) {
         let threshold = self.threshold();
         let low = u64::from_be_bytes(trace_id[8..].try_into().unwrap_or_default()) & ((1 << BITS) - 1);
         let is_sampled = low >= threshold;
         let mut state = String::new();
         if is_sampled && threshold > 0 {
-            // Written with trailing zeros left out, at least one digit.
+            // The threshold is written without trailing zeros, but with at least one digit.
             let _ = write!(state, "ot=th:{threshold:0DIGITS$x}");
             while state.ends_with('0') && !state.ends_with(":0") {
                 state.pop();
@@ -44,7 +44,7 @@ impl Sampling {
         (is_sampled, state)
     }
 
-    /// Decides by 64 random bits for a trace that began elsewhere and whose sampling nobody decided.
+    /// Uses 64 random bits to sample a trace that began elsewhere and arrived without a decision.
     pub(crate) fn decide_late(self, random: u64) -> bool {
         random >> (64 - BITS) >= self.threshold()
     }
@@ -54,7 +54,7 @@ impl Sampling {
     }
 }
 
-/// A share as it is written in configurations: a number from 0 to 1.
+/// Converts the option `sampling`, a number from 0 to 1.
 pub(crate) fn parse_sampling(share: f64) -> Sampling {
     match share {
         1.0 => Sampling::All,

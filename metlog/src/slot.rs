@@ -1,15 +1,15 @@
-//! A place that holds the newest of a series of values and is read without a lock.
+//! A pointer to a shared value that can be replaced, and is read without a lock. For example, each call of `init` puts
+//! a new client into the global slot, while other threads may still be sending through the old one.
 //!
-//! A lock would not do: a forked child may inherit one that is held by a thread it does not have. A value
-//! that was replaced is leaked on purpose: somebody may still be reading it, and after a fork its insides
-//! may be half written.
+//! A lock would not do: a forked child may inherit one that is held by a thread the child does not have. A replaced
+//! value is leaked on purpose: another thread may still be reading it, and after a fork it may be half written.
 use std::marker::PhantomData;
 use std::ptr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-/// Invariant: the pointer is null or came from [`Arc::into_raw`], and its count is never given back while
-/// the slot lives. `PhantomData` makes the slot shared between threads only where `Arc<T>` is.
+/// Invariant: the pointer is null or came from [`Arc::into_raw`], and that reference count is never released while the
+/// slot is shared. `PhantomData` makes the slot `Send` and `Sync` only if `Arc<T>` is.
 #[derive(Debug)]
 pub(crate) struct Slot<T> {
     pointer: AtomicPtr<T>,
@@ -32,24 +32,25 @@ impl<T> Slot<T> {
         }
     }
 
-    /// Puts `new` in where the newest value is still `seen`; what it replaces is leaked. False: it is not, and
-    /// nothing was done.
+    /// Stores `new` if the slot still holds `seen`, which is then leaked. Otherwise changes nothing and returns false.
     pub fn replace(&self, seen: Option<&T>, new: Option<Arc<T>>) -> bool {
         let expected = seen.map_or(ptr::null_mut(), |seen| ptr::from_ref(seen).cast_mut());
         let offered = new.map_or(ptr::null_mut(), |new| Arc::into_raw(new).cast_mut());
         if self.pointer.compare_exchange(expected, offered, Ordering::AcqRel, Ordering::Acquire).is_ok() {
             return true;
         }
-        // SAFETY: the slot did not take it, so this is the only pointer to what `into_raw` gave above.
-        #[allow(unsafe_code)]
-        (!offered.is_null()).then(|| unsafe { Arc::from_raw(offered) });
+        if !offered.is_null() {
+            // SAFETY: the slot did not take `offered`, so this is the only pointer to what `into_raw` gave above.
+            #[allow(unsafe_code)]
+            drop(unsafe { Arc::from_raw(offered) });
+        }
         false
     }
 
-    /// Gives the newest value back to be freed; nobody can be reading it, since the slot is borrowed alone.
+    /// Removes the newest value, so that it can be freed. The exclusive borrow proves that nobody is reading the value.
     pub fn take(&mut self) -> Option<Arc<T>> {
         let pointer = std::mem::replace(self.pointer.get_mut(), ptr::null_mut());
-        // SAFETY: by the invariant it came from `into_raw` and its count is still ours.
+        // SAFETY: by the invariant, the pointer came from `into_raw`, and the slot still owns its reference count.
         #[allow(unsafe_code)]
         (!pointer.is_null()).then(|| unsafe { Arc::from_raw(pointer) })
     }

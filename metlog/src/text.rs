@@ -9,12 +9,12 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| char::from(DIGITS[usize::from(digit)])).collect()
 }
 
-/// Up to `N` bytes in place.
+/// A string that stays on the stack while it has at most `N` bytes.
 #[derive(Clone)]
 pub(crate) struct InlineText<const N: usize> {
     bytes: [u8; N],
     length: usize,
-    /// The whole text, once it was longer than `N`.
+    /// The whole text, once it has grown beyond `N` bytes.
     long: Option<String>,
 }
 
@@ -51,7 +51,7 @@ impl<const N: usize> InlineText<N> {
     pub fn as_str(&self) -> &str {
         match &self.long {
             Some(long) => long,
-            // Only whole texts were copied in, so it is always UTF-8.
+            // Only whole strings were copied in, so the bytes are always UTF-8.
             None => std::str::from_utf8(&self.bytes[..self.length]).unwrap_or_default(),
         }
     }

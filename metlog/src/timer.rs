@@ -1,7 +1,7 @@
 //! A guard that records its lifetime as a timer.
 use crate::emitter::Emitter;
 use crate::outcome::Outcome;
-use crate::statsd::sample;
+use crate::statsd::{Tags, sample};
 use std::time::{Duration, Instant};
 
 /// Measures monotonic time from its creation until it is stopped or dropped. Sampling is decided at creation.
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 pub struct Timer<'a> {
     name: &'a str,
     rate: f64,
+    tags: Option<Tags>,
     running: Result<(&'a Emitter, Instant), Outcome>,
 }
 
@@ -25,10 +26,15 @@ impl<'a> Timer<'a> {
             }
             _ => Err(Outcome::Off),
         };
-        Timer { name, rate, running }
+        Timer { name, rate, tags: None, running }
     }
 
-    /// The time since it was made. `None`: it is disabled, sampled out or stopped.
+    pub(crate) fn with_tags(mut self, tags: Tags) -> Timer<'a> {
+        self.tags = Some(tags);
+        self
+    }
+
+    /// The time since the timer started; `None` if the timer is disabled, sampled out or stopped.
     pub fn elapsed(&self) -> Option<Duration> {
         self.running.as_ref().ok().map(|(_, started)| started.elapsed())
     }
@@ -44,8 +50,9 @@ impl<'a> Timer<'a> {
     }
 
     fn finish(&mut self) -> Outcome {
+        let tags = self.tags.as_ref().map_or("", Tags::as_str);
         match std::mem::replace(&mut self.running, Err(Outcome::Off)) {
-            Ok((emitter, started)) => emitter.timed(self.name, started.elapsed(), self.rate),
+            Ok((emitter, started)) => emitter.timed(self.name, started.elapsed(), self.rate, tags),
             Err(outcome) => outcome,
         }
     }

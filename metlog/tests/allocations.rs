@@ -53,6 +53,8 @@ fn no_call_allocates_once_warm() {
     check(&client, "set", || client.set("users", "ann"), Outcome::Queued);
     check(&client, "timing", || client.timing("took", Duration::from_micros(1_234)), Outcome::Queued);
     check(&client, "timer", || client.timer("took").stop(), Outcome::Queued);
+    check(&client, "incr with tags", || client.with_tags([("status", 200)]).incr("requests"), Outcome::Queued);
+    check(&client, "timer with tags", || client.with_tags([("a", "b")]).timer("took").stop(), Outcome::Queued);
 }
 
 /// Guarantees: neither `counter!` and its like nor their handles allocate, once their names were used.

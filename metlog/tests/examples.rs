@@ -7,9 +7,15 @@ use std::time::Duration;
 
 /// Runs an example to its end, and gives what it sent: the datagrams of messages, and the statsd lines.
 fn run(name: &str) -> (Vec<Vec<u8>>, Vec<String>) {
+    run_with(name, &[])
+}
+
+/// Like [`run`], with more environment variables.
+fn run_with(name: &str, variables: &[(&str, &str)]) -> (Vec<Vec<u8>>, Vec<String>) {
     let messages = socket();
     let statsd = socket();
     let output: Output = command(name)
+        .envs(variables.iter().copied())
         .env("METLOG_DESTINATION", messages.local_addr().unwrap().to_string())
         .env("METLOG_STATSD_DESTINATION", statsd.local_addr().unwrap().to_string())
         .output()
@@ -42,7 +48,7 @@ fn socket() -> UdpSocket {
     socket
 }
 
-/// What has arrived already: whoever sent it has ended.
+/// The datagrams that have already arrived. No more will come, because the example has exited.
 fn received(socket: &UdpSocket) -> Vec<Vec<u8>> {
     let mut bytes = vec![0; 65_536];
     std::iter::from_fn(|| socket.recv(&mut bytes).ok().map(|length| bytes[..length].to_vec())).collect()
@@ -60,6 +66,21 @@ fn frames(datagrams: &[Vec<u8>]) -> Vec<String> {
         }
     };
     decoded.flat_map(|datagram| datagram.frames().map(|frame| described(frame.unwrap())).collect::<Vec<_>>()).collect()
+}
+
+#[test]
+fn the_readmes_example_obeys_the_statsd_variable() {
+    let readme = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md")).unwrap();
+    let shown = readme.split("```rust\n").nth(1).unwrap().split("```").next().unwrap();
+    let indented: String = shown.lines().map(|line| format!("    {line}\n")).collect();
+    assert!(include_str!("../examples/readme.rs").contains(&indented), "examples/readme.rs differs from the README");
+    for (variables, expected) in
+        [(&[][..], &["logins:1|c", "login_time:12.5|ms"][..]), (&[("METLOG_STATSD", "false")], &[])]
+    {
+        let (messages, lines) = run_with("readme", variables);
+        assert_eq!(frames(&messages), ["sync: user 25"]);
+        assert_eq!(lines, expected);
+    }
 }
 
 #[cfg(feature = "metrics")]

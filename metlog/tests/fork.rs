@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const FORKS: usize = 30;
-/// Outlasts the stalls of a busy machine.
+/// A timeout that outlasts the stalls of a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a datagram of the child says.

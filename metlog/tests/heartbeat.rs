@@ -5,7 +5,7 @@ use metlog_wire::v1::{Datagram, Heartbeat};
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
-/// Outlasts the stalls of a busy machine.
+/// A timeout that outlasts the stalls of a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What one datagram says.
@@ -54,8 +54,8 @@ fn a_silent_client_repeats_how_many_it_has_sent() {
 }
 
 /// Scenario: a client that has sent nothing is flushed; then it sends, and is flushed and dropped.
-/// Guarantees: nothing is said of nothing; one heartbeat has been sent when `flush` returns, and three follow all
-/// datagrams when the client is gone.
+/// Guarantees: no heartbeat precedes the first datagram; one has been sent when `flush` returns, and three follow all
+/// datagrams when the client is dropped.
 #[test]
 fn flush_and_close_repeat_it() {
     let (socket, config) = listener();

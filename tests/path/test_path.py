@@ -30,11 +30,8 @@ def run_clients(reader):
         "rust": [os.environ["METLOG_TEST_RUST_EXAMPLE"], ROOT / "metlog/examples/service.toml"],
     }.items():
         for statsd in ("true", "false"):
-            variables = {"METLOG_HOSTNAME": client, "METLOG_STATSD_PREFIX": client}
+            variables = {"METLOG_HOSTNAME": client, "METLOG_STATSD_PREFIX": client, "METLOG_STATSD": statsd}
             code = re.search(rf"```{client}\n(.*?)```", readme, re.DOTALL)[1]
-            code = code.replace("statsd=True", f"statsd={statsd.title()}").replace("statsd: true", f"statsd: {statsd}")
-            if client == "rust":
-                variables["METLOG_STATSD"] = statsd
             arguments = command if client == "rust" else [*command, code]
             subprocess.run(arguments, cwd=reader.directory, env=reader.environment | variables, check=True)
 

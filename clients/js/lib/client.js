@@ -155,7 +155,7 @@ class Client {
     })
   }
 
-  /** Adds `delta` to a gauge. */
+  /** Adds `delta` to a gauge. A change has no tags, because with tags a signed number sets the gauge. */
   gaugeDelta(name, delta) {
     return this.valued(delta, 1, (text) => `${cleanName(name)}:${text.startsWith('-') ? '' : '+'}${text}|g`)
   }

@@ -82,7 +82,7 @@ export interface MessageOptions {
 export interface MetricOptions {
   /** The fraction of calls that are sent. Default 1. */
   rate?: number
-  /** An object, a `Map`, or strings such as `region:eu`. */
+  /** An object, a `Map`, or a list of pairs or of strings such as `region:eu`. */
   tags?: object
 }
 

@@ -185,13 +185,16 @@ function cleanMember(member) {
   return asText(member).replace(SPECIAL, '_')
 }
 
-/** Formats tags as DogStatsD's section of a line. Those whose value is `undefined` are left out. */
+/**
+ * Formats tags as DogStatsD's section of a line. They are an object, a `Map`, or a list of pairs or of whole tags such
+ * as `region:eu`. A tag whose value is `undefined` is left out.
+ */
 function tagSection(tags) {
   const clean = (value) => asText(value).replace(SPECIAL_IN_TAG, '_')
-  const pair = ([key, value]) => (value === undefined ? [] : `${clean(key).replaceAll(':', '_')}:${clean(value)}`)
-  const entries = tags instanceof Map ? [...tags] : Object.entries(tags ?? {})
-  const all = Array.isArray(tags) ? tags.map(clean) : entries.flatMap(pair)
-  return all.length === 0 ? '' : `|#${all.join(',')}`
+  const pair = ([key, value]) => (value === undefined ? [] : `${clean(key).replace(/[:=]/g, '_')}:${clean(value)}`)
+  const items = typeof tags === 'string' ? [tags] : tags?.[Symbol.iterator] ? [...tags] : Object.entries(tags ?? {})
+  const text = items.flatMap((item) => (Array.isArray(item) ? pair(item) : clean(item))).join(',')
+  return text === '' ? '' : `|#${text}`
 }
 
 /** Formats a number for statsd. Returns `undefined` unless it is a finite number. */

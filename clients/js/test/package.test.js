@@ -3,6 +3,8 @@
 
 const assert = require('node:assert/strict')
 const { execFileSync } = require('node:child_process')
+const dgram = require('node:dgram')
+const { once } = require('node:events')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
@@ -53,4 +55,23 @@ test('the README knows all keys of the configuration', () => {
       return error instanceof ConfigError && keys.length > 10
     }
   )
+})
+
+/** Runs the README's first example in the package's folder, where `metlog` names the package. Returns its totals. */
+function runExample(address, variables) {
+  const [, example] = fs.readFileSync(path.join(ROOT, 'README.md'), 'utf8').match(/^```js\n(.*?)^```/ms)
+  const code = `const request = 1, handle = () => {}\n${example}\nconsole.log(JSON.stringify(metlog.stats()))`
+  const env = { METLOG_DESTINATION: address, METLOG_STATSD_DESTINATION: address, ...variables }
+  return JSON.parse(execFileSync(process.execPath, ['--input-type=module', '-e', code], { cwd: ROOT, env }))
+}
+
+test("the README's first example obeys METLOG_STATSD", async (t) => {
+  const socket = dgram.createSocket('udp4').bind(0, '127.0.0.1')
+  t.after(() => socket.close())
+  await once(socket, 'listening')
+  const address = `127.0.0.1:${socket.address().port}`
+  const on = runExample(address, {})
+  const off = runExample(address, { METLOG_STATSD: 'false' })
+  assert.ok(on.queued > 0 && on.statsdQueued > 0)
+  assert.deepEqual([off.queued, off.statsdQueued], [on.queued, 0])
 })

@@ -407,6 +407,8 @@ test('tags', async () => {
   client.decr('b', 2, { tags: ['env:prod', 'canary'], rate: 1 - 1e-12 })
   client.gauge('c', -1, { tags: new Map([['n', 1]]) })
   client.timing('d', 3, { tags: {} })
+  client.incr('f', 1, { tags: 'env:prod' })
+  client.incr('g', 1, { tags: new Set(['canary']) })
   assert.equal(client.incr('e', 1, { region: 'eu' }), 'dropped')
   await client.close()
   const expected = [
@@ -415,6 +417,8 @@ test('tags', async () => {
     'c:0|g|#n:1',
     'c:-1|g|#n:1',
     'd:3|ms',
+    'f:1|c|#env:prod',
+    'g:1|c|#canary',
   ]
   assert.deepEqual(lines.datagrams.join('\n').split('\n'), expected)
 })

@@ -81,14 +81,18 @@ test('datagrams', () => {
 
 test('lines', async () => {
   const examples = fs.readFileSync(path.join(EXAMPLES, 'client.statsd.json'), 'utf8')
-  for (const { call, name, value, line } of JSON.parse(examples.replace('9007199254740993,', '"9007199254740993",'))) {
-    const captured = new metlog.Captured()
-    const client = new metlog.Client({ destinations: [], statsdDestination: captured })
+  for (const { call, name, value, rate, tags, line } of JSON.parse(examples.replace('9007199254740993,', '"9007199254740993",'))) {
     const method = call.replace(/_(.)/g, (_, letter) => letter.toUpperCase())
     const given = value === '9007199254740993' ? BigInt(value) : value
-    assert.equal(client[method](...(value === undefined ? [name] : [name, given])), 'queued', call)
-    await client.close()
-    assert.deepEqual(captured.datagrams.map(String), [line])
+    const forms = [tags]
+    if (tags && new Map(tags).size === tags.length) forms.push(new Map(tags), Object.fromEntries(tags))
+    for (const form of forms) {
+      const captured = new metlog.Captured()
+      const client = new metlog.Client({ destinations: [], statsdDestination: captured })
+      assert.equal(client[method](name, given, form && { rate, tags: form }), 'queued', call)
+      await client.close()
+      assert.deepEqual(captured.datagrams.map(String), [line])
+    }
   }
 })
 

@@ -5,6 +5,8 @@ import inspect
 import os
 import pathlib
 import re
+import select
+import socket
 import subprocess
 import sys
 
@@ -67,6 +69,24 @@ def test_what_the_pages_show_runs(code, tmp_path):
     command = [sys.executable, "-W", "ignore", str(tmp_path / "example.py")]
     done = subprocess.run(command, env=environment, capture_output=True, timeout=60, check=False, cwd=tmp_path)
     assert done.returncode == 0, done.stderr.decode()[-2_000:]
+
+
+@pytest.mark.parametrize("page", ["README.md", "../../README.md", "../../docs/guides/graphite-and-a-bucket.md"])
+@pytest.mark.parametrize("is_off", [False, True])
+def test_first_examples_obey_the_statsd_variable(page, is_off, inbox, tmp_path):
+    code = re.search(r"^```python\n(.*?)^```", (HERE / page).read_text(), re.DOTALL | re.MULTILINE)[1]
+    with socket.socket(type=socket.SOCK_DGRAM) as statsd:
+        statsd.bind(("127.0.0.1", 0))
+        environment = {**inbox.environment, "METLOG_STATSD_DESTINATION": f"127.0.0.1:{statsd.getsockname()[1]}"}
+        if not is_off:
+            del environment["METLOG_STATSD"]
+        subprocess.run([sys.executable, "-c", code], env=environment, timeout=60, check=True, cwd=tmp_path)
+        inbox.wait_for(1)
+        if is_off:
+            assert not select.select([statsd], [], [], 0)[0]
+        else:
+            statsd.settimeout(30)
+            assert b"logins:1|c" in statsd.recv(65_536)
 
 
 def test_pages_lead_somewhere():

@@ -1,7 +1,9 @@
 """The vectors that all languages share: datagrams and lines, byte for byte."""
 
+import datetime
 import json
 import pathlib
+import re
 
 import pytest
 from apps import patient
@@ -54,13 +56,46 @@ def test_datagrams():
 
 def test_lines():
     for example in json.loads((EXAMPLES / "client.statsd.json").read_text()):
-        captured = metlog.Captured()
-        client = patient.Client(destinations=[], statsd_destination=captured)
-        call = getattr(client, example["call"])
         arguments = [example["name"]] + ([example["value"]] if "value" in example else [])
-        assert call(*arguments) is metlog.Outcome.QUEUED
-        client.close()
-        assert captured.datagrams == [example["line"].encode()]
+        options = {key: example[key] for key in ("rate", "tags") if key in example}
+        calls = [(arguments, options)]
+        if "tags" in example and len(dict(example["tags"])) == len(example["tags"]):
+            calls.append((arguments, {**options, "tags": dict(example["tags"])}))
+        if example["call"] == "timing":
+            calls.append(([example["name"], datetime.timedelta(milliseconds=example["value"])], options))
+        for given, keywords in calls:
+            captured = metlog.Captured()
+            client = patient.Client(destinations=[], statsd_destination=captured)
+            assert getattr(client, example["call"])(*given, **keywords) is metlog.Outcome.QUEUED
+            client.close()
+            assert captured.datagrams == [example["line"].encode()]
+
+
+def test_every_call_takes_tags_in_every_form():
+    captured = metlog.Captured()
+    client = patient.Client(destinations=[], statsd_destination=captured, statsd_prefix="shop")
+    tags = {"region": "eu"}
+    client.decr("a", tags=tags)
+    tags["region"] = "changed after the call"
+    client.histogram("b", 2, tags=["env:prod", "can,ary"])
+    client.incr("c", tags="env:prod")
+    client.gauge("d", -1, tags={"n": None})
+    assert client.incr("e", tags=7) is metlog.Outcome.DROPPED
+    assert client.incr("f", tags={"k": "v" * 2_000}) is metlog.Outcome.OVERSIZE
+    with client.timer("block", tags={"k": 1}):
+        pass
+    client.timer("function", tags={"k": 2})(lambda: None)()
+    client.close()
+    *lines, block, function = b"\n".join(captured.datagrams).decode().split("\n")
+    assert lines == [
+        "shop.a:-1|c|#region:eu",
+        "shop.b:2|h|#env:prod,can_ary",
+        "shop.c:1|c|#env:prod",
+        "shop.d:0|g|#n:null",
+        "shop.d:-1|g|#n:null",
+    ]
+    assert re.fullmatch(r"shop\.block:[\d.]+\|ms\|#k:1", block)
+    assert re.fullmatch(r"shop\.function:[\d.]+\|ms\|#k:2", function)
 
 
 def test_nested_fields_are_those_of_metlog_json():

@@ -63,7 +63,7 @@ fn a_built_message_has_what_it_was_given() {
     assert!(sent.fields.iter().cloned().eq(names.into_iter().enumerate().map(|(i, name)| (name, i.to_string()))));
 }
 
-/// Guarantees: whatever a caller passes, it gets an answer.
+/// Guarantees: every call returns an outcome, whatever its arguments.
 #[test]
 fn values_at_the_edges() {
     let (client, captured) = client(|config| config);
@@ -145,7 +145,7 @@ fn a_noop_destination_takes_everything() {
 }
 
 /// Scenario: the host's name resolves to nothing.
-/// Guarantees: callers see nothing of it, and the errors are counted.
+/// Guarantees: callers do not notice the failure, and the send errors are counted.
 #[test]
 fn an_unreachable_destination_is_counted() {
     let config = Config::for_tests().destination("unix:/nonexistent/metlog.sock").statsd(false);

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 pub enum ConfigError {
     /// The file could not be read.
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
         /// The I/O error.
         error: std::io::Error,
@@ -27,16 +27,16 @@ pub enum ConfigError {
     },
     /// An environment variable has an invalid value.
     Environment {
-        /// Its name.
+        /// The variable's name.
         variable: &'static str,
-        /// What is wrong with it.
+        /// What is wrong with the variable's value.
         reason: String,
     },
     /// A key has an invalid value.
     Invalid {
-        /// Its name.
+        /// The key's name.
         key: &'static str,
-        /// What is wrong with it.
+        /// What is wrong with the key's value.
         reason: String,
     },
 }

@@ -1,96 +1,64 @@
 //! The `[metlog]` section of a service's own TOML file.
+//!
+//! The parsed document is read by hand, because serde and its derive macro would take a third of the time that an
+//! application spends on compiling this client. Errors look like those of the `toml` crate:
+//!
+//! ```text
+//! TOML parse error at line 2, column 10
+//!   |
+//! 2 | statsd = "no"
+//!   |          ^^^^
+//! invalid type: string "no", expected a boolean
+//! ```
 use super::{Config, ConfigError};
 use crate::destination::Destination;
 use crate::filter::Filters;
 use crate::sampling::parse_sampling;
 use metlog_wire::Severity;
 use metlog_wire::v1::secret;
-use serde::{Deserialize, Deserializer, de};
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
+use toml::Spanned;
+use toml::de::{DeString, DeTable, DeValue};
 
-/// The service's file. Other sections are ignored.
-#[derive(Deserialize)]
-struct File {
-    metlog: Option<Section>,
-}
+/// A value with its place in the text.
+type Value<'t> = Spanned<DeValue<'t>>;
+/// A key, and the function that puts the key's value into a `T`.
+type Setting<T> = (&'static str, fn(&mut T, &Value<'_>) -> Result<(), Mistake>);
 
-/// The options as written. Missing ones keep their defaults.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Section {
-    host: Option<String>,
-    destinations: Option<OneOrMany>,
-    statsd: Option<bool>,
-    statsd_destination: Option<String>,
-    statsd_prefix: Option<String>,
-    statsd_datagram_bytes: Option<usize>,
-    logger: Option<String>,
-    service_version: Option<String>,
-    hostname: Option<String>,
-    severity: Option<Level>,
-    r#type: Option<String>,
-    datagram_bytes: Option<usize>,
-    queue_bytes: Option<usize>,
-    flush_timeout_ms: Option<u64>,
-    exit_timeout_ms: Option<u64>,
-    key_id: Option<String>,
-    key: Option<String>,
-    disabled_timers: Option<OneOrMany>,
-    filters: Option<FilterSection>,
-    sampling: Option<f64>,
-}
+/// The keys of `[metlog]`. Missing ones keep their defaults.
+const SETTINGS: &[Setting<Config>] = &[
+    ("host", |config, value| string(value).map(|host| config.host = host)),
+    ("destinations", |config, value| destinations(value).map(|list| config.destinations = Some(list))),
+    ("statsd", |config, value| boolean(value).map(|on| config.statsd = on)),
+    ("statsd_destination", |config, value| string(value).map(|text| config.statsd_destination = Some(text.into()))),
+    ("statsd_prefix", |config, value| string(value).map(|prefix| config.statsd_prefix = prefix)),
+    ("statsd_datagram_bytes", |config, value| unsigned(value).map(|bytes| config.statsd_datagram_bytes = bytes)),
+    ("logger", |config, value| string(value).map(|logger| config.logger = logger)),
+    ("service_version", |config, value| string(value).map(|version| config.service_version = version)),
+    ("hostname", |config, value| string(value).map(|hostname| config.hostname = Some(hostname))),
+    ("severity", |config, value| severity(value).map(|severity| config.severity = severity)),
+    ("type", |config, value| string(value).map(|name| config.r#type = name)),
+    ("datagram_bytes", |config, value| unsigned(value).map(|bytes| config.datagram_bytes = Some(bytes))),
+    ("queue_bytes", |config, value| unsigned(value).map(|bytes| config.queue_bytes = bytes)),
+    ("flush_timeout_ms", |config, value| milliseconds(value).map(|timeout| config.flush_timeout = timeout)),
+    ("exit_timeout_ms", |config, value| milliseconds(value).map(|timeout| config.exit_timeout = timeout)),
+    ("key_id", |config, value| string(value).map(|id| config.key_id = Some(id))),
+    ("key", |config, value| string(value).map(|key| config.key = Some(secret(&key)))),
+    ("disabled_timers", |config, value| one_or_many(value).map(|names| config.disabled_timers.extend(names))),
+    ("filters", |config, value| read_table(value, FILTERS).map(|filters| config.filters = filters)),
+    ("sampling", |config, value| float(value).map(|share| config.sampling = parse_sampling(share))),
+];
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct FilterSection {
-    severity_max: Option<Level>,
-    #[serde(default)]
-    type_blacklist: HashSet<String>,
-    #[serde(default)]
-    type_whitelist: HashSet<String>,
-    #[serde(default)]
-    type_severity_max: HashMap<String, Level>,
-}
-
-/// A list of texts, or a single one.
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a string or a list of strings")]
-enum OneOrMany {
-    One(String),
-    Many(Vec<String>),
-}
-
-impl From<OneOrMany> for Vec<String> {
-    fn from(texts: OneOrMany) -> Vec<String> {
-        match texts {
-            OneOrMany::One(text) => vec![text],
-            OneOrMany::Many(texts) => texts,
-        }
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a severity: 0 to 7, or a word such as warning")]
-enum NumberOrWord {
-    Number(i64),
-    Word(String),
-}
-
-/// A severity, checked while line and column are still known.
-struct Level(Severity);
-
-impl<'de> Deserialize<'de> for Level {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Error> {
-        let text = match NumberOrWord::deserialize(deserializer)? {
-            NumberOrWord::Number(number) => number.to_string(),
-            NumberOrWord::Word(word) => word,
-        };
-        let wrong = || de::Error::custom(format!("severity {text} is not between 0 and 7, or a word such as warning"));
-        Severity::find(&text).map(Level).ok_or_else(wrong)
-    }
-}
+/// The keys of `[metlog.filters]`.
+const FILTERS: &[Setting<Filters>] = &[
+    ("severity_max", |filters, value| severity(value).map(|severity| filters.severity_max = Some(severity))),
+    ("type_blacklist", |filters, value| string_set(value).map(|types| filters.type_blacklist = types)),
+    ("type_whitelist", |filters, value| string_set(value).map(|types| filters.type_whitelist = types)),
+    ("type_severity_max", |filters, value| severities(value).map(|limits| filters.type_severity_max = limits)),
+];
 
 impl Config {
     /// The `[metlog]` section of a TOML text.
@@ -105,7 +73,7 @@ impl Config {
     /// The `[metlog]` section of a TOML file.
     ///
     /// # Errors
-    /// As [`Config::from_toml`], and where the file cannot be read; each with the file's name.
+    /// As [`Config::from_toml`], and if the file cannot be read. Each error has the file's name.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Config, ConfigError> {
         let path = path.as_ref();
         let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Read { path: path.into(), error })?;
@@ -113,51 +81,146 @@ impl Config {
     }
 }
 
+/// Other sections belong to the service, and are ignored.
 fn read(text: &str, path: Option<&Path>) -> Result<Config, ConfigError> {
-    let file: File =
-        toml::from_str(text).map_err(|e| ConfigError::Toml { path: path.map(Into::into), message: e.to_string() })?;
-    let section = file.metlog.ok_or_else(|| ConfigError::NoSection { path: path.map(Into::into) })?;
-    Ok(section.into_config())
+    let refused = |message| ConfigError::Toml { path: path.map(Into::into), message };
+    let document = DeTable::parse(text).map_err(|error| refused(error.to_string()))?;
+    let Some(section) = document.get_ref().get("metlog") else {
+        return Err(ConfigError::NoSection { path: path.map(Into::into) });
+    };
+    read_table(section, SETTINGS).map_err(|mistake| refused(mistake.describe(text)))
 }
 
-impl Section {
-    fn into_config(self) -> Config {
-        let default = Config::default();
-        let destinations = self.destinations.map(Vec::from);
-        Config {
-            host: self.host.unwrap_or(default.host),
-            destinations: destinations.map(|texts| texts.into_iter().map(Destination::from).collect()),
-            statsd: self.statsd.unwrap_or(default.statsd),
-            statsd_destination: self.statsd_destination.map(Destination::from),
-            statsd_prefix: self.statsd_prefix.unwrap_or(default.statsd_prefix),
-            statsd_datagram_bytes: self.statsd_datagram_bytes.unwrap_or(default.statsd_datagram_bytes),
-            logger: self.logger.unwrap_or(default.logger),
-            service_version: self.service_version.unwrap_or(default.service_version),
-            hostname: self.hostname,
-            severity: self.severity.map_or(default.severity, |level| level.0),
-            r#type: self.r#type.unwrap_or(default.r#type),
-            datagram_bytes: self.datagram_bytes,
-            queue_bytes: self.queue_bytes.unwrap_or(default.queue_bytes),
-            flush_timeout: self.flush_timeout_ms.map_or(default.flush_timeout, Duration::from_millis),
-            exit_timeout: self.exit_timeout_ms.map_or(default.exit_timeout, Duration::from_millis),
-            key_id: self.key_id,
-            key: self.key.as_deref().map(secret),
-            disabled_timers: self
-                .disabled_timers
-                .map_or(HashSet::new(), |names| Vec::from(names).into_iter().collect()),
-            filters: self.filters.map_or(Filters::default(), FilterSection::into_filters),
-            sampling: self.sampling.map_or(default.sampling, parse_sampling),
-        }
+fn read_table<T: Default>(value: &Value<'_>, settings: &[Setting<T>]) -> Result<T, Mistake> {
+    let mut target = T::default();
+    for (key, value) in table(value)? {
+        let Some((_, set)) = settings.iter().find(|(name, _)| *name == key.get_ref()) else {
+            return Err(Mistake::unknown_key(key, settings));
+        };
+        set(&mut target, value)?;
     }
+    Ok(target)
 }
 
-impl FilterSection {
-    fn into_filters(self) -> Filters {
-        Filters {
-            severity_max: self.severity_max.map(|level| level.0),
-            type_blacklist: self.type_blacklist,
-            type_whitelist: self.type_whitelist,
-            type_severity_max: self.type_severity_max.into_iter().map(|(name, level)| (name, level.0)).collect(),
-        }
+fn table<'v, 't>(value: &'v Value<'t>) -> Result<&'v DeTable<'t>, Mistake> {
+    value.get_ref().as_table().ok_or_else(|| Mistake::wrong_type(value, "a table"))
+}
+
+fn string(value: &Value<'_>) -> Result<String, Mistake> {
+    value.get_ref().as_str().map(str::to_owned).ok_or_else(|| Mistake::wrong_type(value, "a string"))
+}
+
+fn boolean(value: &Value<'_>) -> Result<bool, Mistake> {
+    value.get_ref().as_bool().ok_or_else(|| Mistake::wrong_type(value, "a boolean"))
+}
+
+/// `None` if the value is no integer, or has more than 128 bits.
+fn integer(value: &Value<'_>) -> Option<i128> {
+    let integer = value.get_ref().as_integer()?;
+    i128::from_str_radix(integer.as_str(), integer.radix()).ok()
+}
+
+fn unsigned<N: TryFrom<i128>>(value: &Value<'_>) -> Result<N, Mistake> {
+    const EXPECTED: &str = "a whole number that is not negative";
+    let Some(written) = value.get_ref().as_integer() else { return Err(Mistake::wrong_type(value, EXPECTED)) };
+    let expected = if written.as_str().starts_with('-') { EXPECTED } else { "a smaller number" };
+    let out_of_range = || Mistake::new(value, format!("invalid value: integer `{written}`, expected {expected}"));
+    integer(value).and_then(|number| N::try_from(number).ok()).ok_or_else(out_of_range)
+}
+
+fn milliseconds(value: &Value<'_>) -> Result<Duration, Mistake> {
+    unsigned(value).map(Duration::from_millis)
+}
+
+fn float(value: &Value<'_>) -> Result<f64, Mistake> {
+    let number = match value.get_ref() {
+        DeValue::Float(number) => number.as_str().parse().ok(),
+        _ => integer(value).map(|number| number as f64),
+    };
+    number.ok_or_else(|| Mistake::wrong_type(value, "a number"))
+}
+
+fn severity(value: &Value<'_>) -> Result<Severity, Mistake> {
+    let text = match (value.get_ref().as_str(), integer(value)) {
+        (Some(word), _) => word.to_owned(),
+        (_, Some(number)) => number.to_string(),
+        _ => return Err(Mistake::new(value, "expected a severity: 0 to 7, or a word such as warning".into())),
+    };
+    let unknown = || Mistake::new(value, format!("severity {text} is not between 0 and 7, or a word such as warning"));
+    Severity::find(&text).ok_or_else(unknown)
+}
+
+fn severities(value: &Value<'_>) -> Result<HashMap<String, Severity>, Mistake> {
+    let mut by_type = HashMap::new();
+    for (name, value) in table(value)? {
+        by_type.insert(name.get_ref().to_string(), severity(value)?);
+    }
+    Ok(by_type)
+}
+
+fn string_set(value: &Value<'_>) -> Result<HashSet<String>, Mistake> {
+    let items = value.get_ref().as_array().ok_or_else(|| Mistake::wrong_type(value, "a list of strings"))?;
+    items.iter().map(string).collect()
+}
+
+/// A list of strings, or a single string.
+fn one_or_many(value: &Value<'_>) -> Result<Vec<String>, Mistake> {
+    let items = match value.get_ref() {
+        DeValue::Array(items) => &items[..],
+        _ => std::slice::from_ref(value),
+    };
+    let strings: Result<_, _> = items.iter().map(string).collect();
+    strings.map_err(|_| Mistake::new(value, "expected a string or a list of strings".into()))
+}
+
+fn destinations(value: &Value<'_>) -> Result<Vec<Destination>, Mistake> {
+    Ok(one_or_many(value)?.into_iter().map(Destination::from).collect())
+}
+
+/// A key or value that cannot be used.
+struct Mistake {
+    /// The bytes of the text that are at fault.
+    span: Range<usize>,
+    message: String,
+}
+
+impl Mistake {
+    fn new<T>(place: &Spanned<T>, message: String) -> Mistake {
+        Mistake { span: place.span(), message }
+    }
+
+    fn unknown_key<T>(key: &Spanned<DeString<'_>>, settings: &[Setting<T>]) -> Mistake {
+        let known: Vec<&str> = settings.iter().map(|(name, _)| *name).collect();
+        Mistake::new(key, format!("unknown field `{}`, expected one of `{}`", key.get_ref(), known.join("`, `")))
+    }
+
+    fn wrong_type(value: &Value<'_>, expected: &str) -> Mistake {
+        let found = match value.get_ref() {
+            DeValue::String(text) => format!("string {text:?}"),
+            DeValue::Integer(number) => format!("integer `{number}`"),
+            DeValue::Float(number) => format!("floating point `{number}`"),
+            DeValue::Boolean(truth) => format!("boolean `{truth}`"),
+            other => other.type_str().to_owned(),
+        };
+        Mistake::new(value, format!("invalid type: {found}, expected {expected}"))
+    }
+
+    /// The message, below the line of `text` in which the mistake begins.
+    fn describe(&self, text: &str) -> String {
+        let (before, rest) = text.split_at(text.floor_char_boundary(self.span.start));
+        let line_number = before.matches('\n').count() + 1;
+        let line_start = before.rsplit('\n').next().unwrap_or_default();
+        let line_end = rest.lines().next().unwrap_or_default();
+        let column = line_start.chars().count() + 1;
+        let marked = line_end[..line_end.floor_char_boundary(self.span.len())].chars().count();
+        let gutter = " ".repeat(line_number.to_string().len());
+        let lines = [
+            format!("TOML parse error at line {line_number}, column {column}"),
+            format!("{gutter} |"),
+            format!("{line_number} | {line_start}{line_end}"),
+            format!("{gutter} |{}{}", " ".repeat(column), "^".repeat(marked.max(1))),
+            format!("{}\n", self.message),
+        ];
+        lines.join("\n")
     }
 }

@@ -31,7 +31,8 @@ pub const QUEUE_DATAGRAMS_MIN: usize = 4;
 pub const TYPE_DEFAULT: &str = "metlog";
 /// Bytes of a datagram that header and signature must leave for messages.
 const BODY_BYTES_MIN: usize = 128;
-/// Magic, version, flags, header length; sender, sequence, opened_at, dropped, pid; three name lengths.
+/// A header's size without its names: magic, version, flags and header length; sender, sequence, opened_at and dropped;
+/// pid; the lengths of three names.
 const HEADER_BYTES_FIXED: usize = 7 + 4 * 8 + 4 + 3;
 
 /// Client configuration. Validated by [`init`](crate::init) or [`Client::new`](crate::Client::new).
@@ -42,7 +43,7 @@ const HEADER_BYTES_FIXED: usize = 7 + 4 * 8 + 4 + 3;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Empty if it is not set.
+    /// The listener's host; empty if the option is not set.
     host: String,
     destinations: Option<Vec<Destination>>,
     statsd: bool,
@@ -59,7 +60,7 @@ pub struct Config {
     flush_timeout: Duration,
     exit_timeout: Duration,
     key_id: Option<String>,
-    /// As it was typed; an error if it is invalid.
+    /// The signing secret, or why the configured text is not a valid one.
     key: Option<Result<Vec<u8>, &'static str>>,
     disabled_timers: HashSet<String>,
     filters: Filters,
@@ -270,7 +271,7 @@ impl Config {
         self.queue_bytes - if self.statsd { self.queue_bytes / 4 } else { 0 }
     }
 
-    /// A port of the option `host`.
+    /// The destination at this port of the option `host`.
     fn on_host(&self, port: u16) -> Result<Destination, ConfigError> {
         let host = Some(self.host.trim()).filter(|host| !host.is_empty()).unwrap_or("127.0.0.1");
         Destination::from_host(host, port).ok_or_else(|| {
@@ -285,7 +286,8 @@ impl Config {
         is_default && self.destinations.iter().flatten().any(Destination::is_remote)
     }
 
-    /// Says so on stderr, once per process. A logger is no use here, because it may lead back to this client.
+    /// Warns on stderr, once per process, if messages go to another host while statsd values stay here. A logger is no
+    /// use for that, because it may lead back to this client.
     pub(crate) fn warn_if_statsd_is_left_behind(&self) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
         if self.leaves_statsd_behind() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
@@ -300,7 +302,9 @@ impl Config {
 
     fn checked_destinations(&self) -> Result<Vec<Destination>, ConfigError> {
         let Some(destinations) = self.destinations.clone() else { return Ok(vec![self.on_host(PORT_METLOG)?]) };
-        destinations.iter().try_for_each(|destination| check_destination("destinations", destination))?;
+        for destination in &destinations {
+            check_destination("destinations", destination)?;
+        }
         Ok(destinations)
     }
 
@@ -335,7 +339,7 @@ impl Config {
         }
     }
 
-    /// A datagram holds header and message, a queue holds some datagrams.
+    /// Checks that a datagram has room for a header and a message, and the queue for [`QUEUE_DATAGRAMS_MIN`] datagrams.
     fn check_sizes(&self, settings: &Settings) -> Result<(), ConfigError> {
         let header_bytes = settings.header_bytes();
         if settings.datagram_bytes < header_bytes + BODY_BYTES_MIN {
@@ -386,10 +390,10 @@ fn check_destination(key: &'static str, destination: &Destination) -> Result<(),
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub destinations: Vec<Destination>,
-    /// `None`: `statsd = false`.
+    /// `None` if statsd is turned off.
     pub statsd: Option<StatsdSettings>,
     pub logger: String,
-    /// Empty if there is none.
+    /// The service's version; empty if none is configured.
     pub service_version: String,
     pub hostname: String,
     pub severity: Severity,
@@ -410,7 +414,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// What a datagram takes besides its messages.
+    /// The bytes that a datagram takes besides its messages: the header and any signature.
     pub fn header_bytes(&self) -> usize {
         let key_bytes = self.key.as_ref().map_or(0, |key| key.id.len() + MAC_BYTES);
         HEADER_BYTES_FIXED + self.hostname.len() + self.logger.len() + key_bytes
@@ -420,7 +424,7 @@ impl Settings {
 #[derive(Debug, Clone)]
 pub(crate) struct StatsdSettings {
     pub destination: Destination,
-    /// Empty, or ends in a dot.
+    /// What every name begins with: empty, or ending in a dot.
     pub prefix: String,
     pub datagram_bytes: usize,
     /// How many datagrams of lines there is memory for.

@@ -1,4 +1,4 @@
-//! Configurations that can and cannot be.
+//! Valid and invalid configurations, from files and from the environment.
 use super::*;
 
 fn settings(toml: &str) -> Settings {
@@ -98,7 +98,50 @@ fn what_cannot_be_is_refused_by_name() {
     check_refused(&long, &["metlog.datagram_bytes", "at least 684"]);
 }
 
-/// Guarantees: the header that `check_sizes` reckons with is the one that the encoder writes.
+#[test]
+fn a_mistake_is_marked_in_its_line() {
+    let text = format!("{}metlog = {{ logger = \"größe\", statsd = \"nö\" }}\r\n", "# comment\r\n".repeat(9));
+    let expected = [
+        "TOML parse error at line 10, column 39",
+        "   |",
+        "10 | metlog = { logger = \"größe\", statsd = \"nö\" }",
+        "   |                                       ^^^^",
+        "invalid type: string \"nö\", expected a boolean",
+    ];
+    assert_eq!(error(&text), expected.join("\n"));
+}
+
+#[test]
+fn every_type_of_value_is_checked() {
+    for (line, message) in [
+        ("logger = 7", "invalid type: integer `7`, expected a string"),
+        ("logger = 2011-01-01", "invalid type: datetime, expected a string"),
+        ("queue_bytes = 1.5", "invalid type: floating point `1.5`, expected a whole number"),
+        ("queue_bytes = -1", "invalid value: integer `-1`, expected a whole number that is not negative"),
+        ("exit_timeout_ms = 99999999999999999999", "expected a smaller number"),
+        ("sampling = true", "invalid type: boolean `true`, expected a number"),
+        ("severity = 1.0", "expected a severity"),
+        ("destinations = [\n'a:1', 2]", "expected a string or a list of strings"),
+        ("filters = []", "invalid type: array, expected a table"),
+        ("filters.type_blacklist = 'debug'", "expected a list of strings"),
+        ("filters.type_whitelist = [1]", "invalid type: integer `1`, expected a string"),
+        ("filters.type_severity_max = 4", "expected a table"),
+    ] {
+        check_refused(&format!("[metlog]\n{line}"), &["line 2", message]);
+    }
+    check_refused("metlog = 1", &["line 1", "expected a table"]);
+}
+
+#[test]
+fn numbers_may_be_written_in_any_way_that_toml_allows() {
+    let settings =
+        settings("[metlog]\ndatagram_bytes = 0x2_00\nflush_timeout_ms = +1_000\nseverity = 0b11\nsampling = 0");
+    assert_eq!((settings.datagram_bytes, settings.flush_timeout), (512, Duration::from_secs(1)));
+    assert_eq!((settings.severity, settings.sampling), (Severity::ERROR, Sampling::None));
+    assert_eq!(Config::from_toml("metlog.sampling = 2_5e-2").unwrap().sampling, Sampling::Share(0.25));
+}
+
+/// Guarantees: the header size that `check_sizes` assumes is the size that the encoder writes.
 #[test]
 fn the_reckoned_header_is_the_encoders() {
     let key = SigningKey { id: "key".into(), secret: b"secret".to_vec() };

@@ -75,7 +75,7 @@ impl Scopes {
         });
     }
 
-    /// An event's fields, followed by those of its spans. Of two with one name, the inner one is kept.
+    /// An event's fields, followed by those of its spans. If two fields have the same name, the inner one is kept.
     pub(super) fn fields_of(&self, event: &Event<'_>) -> RecordedFields {
         let mut found = RecordedFields::default();
         event.record(&mut found);
@@ -171,7 +171,7 @@ impl Visit for RecordedFields {
     }
 }
 
-/// Formats a value as far as it can be: `format!` would panic if its `Display` or `Debug` fails.
+/// Formats a value, keeping the text so far if its `Display` or `Debug` fails. `format!` would panic instead.
 pub(super) fn written(arguments: fmt::Arguments<'_>) -> String {
     let mut text = String::new();
     let _ = text.write_fmt(arguments);

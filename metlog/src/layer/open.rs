@@ -1,6 +1,6 @@
-//! What the layer keeps of `tracing`'s spans while they are open, by the ids that their subscriber gave them.
+//! The layer's data for each open `tracing` span, by the span's id.
 //!
-//! It is stored here so that the subscriber need not support span extensions.
+//! The layer stores this data itself, so that the subscriber need not support span extensions.
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing_core::span::Id;
@@ -34,7 +34,7 @@ impl<T> Open<T> {
         self.shard(id).get(&id.into_u64()).cloned()
     }
 
-    /// Drops the value, outside of the lock.
+    /// Removes a span's value, and drops it after the shard is unlocked.
     pub(super) fn remove(&self, id: &Id) {
         let removed = self.shard(id).remove(&id.into_u64());
         drop(removed);

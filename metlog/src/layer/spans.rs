@@ -1,4 +1,4 @@
-//! Turns spans of the `tracing` crate into ours.
+//! Turns spans of the `tracing` crate into this client's spans.
 use super::fields::{sources, written};
 use super::open::Open;
 use crate::trace::{Span, To};
@@ -7,11 +7,11 @@ use std::fmt;
 use tracing_core::field::{Field, Visit};
 use tracing_core::span::{Attributes, Id};
 
-/// The open spans. One ends when it is removed.
+/// The open spans. Removing a span ends it.
 pub(super) type Spans = Open<Span>;
 
 impl Spans {
-    /// Calls with an open span, while nothing is locked.
+    /// Runs `call` with the span if that is open. No shard is locked meanwhile.
     pub(super) fn with(&self, id: &Id, call: impl FnOnce(&Span)) {
         if let Some(span) = self.get(id) {
             call(&span);
@@ -46,17 +46,15 @@ impl Described<'_> {
     fn put(&self, field: &Field, value: Value<'_>) {
         let text = if let Value::Str(text) = value { text } else { "" };
         match field.name() {
-            "otel.name" => drop_ref(self.0.rename(text)),
-            "otel.kind" => drop_ref(self.0.kind(SpanKind::of_word(text).unwrap_or_default())),
-            "otel.status_code" if text.eq_ignore_ascii_case("error") => drop_ref(self.0.set_status(Status::Error)),
-            "otel.status_code" if text.eq_ignore_ascii_case("ok") => drop_ref(self.0.set_status(Status::Ok)),
-            "otel.status_message" => drop_ref(self.0.set_status_message(text)),
-            name => drop_ref(self.0.attribute(name, value)),
-        }
+            "otel.name" => self.0.rename(text),
+            "otel.kind" => self.0.kind(SpanKind::of_word(text).unwrap_or_default()),
+            "otel.status_code" if text.eq_ignore_ascii_case("error") => self.0.set_status(Status::Error),
+            "otel.status_code" if text.eq_ignore_ascii_case("ok") => self.0.set_status(Status::Ok),
+            "otel.status_message" => self.0.set_status_message(text),
+            name => self.0.attribute(name, value),
+        };
     }
 }
-
-fn drop_ref(_: &Span) {}
 
 impl Visit for Described<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {

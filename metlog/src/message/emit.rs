@@ -13,7 +13,7 @@ impl Emitter {
         self.emit(None, draft, || tokens.iter().map(S::as_ref), std::iter::empty)
     }
 
-    /// `timestamp`: `None` for now.
+    /// Filters and queues a message. Without a `timestamp`, the message gets the current time.
     #[inline]
     pub fn emit<'t, T, F>(
         &self,

@@ -33,11 +33,16 @@ pub struct MessageBuilder<'a, S = &'a str> {
 
 impl<'a> MessageBuilder<'a> {
     pub(crate) fn new(emitter: Option<&'a Emitter>, payload: &'a str) -> MessageBuilder<'a> {
-        let r#type = Default::default();
-        let logger = Default::default();
-        let severity = Default::default();
-        let timestamp = Default::default();
-        MessageBuilder { emitter, r#type, logger, severity, timestamp, tokens: &[], fields: Fields::default(), payload }
+        MessageBuilder {
+            emitter,
+            r#type: None,
+            logger: None,
+            severity: None,
+            timestamp: None,
+            tokens: &[],
+            fields: Fields::default(),
+            payload,
+        }
     }
 }
 
@@ -86,7 +91,7 @@ impl<'a, S: AsRef<str>> MessageBuilder<'a, S> {
         self
     }
 
-    /// Sends it.
+    /// Queues the message.
     pub fn send(&self) -> Outcome {
         let Some(emitter) = self.emitter else { return Outcome::Off };
         let settings = &emitter.settings;
@@ -103,7 +108,7 @@ impl<'a, S: AsRef<str>> MessageBuilder<'a, S> {
     }
 }
 
-/// The first few in place, the others on the heap.
+/// A message's fields: the first [`FIELDS_INLINE`] on the stack, and the others on the heap.
 #[derive(Debug, Clone, Default)]
 struct Fields<'a> {
     few: [(&'a str, Value<'a>); FIELDS_INLINE],
@@ -126,7 +131,7 @@ impl<'a> Fields<'a> {
         self.length + self.more.len()
     }
 
-    /// The field at `i`, below [`Fields::len`].
+    /// The field at index `i`, which must be less than [`Fields::len`].
     fn get(&self, i: usize) -> (&str, &str) {
         let (name, value) = self.few[..self.length].get(i).unwrap_or_else(|| &self.more[i - self.length]);
         (name, value.as_str())

@@ -1,4 +1,8 @@
 //! Sends the records of `log` and `tracing`, shortened if they exceed a datagram.
+//!
+//! Take a record with the fields `items[0]` to `items[9999]`, a long `stack` and `user`. First, fields are chosen until
+//! they fill half the datagram: `items[0]`, `stack`, `user`, then `items[1]` and so on. Then the longest values, the
+//! payload included, are cut to one common length, at which everything fits.
 use super::{Fields, MessageBuilder};
 use crate::emitter::VERSION;
 use metlog_wire::limits::NAME_BYTES_MAX;
@@ -8,21 +12,21 @@ use std::collections::HashMap;
 const SERVICE: &str = "service.name";
 /// The field that marks a shortened record.
 const TRUNCATED: &str = "metlog.truncated";
-/// These are never cut or left out, because a part of a name or ID would be another one.
+/// Fields that are never cut or left out, because part of a name or ID would identify something else.
 const WHOLE: [&str; 4] = [SERVICE, VERSION, "trace_id", "span_id"];
 /// Room kept in a datagram for the timestamp, trace IDs and lengths.
 const RESERVED_BYTES: usize = 96;
-/// The most that a string's length takes on the wire.
+/// The most bytes that a string's length takes on the wire.
 const LENGTH_BYTES: usize = 3;
-/// A field is left out rather than cut below this.
+/// A field is left out rather than cut to fewer bytes than this.
 const VALUE_BYTES_MIN: usize = 256;
 const ELLIPSIS: &str = "…";
 
 type Field<'a> = (&'a str, &'a str);
 
 impl MessageBuilder<'_> {
-    /// Sends a log record, which must arrive whatever its size. Its own logger is a module, so the client's logger is
-    /// added as its service.
+    /// Sends a log record, which must arrive whatever its size. The record's logger is a module's name, so the client's
+    /// logger is added as the field `service.name`.
     pub(crate) fn send_record(mut self) {
         let Some(emitter) = self.emitter else { return };
         let settings = &emitter.settings;
@@ -43,7 +47,7 @@ impl MessageBuilder<'_> {
         }
     }
 
-    /// Leaves out fields, and cuts the longest values, so that they take at most `room` bytes.
+    /// Leaves out fields, and cuts the longest values, so that payload and fields take at most `room` bytes.
     #[cold]
     fn send_shortened(&self, room: usize) {
         let is_whole = |(name, value): &Field<'_>| WHOLE.contains(name) && value.len() <= 2 * VALUE_BYTES_MIN;
@@ -91,14 +95,16 @@ fn select(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
         *turn += 1;
     }
     order.sort_by_key(|at| turns[*at]);
-    order.retain(|at| {
-        let (name, value) = fields[*at];
-        let left = room.checked_sub(size(name) + size(value).min(value_bytes));
-        room = left.unwrap_or(room);
-        left.is_some()
-    });
-    order.sort_unstable();
-    order.into_iter().map(|at| fields[at]).collect()
+    let mut kept = Vec::new();
+    for at in order {
+        let (name, value) = fields[at];
+        if let Some(left) = room.checked_sub(size(name) + size(value).min(value_bytes)) {
+            room = left;
+            kept.push(at);
+        }
+    }
+    kept.sort_unstable();
+    kept.into_iter().map(|at| fields[at]).collect()
 }
 
 /// The largest size to which the longest values can be cut so that all fit.

@@ -3,7 +3,7 @@ use crate::text::InlineText;
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Holds every number that is not an extreme float.
+/// Enough bytes for every number but an extreme float.
 const NUMBER_BYTES_INLINE: usize = 40;
 
 /// A field value. Converts from strings, integers, floats, `bool` and `char`; use `to_string()` for other types.
@@ -62,7 +62,7 @@ macro_rules! from_number {
             impl From<$number> for Value<'_> {
                 fn from(number: $number) -> Self {
                     let mut text = InlineText::default();
-                    let _ = write!(text, "{number}"); // an `InlineText` takes everything
+                    let _ = write!(text, "{number}"); // an `InlineText` never fails
                     Value(Repr::Number(text))
                 }
             }

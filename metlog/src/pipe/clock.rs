@@ -1,8 +1,11 @@
 //! Message timestamps at a third of the cost of the system clock.
 //!
-//! If Linux uses the TSC as its clock source, times within [`REACH_NANOS`] of a system clock reading are extrapolated
-//! from it, so a clock step is noticed within 1 ms. The sender thread recalibrates on each round. Elsewhere every
-//! timestamp reads the system clock. Times may step back by a fraction of a µs between readings.
+//! The TSC is the processor's tick counter. Suppose that the system clock read 5 s at tick 3,000,000, and that three
+//! ticks take 1 ns. A message at tick 3,003,000 then gets the time 5.000001 s without another reading.
+//!
+//! If Linux uses the TSC as its clock source, times within [`REACH_NANOS`] of a reading are extrapolated in this way,
+//! so a clock step is noticed within 1 ms. The sender thread recalibrates on each round. Elsewhere every timestamp
+//! reads the system clock. Times may step back by a fraction of a µs between readings.
 //!
 //! Existing TSC crates calibrate only at start-up, and drift from a clock that is being adjusted.
 use crate::origin;
@@ -15,9 +18,9 @@ const REACH_NANOS: u64 = 1_000_000;
 const INTERRUPTED_SHARE: u64 = 500;
 /// The shortest calibration interval, which makes the cost of a reading negligible.
 const MEASURED_NANOS: u64 = 10_000_000;
-/// Plausible tick lengths, from an eighth of a nanosecond. Others result from a suspend during calibration.
+/// Plausible tick lengths, from an eighth of a nanosecond to 64 ns. Others result from a suspend during calibration.
 const LENGTHS: std::ops::Range<u64> = 1 << 29..1 << 38;
-/// Names Linux's clock source.
+/// The file that names Linux's clock source.
 const CLOCK_SOURCE: &str = "/sys/devices/system/clocksource/clocksource0/current_clocksource";
 
 /// Whether Linux trusts the TSC. Checked once per process, so all clocks agree. Not a `OnceLock`, which a forked child
@@ -36,8 +39,8 @@ pub(super) fn ticks() -> u64 {
 #[cfg(target_arch = "x86_64")]
 #[inline]
 fn counter() -> u64 {
-    // SAFETY: it only reads a register. Every x86-64 processor has it, and where it is forbidden, the system's clock,
-    // which reads it too, is forbidden as well: it is only read where Linux takes its time from it.
+    // SAFETY: `rdtsc` only reads a register, which every x86-64 processor has. The instruction runs only if the TSC is
+    // Linux's clock source, so a process that may not use it could not read the system clock either.
     #[allow(unsafe_code)]
     unsafe {
         core::arch::x86_64::_rdtsc()
@@ -49,7 +52,7 @@ fn counter() -> u64 {
     0
 }
 
-/// The time by the ticks since the last reading of the system's clock.
+/// Extrapolates the time from the last reading of the system clock and the ticks since then.
 #[derive(Debug)]
 pub(super) struct Clock {
     read_at: u64,
@@ -58,7 +61,7 @@ pub(super) struct Clock {
 }
 
 impl Default for Clock {
-    /// Far from any real count, which forces a first reading.
+    /// Starts far from any real tick count, which forces a first reading.
     fn default() -> Self {
         Clock { read_at: 1 << 63, read_nanos: 0, rate: Rate::default() }
     }
@@ -67,7 +70,7 @@ impl Default for Clock {
 /// The length of a tick. The default, for an unknown length, disables extrapolation.
 #[derive(Debug, Default, Clone, Copy, PartialEq)]
 pub(super) struct Rate {
-    /// Nanoseconds of a tick, in parts of 2³².
+    /// A tick's length in nanoseconds, multiplied by 2³².
     length: u64,
     /// Ticks in [`REACH_NANOS`].
     reach: u64,
@@ -82,8 +85,8 @@ impl Rate {
 }
 
 impl Clock {
-    /// Converts `ticks` to Unix microseconds. They may precede the last reading, because callers read them before
-    /// locking.
+    /// Converts a tick count to Unix microseconds. The count may precede the last reading, because callers take it
+    /// before locking.
     #[inline]
     pub fn micros(&mut self, ticks: u64) -> i64 {
         let ahead = ticks.wrapping_sub(self.read_at).cast_signed();
@@ -114,7 +117,7 @@ impl Clock {
 /// Measures how long a tick is.
 #[derive(Debug)]
 pub(super) struct Measure {
-    /// The last moment, and the ticks then.
+    /// The instant at which the current measurement began, and the tick count at that instant.
     from: (Instant, u64),
 }
 
@@ -125,7 +128,7 @@ impl Measure {
             let counts = cfg!(all(target_arch = "x86_64", target_os = "linux"))
                 && std::fs::read_to_string(CLOCK_SOURCE).is_ok_and(|source| source.trim_end() == "tsc");
             let answer = if counts { YES } else { NO };
-            // Where two ask at once, the first answer stays.
+            // If two threads check at once, the first answer stays.
             let _ = COUNTS.compare_exchange(UNKNOWN, answer, Ordering::Relaxed, Ordering::Relaxed);
         }
         Measure { from: Measure::sample() }
@@ -145,7 +148,7 @@ impl Measure {
         (best.1, best.2)
     }
 
-    /// The length of a tick since it was last asked for, where that is long enough ago.
+    /// The length of a tick since the previous measurement; `None` if that is too recent, or the result is implausible.
     pub fn rate(&mut self) -> Option<Rate> {
         let (now, ticks) = Measure::sample();
         let nanos = u64::try_from(now.duration_since(self.from.0).as_nanos()).ok()?;
@@ -168,8 +171,8 @@ mod tests {
         Clock { read_at: 3_000_000, read_nanos: 5 * SECOND, rate: Rate::new(1_000_000, 3_000_000).unwrap() }
     }
 
-    /// Scenario: enough times by ticks to span several readings, between times by the system's clock.
-    /// Guarantees: where the counter tells the time, it tells the same, but for what a reading takes.
+    /// Scenario: enough extrapolated times to span several readings, each between two times from the system clock.
+    /// Guarantees: both clocks agree, apart from the duration of a reading.
     #[test]
     fn it_tells_the_systems_time() {
         let mut measure = Measure::new();
@@ -199,7 +202,7 @@ mod tests {
         }
     }
 
-    /// Guarantees: a message that read no ticks, since nobody knew yet that they count, is not of 1970.
+    /// Guarantees: a message without a tick count, sent before the clock source was checked, is not dated 1970.
     #[test]
     fn what_was_never_read_is_not_gone_by() {
         for ticks in [0, 1, u64::MAX] {

@@ -26,7 +26,7 @@ impl Pipes {
         self.started().unwrap_or_else(|| self.renew())
     }
 
-    /// The first call after a fork. The parent's pipe is not touched: its mutex may be locked for ever.
+    /// Starts a forked child's own pipe. The parent's pipe is not touched: its mutex may be locked for ever.
     #[cold]
     fn renew(&self) -> &Pipe {
         loop {
@@ -36,7 +36,7 @@ impl Pipes {
             let seen = self.newest.get().filter(|pipe| pipe.generation != fork::generation());
             let pipe = Pipe::start(&self.settings, fork::generation());
             if !self.newest.replace(seen, Some(pipe.clone())) {
-                pipe.close(Duration::ZERO); // another thread of this child was first
+                pipe.close(Duration::ZERO); // another thread of this child installed its pipe first
             }
         }
     }
@@ -46,17 +46,17 @@ impl Pipes {
         self.flush_timeout(self.settings.flush_timeout)
     }
 
-    /// Waits until this process's pipe, where it has one, is empty.
+    /// Waits up to `limit` until this process's pipe, if there is one, is empty.
     pub fn flush_timeout(&self, limit: Duration) -> bool {
         self.started().is_none_or(|pipe| pipe.flush(limit))
     }
 
-    /// Closes this process's pipe, where it has one.
+    /// Closes this process's pipe, if there is one.
     pub fn close(&self, limit: Duration) -> bool {
         self.started().is_none_or(|pipe| pipe.close(limit))
     }
 
-    /// A forked child that has sent nothing has none.
+    /// This process's pipe; `None` in a forked child that has sent nothing yet.
     #[inline]
     fn started(&self) -> Option<&Pipe> {
         self.newest.get().filter(|pipe| pipe.generation == fork::generation())

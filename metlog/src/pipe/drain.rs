@@ -22,7 +22,7 @@ const SHARE_AIMED: f64 = 0.125;
 /// The shortest interval between rounds.
 const TICK_MIN: Duration = Duration::from_millis(1);
 
-/// A kind of datagram: where it waits, how it is sent and what counts it.
+/// A kind of datagram, messages or statsd lines: its lane, its counter in [`Stats`], and how it is sent.
 trait Traffic: Datagram + Sized {
     fn lane(state: &mut State) -> &mut Option<Lane<Self>>;
     fn sent(stats: &mut Stats) -> &mut u64;
@@ -64,7 +64,7 @@ pub(super) struct Sender {
     heartbeats: Schedule,
 }
 
-/// The two ends of a pipe.
+/// Creates the two ends of a pipe: the state that callers write to, and the sender that drains it.
 pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
     let encoder = |bytes| {
         let hostname = &settings.hostname;
@@ -94,7 +94,7 @@ fn next_pause(share: f64, elapsed: Duration) -> Duration {
 
 enum Tick {
     Sent {
-        /// The share of the datagrams that were full, of the kind that had more.
+        /// The share of the pool that was full, for messages or statsd lines, whichever is greater.
         share: f64,
     },
     Nothing,
@@ -106,30 +106,30 @@ impl Sender {
     /// Starts the sender thread, or marks the pipe as failed.
     pub fn spawn(mut self, pipe: Arc<Pipe>) {
         let ends = Ends(pipe);
-        let run = move || {
-            // By reference to the whole, so that the closure owns `ends` and drops it when it is dropped.
-            let Ends(pipe) = &ends;
-            let mut quiet = 0;
-            let mut measure = Measure::new();
-            let mut pause = TICK;
-            let mut last = Instant::now();
-            loop {
-                pipe.rest(quiet >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
-                let now = Instant::now();
-                let elapsed = now - std::mem::replace(&mut last, now);
-                pause = TICK;
-                match self.tick(pipe, &mut measure) {
-                    Tick::Sent { share } => {
-                        quiet = 0;
-                        pause = next_pause(share, elapsed);
-                    }
-                    Tick::Nothing => quiet += 1,
-                    Tick::Last => return self.end(pipe),
+        // If the thread cannot start, the closure is dropped, and with it `ends`.
+        drop(std::thread::Builder::new().name("metlog-sender".into()).spawn(move || self.run(&ends)));
+    }
+
+    /// The sender thread's loop, which returns when the pipe is closed.
+    fn run(&mut self, Ends(pipe): &Ends) {
+        let mut quiet = 0;
+        let mut measure = Measure::new();
+        let mut pause = TICK;
+        let mut last = Instant::now();
+        loop {
+            pipe.rest(quiet >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
+            let now = Instant::now();
+            let elapsed = now - std::mem::replace(&mut last, now);
+            pause = TICK;
+            match self.tick(pipe, &mut measure) {
+                Tick::Sent { share } => {
+                    quiet = 0;
+                    pause = next_pause(share, elapsed);
                 }
+                Tick::Nothing => quiet += 1,
+                Tick::Last => return self.end(pipe),
             }
-        };
-        // On an error the closure is dropped, and with it `Ends`.
-        drop(std::thread::Builder::new().name("metlog-sender".into()).spawn(run));
+        }
     }
 
     /// Sends everything queued so far. Later items wait for the next tick, so that this one terminates.
@@ -141,7 +141,7 @@ impl Sender {
         let messages = Waiting::take(&mut state, &mut self.messages);
         let statsd = Waiting::take(&mut state, &mut self.statsd);
         drop(state);
-        // First, so that the messages' datagrams tell what was dropped here.
+        // statsd lines go first, so that the headers of the messages can report any lines that a socket refused.
         if let Some(drain) = &mut self.statsd {
             drain.run(pipe, statsd);
         }
@@ -152,10 +152,10 @@ impl Sender {
             }
             if drain.has_heartbeats() && !closing {
                 let now = Instant::now();
-                match (asked, messages.any()) {
-                    (true, _) => self.heartbeats.after_flush(now),
-                    (false, true) => self.heartbeats.after_traffic(now),
-                    (false, false) => (),
+                if asked {
+                    self.heartbeats.after_flush(now);
+                } else if messages.any() {
+                    self.heartbeats.after_traffic(now);
                 }
                 if self.heartbeats.take_due(now) {
                     drain.send_heartbeat(pipe);
@@ -170,14 +170,16 @@ impl Sender {
         }
         drop(state);
         pipe.done.notify_all();
-        match (closing, messages.any() || statsd.any()) {
-            (true, _) => Tick::Last,
-            (false, true) => Tick::Sent { share: messages.share.max(statsd.share) },
-            (false, false) => Tick::Nothing,
+        if closing {
+            Tick::Last
+        } else if messages.any() || statsd.any() {
+            Tick::Sent { share: messages.share.max(statsd.share) }
+        } else {
+            Tick::Nothing
         }
     }
 
-    /// The last heartbeats, after everything was sent.
+    /// Sends the closing heartbeats, after the queue has been emptied.
     fn end(&mut self, pipe: &Pipe) {
         let Some(drain) = self.messages.as_mut().filter(|drain| drain.has_heartbeats()) else { return };
         for pause in CLOSING_PAUSES {
@@ -191,9 +193,9 @@ impl Sender {
 #[derive(Clone, Copy, Default)]
 struct Waiting {
     full: usize,
-    /// Of all datagrams.
+    /// The share of the pool that was full.
     share: f64,
-    /// The datagram that was being written is now the spare.
+    /// True if the datagram that was being written has been swapped into [`Drain::spare`].
     spare: bool,
 }
 
@@ -214,7 +216,7 @@ impl Waiting {
 
 /// One kind of datagram, as the sender thread sees it.
 struct Drain<D> {
-    /// Changes places with the datagram that is being written, so that one can always be taken.
+    /// An empty datagram to swap for the one that is being written, which can thus be taken even if the pool is full.
     spare: D,
     batch: Vec<D>,
     gate: Gate,
@@ -223,11 +225,11 @@ struct Drain<D> {
 /// Numbers datagrams and hands them to each destination.
 struct Gate {
     outlets: Vec<Outlet>,
-    /// Of the next datagram.
+    /// The sequence number of the next datagram.
     sequence: u64,
     /// The count of dropped messages that the last datagram carried.
     announced_dropped: u64,
-    /// Since they were last added to the pipe's counts.
+    /// Refused sends that have not yet been added to the pipe's [`Stats`].
     send_errors: u64,
     /// Values in refused statsd datagrams, which have no sequence number to reveal the loss.
     dropped: u64,
@@ -236,7 +238,12 @@ struct Gate {
 impl Gate {
     fn send<D: Traffic>(&mut self, datagram: &mut D, dropped: u64) {
         let bytes = datagram.seal(self.sequence, dropped);
-        let refused = self.outlets.iter_mut().map(|outlet| u64::from(!D::send(bytes, outlet))).sum::<u64>();
+        let mut refused = 0;
+        for outlet in &mut self.outlets {
+            if !D::send(bytes, outlet) {
+                refused += 1;
+            }
+        }
         self.send_errors += refused;
         self.dropped += refused * datagram.unnumbered();
         datagram.clear();
@@ -251,12 +258,12 @@ impl<D: Traffic> Drain<D> {
         Drain { spare, batch: Vec::with_capacity(BATCH_DATAGRAMS), gate }
     }
 
-    /// Sends what waits, oldest first; a datagram that was sent is free again.
+    /// Sends the waiting datagrams, oldest first, and returns them to the pool.
     fn run(&mut self, pipe: &Pipe, waiting: Waiting) {
         let mut left = waiting.full;
         let mut taken = 0;
         while left > 0 || taken > 0 {
-            // One lock a batch: those that were sent go back, and the next are taken.
+            // One lock per batch returns the sent datagrams to the pool, and takes the next ones.
             let mut state = pipe.lock();
             self.count(&mut state, taken);
             let dropped = state.control.stats.dropped;
@@ -265,7 +272,9 @@ impl<D: Traffic> Drain<D> {
             taken = left.min(BATCH_DATAGRAMS).min(lane.full.len());
             self.batch.extend(lane.full.drain(..taken));
             drop(state);
-            self.batch.iter_mut().for_each(|datagram| self.gate.send(datagram, dropped));
+            for datagram in &mut self.batch {
+                self.gate.send(datagram, dropped);
+            }
             restore_pool(&mut self.batch, &self.spare);
             left = if taken == 0 { 0 } else { left - taken };
         }
@@ -297,16 +306,18 @@ impl<D: Traffic> Drain<D> {
 }
 
 impl Drain<Encoder> {
-    /// There was a datagram, and a network that may have lost it.
+    /// True once a datagram has been sent to a socket, where it may have been lost.
     fn has_heartbeats(&self) -> bool {
         self.gate.sequence > 0 && self.gate.outlets.iter().any(Outlet::is_network)
     }
 
-    /// Heartbeats count as neither datagrams nor send errors.
+    /// Sends a heartbeat to every destination. Heartbeats count as neither datagrams nor send errors.
     fn send_heartbeat(&mut self, pipe: &Pipe) {
         let dropped = pipe.lock().control.stats.dropped;
         let bytes = self.spare.heartbeat(origin::now(), self.gate.sequence, dropped);
-        self.gate.outlets.iter_mut().for_each(|outlet| outlet.send_heartbeat(&bytes));
+        for outlet in &mut self.gate.outlets {
+            outlet.send_heartbeat(&bytes);
+        }
     }
 }
 
@@ -325,7 +336,7 @@ impl Pipe {
                 }
             };
             if std::mem::take(&mut state.control.asleep) {
-                return; // nobody woke it
+                return; // no caller woke the thread, so a heartbeat is due
             }
         }
         let limit = heartbeat_in.map_or(pause, |limit| limit.min(pause));
@@ -333,7 +344,7 @@ impl Pipe {
         waited.unwrap_or_else(PoisonError::into_inner).0.control.urgent = false;
     }
 
-    /// The sender thread is gone, or never came.
+    /// Records that the sender thread has ended or could not start, and frees the queues.
     pub(super) fn ended(&self) {
         let mut state = self.lock();
         let closed = state.control.life == Life::Closing;

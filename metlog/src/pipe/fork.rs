@@ -1,12 +1,12 @@
 //! Fork detection.
 //!
 //! A forked child has none of its parent's threads, and may have inherited a mutex that one of them holds.
-//! So each pipe remembers the generation it was made in, and is left alone in any other.
+//! So each fork increments the child's generation. A pipe made in generation 0 is left alone in generation 1.
 use std::sync::atomic::{AtomicU64, Ordering};
 
 static GENERATION: AtomicU64 = AtomicU64::new(0);
 
-/// How many forks lie between this process and the first that watched.
+/// How many forks lie between this process and the ancestor that first called [`watch`].
 #[inline]
 pub(crate) fn generation() -> u64 {
     GENERATION.load(Ordering::Relaxed)
@@ -18,7 +18,7 @@ extern "C" fn in_child() {
     GENERATION.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Counts forks from now on. A `clone` system call made past the C library is not seen.
+/// Counts forks from now on. A `clone` system call that bypasses the C library is not seen.
 #[cfg(unix)]
 pub(crate) fn watch() {
     static WATCHING: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);

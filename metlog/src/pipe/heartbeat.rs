@@ -1,10 +1,10 @@
 //! The heartbeat schedule. Time is passed in.
 //!
-//! Only a later datagram reveals a lost one, so an idle client repeats its datagram count at growing intervals. After a
-//! flush it does so immediately, and twice more.
+//! Only a later datagram reveals a lost one, so an idle client repeats its datagram count at growing intervals: 0.1,
+//! 1.1, 6.1 and 36.1 s after its last message, and then every 30 s. A flush adds heartbeats after 0, 5 and 20 ms.
 use std::time::{Duration, Instant};
 
-/// From one heartbeat to the next. Those up to [`AFTER_TRAFFIC`] are only sent after a flush.
+/// The pause before each heartbeat. The entries before [`AFTER_TRAFFIC`] are used only after a flush.
 const PAUSES: [Duration; 7] = [
     Duration::ZERO,
     Duration::from_millis(5),
@@ -16,32 +16,33 @@ const PAUSES: [Duration; 7] = [
 ];
 const AFTER_FLUSH: usize = 0;
 const AFTER_TRAFFIC: usize = 3;
-/// A client that is closed sends one after each of these pauses: what the kernel drops, it drops in bursts.
+/// A closing client sends a heartbeat after each of these pauses. They are spread out because the kernel drops
+/// datagrams in bursts.
 pub(super) const CLOSING_PAUSES: &[Duration] = PAUSES.split_at(AFTER_TRAFFIC).0;
 
 /// The heartbeats of one client.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
-    /// When the next one is due and which it is; `None` before the first traffic.
+    /// When the next heartbeat is due, and its index in [`PAUSES`]; `None` before the first traffic.
     next: Option<(Instant, usize)>,
 }
 
 impl Schedule {
-    /// Datagrams with messages were sent.
+    /// Restarts the schedule after datagrams with messages were sent.
     pub fn after_traffic(&mut self, now: Instant) {
         self.next = Some((now + PAUSES[AFTER_TRAFFIC], AFTER_TRAFFIC));
     }
 
-    /// All that waited was sent for a caller of `flush`.
+    /// Restarts the schedule after a flush has emptied the queue.
     pub fn after_flush(&mut self, now: Instant) {
         self.next = Some((now, AFTER_FLUSH));
     }
 
-    /// True if one must be sent now; then the next one is due after a pause.
+    /// Returns true if a heartbeat must be sent now, and then schedules the next one.
     pub fn take_due(&mut self, now: Instant) -> bool {
         let Some((due, which)) = self.next.filter(|(due, _)| *due <= now) else { return false };
         let following = (which + 1).min(PAUSES.len() - 1);
-        // Not from `due`: a machine that slept has nothing to catch up.
+        // The pause counts from now, so that a machine that was suspended does not catch up on missed heartbeats.
         self.next = Some((now.max(due) + PAUSES[following], following));
         true
     }

@@ -1,25 +1,27 @@
-//! Datagrams of one kind, from the one that is being written to those that wait to be sent.
+//! A pool of datagrams of one kind. Each goes round from `free` to `current`, where callers fill it, to `full`, where
+//! it waits for the sender thread, and back to `free`.
 //!
-//! A pool of them is made at the start, so memory is bounded and ordinary calls do not allocate. A message too long for
-//! a pooled datagram gets its own, and pooled ones of the same total size are freed until it has been sent.
+//! The pool is allocated at the start, so memory is bounded and ordinary calls do not allocate. A message too long for
+//! a pooled datagram gets its own, and displaces pooled ones until it has been sent: one of 5,000 bytes displaces four
+//! of 1,432.
 use crate::outcome::Outcome;
 use metlog_wire::v1::{DoesNotFit, Encoder};
 use std::collections::VecDeque;
 
-/// A datagram that is filled on one side and sent on the other.
+/// A datagram that callers fill and the sender thread sends.
 pub(crate) trait Datagram: Clone {
-    /// The size of its buffer.
+    /// The size of the datagram's buffer.
     fn buffer_bytes(&self) -> usize;
     /// A copy with no more memory than its contents need.
     fn to_fitted(&self) -> Self;
     fn is_empty(&self) -> bool;
-    /// Forgets what is in it; its memory stays.
+    /// Empties the datagram, keeping its buffer.
     fn clear(&mut self);
-    /// The bytes to send, with what is known only now filled in.
+    /// Returns the bytes to send, with the sequence number and drop count filled in if the format has them.
     fn seal(&mut self, sequence: u64, dropped: u64) -> &[u8];
-    /// How many values would be lost unnoticed if it were not sent, for lack of a sequence number.
+    /// How many values would be lost unnoticed if the datagram were not sent, for lack of a sequence number.
     fn unnumbered(&self) -> u64;
-    /// Starts loading its memory into the cache.
+    /// Starts loading the datagram's buffer into the cache.
     fn prefetch(&self) {}
 }
 
@@ -52,7 +54,7 @@ impl Datagram for Encoder {
     #[cfg(target_arch = "x86_64")]
     #[inline]
     fn prefetch(&self) {
-        // A default-sized datagram; in larger ones the hardware prefetcher takes over.
+        // 24 cache lines cover a datagram of the default size; in larger ones the hardware prefetcher takes over.
         for line in self.unused().chunks(64).take(24) {
             // SAFETY: a prefetch is only a hint: it changes no memory, register or flag. Processors since 2006 that lack
             // `prefetchw` run it as a no-op. The intrinsic would emit a read prefetch without a target feature.
@@ -77,7 +79,7 @@ impl Lines {
         Lines { bytes: Vec::with_capacity(capacity), capacity, values: 0 }
     }
 
-    /// Adds one or more lines, which come in parts, all or none.
+    /// Appends the concatenation of `parts`, which is one value's lines. If that does not fit, nothing is added.
     pub fn push(&mut self, parts: &[&str]) -> Result<(), DoesNotFit> {
         let newline = usize::from(!self.bytes.is_empty());
         let length: usize = parts.iter().map(|part| part.len()).sum();
@@ -87,7 +89,9 @@ impl Lines {
         if newline == 1 {
             self.bytes.push(b'\n');
         }
-        parts.iter().for_each(|part| self.bytes.extend_from_slice(part.as_bytes()));
+        for part in parts {
+            self.bytes.extend_from_slice(part.as_bytes());
+        }
         self.values += 1;
         Ok(())
     }
@@ -131,7 +135,8 @@ pub(crate) struct Lane<D> {
 }
 
 impl<D: Datagram> Lane<D> {
-    /// `datagrams` in all, each made by `make`; one of them is the sender thread's.
+    /// Creates `datagrams` datagrams with `make`. Returns the lane, and the one datagram that is the sender thread's
+    /// spare.
     pub fn new(datagrams: usize, make: impl Fn() -> D) -> (Lane<D>, D) {
         let waiting = datagrams.saturating_sub(2).max(1);
         let free = (0..waiting).map(|_| make()).collect();
@@ -140,8 +145,8 @@ impl<D: Datagram> Lane<D> {
 
     /// Writes into the current datagram, or into the next if that is full. Also returns whether the sender should hurry.
     ///
-    /// `write` is also told whether its datagram is of the largest size. It is a loop so that `write` has a single call
-    /// site and is inlined. An empty datagram never answers "try the next".
+    /// `write` is also told whether its datagram is of the largest size. The attempts form a loop so that `write` has a
+    /// single call site and is inlined. The loop ends because an empty datagram either takes the item or says `never`.
     #[inline]
     pub fn push(&mut self, mut write: impl FnMut(&mut D, bool) -> Result<(), DoesNotFit>) -> (Outcome, bool) {
         let mut urgent = false;
@@ -152,7 +157,7 @@ impl<D: Datagram> Lane<D> {
                 long => (&mut self.current, long.is_none()),
             };
             match write(datagram, is_largest) {
-                // A few of these fill the queue, so the sender thread does not wait for its tick.
+                // A few long messages fill the queue, so the sender thread must not wait for its tick.
                 Ok(()) if is_long => return (self.queue_long(), true),
                 Ok(()) => return (Outcome::Queued, urgent),
                 Err(DoesNotFit { never: true }) if is_largest => return (Outcome::Oversize, urgent),
@@ -181,7 +186,7 @@ impl<D: Datagram> Lane<D> {
         Outcome::Queued
     }
 
-    /// Begins another datagram. False: all are full.
+    /// Queues the current datagram and begins a free one. Returns false if none is free.
     pub fn rotate(&mut self) -> bool {
         let Some(next) = self.free.pop() else { return false };
         self.full.push_back(std::mem::replace(&mut self.current, next));
@@ -201,7 +206,7 @@ impl<D: Datagram> Lane<D> {
         self.full.len() as f64 / (self.full.len() + self.free.len()).max(1) as f64
     }
 
-    /// True if nothing waits.
+    /// True if nothing waits to be sent.
     pub fn is_empty(&self) -> bool {
         self.full.is_empty() && self.current.is_empty()
     }

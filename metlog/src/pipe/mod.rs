@@ -1,9 +1,11 @@
 //! The queue between one process's callers and its sender thread.
 //!
-//! A caller holds the mutex for as long as it takes to copy one message, and makes no system call, with two
-//! exceptions: it wakes the sender thread when that sleeps, and when half of the pool is full. The sender
-//! thread looks every [`TICK`], or sooner the more traffic there is, and sleeps while there is none. It never holds the mutex
-//! while it sends.
+//! For example, `send` locks the mutex, encodes its message into the current datagram of a preallocated pool, and
+//! unlocks. Within a [`TICK`], the sender thread takes that datagram out, sends it, and returns it to the pool.
+//!
+//! A caller makes no system call, except to wake the sender thread: when the thread is asleep, when half of the pool is
+//! full, and after a long message. The sender thread comes sooner the more traffic there is, and sleeps while there is
+//! none. It never holds the mutex while it sends.
 mod clock;
 mod current;
 mod drain;
@@ -35,7 +37,7 @@ enum Life {
     /// The sender thread sends what is left, then ends.
     Closing,
     Closed,
-    /// There is no sender thread, though nobody closed.
+    /// The sender thread could not start or has died, although the pipe was not closed.
     Failed,
 }
 
@@ -54,7 +56,7 @@ struct Control {
 
 #[derive(Debug)]
 struct State {
-    /// `None`: nowhere to send to, or closed.
+    /// `None` if messages have no destination, or the pipe is closed.
     messages: Option<Lane<Encoder>>,
     statsd: Option<Lane<Lines>>,
     control: Control,
@@ -89,7 +91,7 @@ impl Control {
         if self.life == Life::Failed { self.drop_one(Outcome::Dropped) } else { Outcome::Off }
     }
 
-    /// True if the sender thread must be woken for what was just put in.
+    /// True if the sender thread must be woken for the item that was just queued.
     #[inline]
     fn must_wake(&mut self, urgent: bool) -> bool {
         let news = urgent && !self.urgent;
@@ -125,7 +127,7 @@ fn shrink(span: &mut SpanDraft<'_>) -> bool {
 impl Pipe {
     /// Starts a pipe and its sender thread. If no thread can start, every message is dropped.
     fn start(settings: &Settings, generation: u64) -> Arc<Pipe> {
-        let (state, sender) = drain::prepare(settings, Origin::of_this_process());
+        let (state, sender) = drain::prepare(settings, Origin::new());
         let pipe = Arc::new(Pipe {
             generation,
             state: Mutex::new(state),
@@ -137,7 +139,7 @@ impl Pipe {
         pipe
     }
 
-    /// Encodes a message straight into the datagram that will carry it, with this timestamp, or else that of now.
+    /// Encodes a message straight into the datagram that will carry it. `timestamp` defaults to the current time.
     #[inline]
     pub fn push<'t, 'f, T, F>(
         &self,
@@ -266,7 +268,8 @@ impl Pipe {
         self.wait(state, limit, |control| control.life == Life::Closing).control.life == Life::Closed
     }
 
-    /// Avoids `wait_timeout_while`, which returns at the first wake-up once the mutex is poisoned.
+    /// Waits up to `limit` while `waiting` holds. `wait_timeout_while` would not do: it returns at the first wake-up
+    /// once the mutex is poisoned.
     fn wait<'s>(
         &'s self,
         mut state: MutexGuard<'s, State>,
@@ -290,7 +293,8 @@ impl Pipe {
         self.wake.notify_one();
     }
 
-    /// A panic of another caller (of its `AsRef`, say) leaves no half message: the encoder cuts it off.
+    /// Ignores poisoning. A caller's panic, say in its `AsRef`, leaves no half message, because the encoder commits a
+    /// message only after writing all of it.
     #[inline]
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)

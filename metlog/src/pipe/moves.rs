@@ -1,5 +1,7 @@
-//! What a listener is told when a destination's name comes to mean its address. Without that, it would count the
-//! datagrams that went to other listeners as lost.
+//! Tells a listener which datagrams went elsewhere, when a destination's hostname starts resolving to that listener.
+//!
+//! Suppose that datagrams 0 to 9 went to listener A, and DNS now points to listener B. Without a notice, B would see
+//! datagram 10 first, and count ten as lost.
 use crate::origin;
 use metlog_wire::v1::Encoder;
 use std::collections::HashMap;
@@ -14,7 +16,7 @@ const REPEATS: usize = 3;
 #[derive(Debug)]
 pub(super) struct Moves {
     encoder: Encoder,
-    /// Of the next datagram.
+    /// The sequence number of the next datagram.
     pub sequence: u64,
     /// For each former address, the first sequence number that was not sent there.
     left_at: HashMap<SocketAddr, u64>,

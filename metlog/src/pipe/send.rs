@@ -11,7 +11,7 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, sync_channel};
 use std::time::{Duration, Instant};
 
-/// After an error, how long until the name is looked up again.
+/// After a UDP error, how long until the socket is reopened and its hostname is looked up again.
 const REOPEN_UDP_AFTER: Duration = Duration::from_secs(5);
 /// How often a name is looked up while sending succeeds: a host that has gone away returns no errors.
 const LOOK_UP_AGAIN_AFTER: Duration = Duration::from_secs(60);
@@ -19,10 +19,10 @@ const LOOK_UP_AGAIN_AFTER: Duration = Duration::from_secs(60);
 const REOPEN_UNIX_AFTER: Duration = Duration::from_millis(100);
 /// How long a name may take to be looked up while datagrams wait; afterwards they are refused until it is known.
 const LOOK_UP_WAIT: Duration = Duration::from_millis(50);
-/// How long datagrams wait for the first lookup of a name. It is longer, because what a process sends at its start, or
-/// before it ends soon, is worth a wait.
+/// How long datagrams wait for the first lookup of a name. This exceeds [`LOOK_UP_WAIT`], because what a process sends
+/// at its start, and all that a short-lived process sends, is worth a wait.
 const FIRST_LOOK_UP_WAIT: Duration = Duration::from_secs(1);
-/// How long a full socket is waited for, once, until it has room again.
+/// How long to wait for room in a full socket. After one such wait, there is none until the socket takes a datagram.
 const CONGESTION_WAIT: Duration = Duration::from_millis(20);
 
 #[cfg(unix)]
@@ -44,13 +44,13 @@ pub(super) struct Outlet {
     destination: Destination,
     socket: Option<Socket>,
     opened_at: Option<Instant>,
-    /// A thread of its own looks the name up: a resolver that does not answer holds up nobody else.
+    /// The pending DNS lookup. It runs in its own thread, so a resolver that does not answer holds up no other outlet.
     looking_up: Option<Receiver<io::Result<SocketAddr>>>,
-    /// A name was looked up before.
+    /// True once a lookup of the hostname has been started.
     looked_up: bool,
-    /// It had no room for `CONGESTION_WAIT`; it is not waited for again before it took a datagram.
+    /// True if the socket stayed full for [`CONGESTION_WAIT`], and has not taken a datagram since.
     congested: bool,
-    /// Set if its datagrams are numbered.
+    /// The destination's former addresses. `None` for statsd lines, whose datagrams are not numbered.
     moves: Option<Moves>,
 }
 
@@ -72,7 +72,7 @@ impl Outlet {
         Outlet { moves: Some(moves), ..Outlet::new(destination) }
     }
 
-    /// Sends a datagram of messages. False: it was refused.
+    /// Sends a datagram of messages. Returns false if the socket refused it.
     pub fn send_messages(&mut self, bytes: &[u8]) -> bool {
         if let Target::Capture(captured) = &self.destination.0 {
             captured.keep_datagram(bytes);
@@ -85,7 +85,7 @@ impl Outlet {
         is_sent
     }
 
-    /// Sends a datagram of statsd lines. False: it was refused.
+    /// Sends a datagram of statsd lines. Returns false if the socket refused it.
     pub fn send_lines(&mut self, bytes: &[u8]) -> bool {
         if let Target::Capture(captured) = &self.destination.0 {
             captured.keep_lines(bytes);
@@ -94,12 +94,12 @@ impl Outlet {
         self.send(bytes)
     }
 
-    /// False: it serves tests, and loses nothing.
+    /// True if the destination is a socket. The destinations for tests lose nothing.
     pub fn is_network(&self) -> bool {
         matches!(self.destination.0, Target::Udp { .. } | Target::Unix(_))
     }
 
-    /// Sends a heartbeat. It is not kept where datagrams are captured: it holds no messages.
+    /// Sends a heartbeat. A capturing destination gets none, because heartbeats hold no messages.
     pub fn send_heartbeat(&mut self, bytes: &[u8]) {
         if self.is_network() {
             self.send(bytes);
@@ -113,20 +113,20 @@ impl Outlet {
         self.follow_name(LOOK_UP_AGAIN_AFTER);
         let mut sent = self.try_send(bytes);
         if matches!(&sent, Err(error) if error.kind() == ErrorKind::ConnectionRefused) {
-            // On UDP it speaks of an earlier datagram, and this one was not tried. On a Unix socket the
-            // listener may have come back under the same path.
-            self.close_where_due();
+            // On UDP, `ConnectionRefused` is about an earlier datagram, and this one was not tried. On a Unix socket,
+            // the listener may have come back under the same path.
+            self.close_if_due();
             sent = self.try_send(bytes);
         }
         match &sent {
             Ok(()) => self.congested = false,
             Err(error) if error.kind() == ErrorKind::WouldBlock => self.congested = true,
-            Err(_) => self.close_where_due(),
+            Err(_) => self.close_if_due(),
         }
         sent.is_ok()
     }
 
-    /// Opens where that is due, sends, and waits once for a socket that is full.
+    /// Opens the socket if that is due, and sends. Waits up to [`CONGESTION_WAIT`] if the socket is full.
     fn try_send(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.socket.is_none() {
             if self.looking_up.is_none() && !self.is_due() {
@@ -222,14 +222,14 @@ impl Outlet {
     }
 
     /// A socket that is old enough is reopened next time: its name or path may resolve elsewhere by now.
-    fn close_where_due(&mut self) {
+    fn close_if_due(&mut self) {
         if !self.follow_name(REOPEN_UDP_AFTER) && self.is_due() {
             self.socket = None;
         }
     }
 }
 
-/// A full receiver says `WouldBlock` on a Unix socket; a full queue of the device says `ENOBUFS`.
+/// A Unix socket whose receiver is full fails with `WouldBlock`, and a full network device queue with `ENOBUFS`.
 fn is_full(error: &io::Error) -> bool {
     error.kind() == ErrorKind::WouldBlock || error.raw_os_error() == Some(ENOBUFS)
 }
@@ -265,18 +265,20 @@ fn open_udp(address: SocketAddr) -> io::Result<Socket> {
     Ok(Socket::Udp(socket))
 }
 
-/// Looks for the first IPv4 address of a host, or else its first, in a thread that ends with the answer.
+/// Resolves a hostname in a new thread, which ends after sending the answer.
 fn look_up(host: String, port: u16) -> io::Result<Receiver<io::Result<SocketAddr>>> {
     let (answer, answered) = sync_channel(1);
-    std::thread::Builder::new().name("metlog-resolver".into()).spawn(move || {
-        let address = (host.as_str(), port).to_socket_addrs().and_then(|addresses| {
-            let mut addresses: Vec<SocketAddr> = addresses.collect();
-            addresses.sort_by_key(SocketAddr::is_ipv6);
-            addresses.into_iter().next().ok_or_else(|| ErrorKind::NotFound.into())
-        });
-        let _ = answer.send(address);
-    })?;
+    std::thread::Builder::new()
+        .name("metlog-resolver".into())
+        .spawn(move || drop(answer.send(resolve(&host, port))))?;
     Ok(answered)
+}
+
+/// The first IPv4 address of a host, or else its first address. Blocks until the resolver answers.
+fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
+    let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
+    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.into_iter().next().ok_or_else(|| ErrorKind::NotFound.into())
 }
 
 #[cfg(test)]

@@ -44,9 +44,9 @@ fn messages_leave_by_themselves() {
     pipe.close(Duration::from_secs(10));
 }
 
-/// The promise to the user.
+/// The delay within which the documentation promises that a queued message is sent.
 const LEAVES_WITHIN: Duration = Duration::from_millis(100);
-/// For the kernel and this thread, which are no part of the promise.
+/// Extra time for the kernel and the test's thread, which the promised delay does not cover.
 const MARGIN: Duration = Duration::from_millis(10);
 
 /// Scenario: a message comes right after the sender thread has looked, or while it sleeps; both make it wait longest.
@@ -90,7 +90,7 @@ fn an_oversize_message_is_counted_and_reported() {
     assert_eq!((pipe.stats().dropped, pipe.stats().oversize), (2, 2));
 }
 
-/// Scenario: the sender thread cannot come (here: it ended early), and callers go on.
+/// Scenario: there is no sender thread (here, it ended early), and callers keep sending.
 /// Guarantees: an outcome, a count, no panic and no wait.
 #[test]
 fn without_a_sender_thread_messages_are_dropped() {
@@ -119,7 +119,7 @@ fn a_full_queue_drops_and_counts() {
 
 /// A pipe whose sender thread has not started.
 fn stalled_pipe(config: Config) -> (Arc<Pipe>, drain::Sender) {
-    let (state, sender) = drain::prepare(&config.settings().unwrap(), Origin::of_this_process());
+    let (state, sender) = drain::prepare(&config.settings().unwrap(), Origin::new());
     let wake = Default::default();
     let done = Default::default();
     let filtered = Default::default();
@@ -155,7 +155,7 @@ fn flush_and_close_time_out_while_the_sender_thread_is_stalled() {
 }
 
 /// Scenario: a caller's `AsRef` panics while its message is being written.
-/// Guarantees: the others' messages are whole.
+/// Guarantees: the other callers' messages are intact.
 #[test]
 fn a_panicking_caller_harms_nobody() {
     let (destination, captured) = Destination::capture();

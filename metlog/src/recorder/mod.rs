@@ -57,11 +57,11 @@ pub struct Recorder {
     counters: Table<Series<Counter>>,
     gauges: Table<Series<Gauge>>,
     histograms: Table<Series<Histogram>>,
-    /// Of histograms, by name: shared with their series, so that they may be described at any time.
+    /// The unit of each histogram, by name. Its series share the entry, so a description may come at any time.
     scales: Table<Described>,
 }
 
-/// A handle and what it was made for, to be handed out again.
+/// A cached handle, and the name and labels that it was made for.
 #[derive(Debug)]
 struct Series<H> {
     key: Key,
@@ -76,7 +76,7 @@ struct Described {
 
 impl Default for Recorder {
     fn default() -> Recorder {
-        Recorder::to(None)
+        Recorder::from_client(None)
     }
 }
 
@@ -86,12 +86,12 @@ impl Recorder {
         Recorder::default()
     }
 
-    /// Sends through this client. Handles become no-ops once it and its clones are dropped.
+    /// Sends through this client. Handles do nothing once the client and its clones are dropped.
     pub fn with_client(client: Client) -> Recorder {
-        Recorder::to(Some(client))
+        Recorder::from_client(Some(client))
     }
 
-    fn to(client: Option<Client>) -> Recorder {
+    fn from_client(client: Option<Client>) -> Recorder {
         Recorder {
             client,
             undescribed: Scale::SECONDS,
@@ -104,7 +104,7 @@ impl Recorder {
 
     /// Sets the unit of undescribed histograms. Default: [`Unit::Seconds`].
     pub fn undescribed(mut self, unit: Unit) -> Recorder {
-        self.undescribed = Scale::of(unit);
+        self.undescribed = Scale::from_unit(unit);
         self
     }
 
@@ -112,7 +112,7 @@ impl Recorder {
         Line::new(self.client.as_ref().map_or(To::Global, Client::to), key)
     }
 
-    /// The scale of a histogram, as it is now and will be.
+    /// A histogram's shared scale, which a later description changes.
     fn scale(&self, name: &str) -> Arc<AtomicU8> {
         let make = || Described { name: name.to_owned(), scale: Arc::new(AtomicU8::new(self.undescribed.code())) };
         let found = self.scales.get_or_insert(table::hash(name), |described| described.name == name, make);
@@ -121,24 +121,24 @@ impl Recorder {
 }
 
 /// Returns the cached handle for a key, or calls `make`, telling it whether the result will be cached.
-fn handle<H: Clone>(of: &Table<Series<H>>, key: &Key, make: impl Fn(bool) -> H) -> H {
+fn handle<H: Clone>(cache: &Table<Series<H>>, key: &Key, make: impl Fn(bool) -> H) -> H {
     let kept = || Series { key: key.to_retained(), handle: make(true) };
-    match of.get_or_insert(key.get_hash(), |series| series.key == *key, kept) {
+    match cache.get_or_insert(key.get_hash(), |series| series.key == *key, kept) {
         Ok(series) => series.handle.clone(),
         Err(_) => make(false),
     }
 }
 
 impl metrics::Recorder for Recorder {
-    /// Only the units of histograms matter.
+    /// A counter's description is ignored: only the units of histograms matter.
     fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
-    /// Only the units of histograms matter.
+    /// A gauge's description is ignored: only the units of histograms matter.
     fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, _: SharedString) {
         if let Some(unit) = unit {
-            self.scale(name.as_str()).store(Scale::of(unit).code(), Ordering::Relaxed);
+            self.scale(name.as_str()).store(Scale::from_unit(unit).code(), Ordering::Relaxed);
         }
     }
 

@@ -6,17 +6,17 @@ use metrics::{CounterFn, GaugeFn, HistogramFn, Key, Unit};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-/// What a histogram's values are multiplied by to be milliseconds.
+/// A histogram's unit, as the index of the factor that converts its values to milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Scale(u8);
 
 impl Scale {
     pub const SECONDS: Scale = Scale(0);
     const FACTORS: [f64; 4] = [1e3, 1.0, 1e-3, 1e-6];
-    /// Not a duration: sent unchanged.
+    /// The code of a unit that is not a time. Such values are sent unchanged.
     const PLAIN: u8 = 4;
 
-    pub fn of(unit: Unit) -> Scale {
+    pub fn from_unit(unit: Unit) -> Scale {
         Scale(match unit {
             Unit::Seconds => 0,
             Unit::Milliseconds => 1,
@@ -42,9 +42,9 @@ impl Scale {
 #[derive(Debug)]
 pub(super) struct Line {
     to: To,
-    /// `name:`
+    /// The sanitized name and its colon.
     head: String,
-    /// Empty, or `|#key:value,…`
+    /// The tag section: empty, or `|#key:value,…`.
     tags: String,
 }
 
@@ -80,15 +80,15 @@ impl Line {
 #[derive(Debug)]
 pub(super) struct Count {
     line: Line,
-    /// All that it was increased by: what an absolute value is compared with.
+    /// The sum of all increments, with which an absolute value is compared.
     total: AtomicU64,
-    /// It is found again by the next use of its name.
-    is_kept: bool,
+    /// True if the recorder caches this counter, so that the next use of its name finds the same total.
+    is_cached: bool,
 }
 
 impl Count {
-    pub fn new(line: Line, is_kept: bool) -> Count {
-        Count { line, total: AtomicU64::new(0), is_kept }
+    pub fn new(line: Line, is_cached: bool) -> Count {
+        Count { line, total: AtomicU64::new(0), is_cached }
     }
 }
 
@@ -99,21 +99,21 @@ impl CounterFn for Count {
     }
 
     fn absolute(&self, value: u64) {
-        if !self.is_kept {
-            // Nobody knows what it was before: its whole value would be counted again and again.
+        if !self.is_cached {
+            // The previous total is unknown, so the whole value would be counted again at each call.
             self.line.count_dropped();
             return;
         }
         let before = self.total.fetch_max(value, Ordering::Relaxed);
         let Some(grown) = value.checked_sub(before).filter(|&grown| grown > 0) else { return };
         if self.line.send(Quantity::Unsigned(grown), Form::Count) != Outcome::Queued {
-            // The next absolute value says it again.
+            // The increase was not sent, so the next absolute value must include it.
             self.total.fetch_sub(grown, Ordering::Relaxed);
         }
     }
 }
 
-/// A gauge without labels. Its changes are sent as such, and the listener adds them up.
+/// A gauge without labels. Increments and decrements are sent as deltas, which the listener adds up.
 #[derive(Debug)]
 pub(super) struct Level(Line);
 
@@ -142,15 +142,15 @@ impl GaugeFn for Level {
 #[derive(Debug)]
 pub(super) struct LabelledLevel {
     line: Line,
-    /// The bits of a finite `f64`.
+    /// The gauge's value, as the bits of a finite `f64`.
     value: AtomicU64,
-    /// It is found again by the next use of its name.
-    is_kept: bool,
+    /// True if the recorder caches this gauge, so that the next use of its name finds the same value.
+    is_cached: bool,
 }
 
 impl LabelledLevel {
-    pub fn new(line: Line, is_kept: bool) -> LabelledLevel {
-        LabelledLevel { line, value: AtomicU64::new(0.0_f64.to_bits()), is_kept }
+    pub fn new(line: Line, is_cached: bool) -> LabelledLevel {
+        LabelledLevel { line, value: AtomicU64::new(0.0_f64.to_bits()), is_cached }
     }
 
     fn update(&self, change: impl Fn(f64) -> f64) {
@@ -166,8 +166,8 @@ impl LabelledLevel {
 
 impl GaugeFn for LabelledLevel {
     fn increment(&self, value: f64) {
-        if !self.is_kept {
-            // Its earlier value is unknown, so the sum would be wrong.
+        if !self.is_cached {
+            // The gauge's earlier value is unknown, so the sum would be wrong.
             return self.line.count_dropped();
         }
         self.update(|before| before + value);
@@ -186,7 +186,7 @@ impl GaugeFn for LabelledLevel {
 #[derive(Debug)]
 pub(super) struct Times {
     line: Line,
-    /// As `disabled_timers` has it.
+    /// The name before sanitizing, which is looked up in `disabled_timers`.
     name: String,
     scale: Arc<AtomicU8>,
 }
@@ -203,7 +203,7 @@ impl HistogramFn for Times {
             return;
         }
         match Scale::millis(self.scale.load(Ordering::Relaxed), value) {
-            // A negative time is no timer's, but a histogram may hold it.
+            // A statsd timer cannot be negative, so a negative time is sent as a histogram value.
             Some(millis) if !millis.is_sign_negative() || millis.is_nan() => {
                 self.line.send(Quantity::Float(millis), Form::Millis)
             }
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn times_become_milliseconds() {
-        let millis = |unit, value| Scale::millis(Scale::of(unit).code(), value);
+        let millis = |unit, value| Scale::millis(Scale::from_unit(unit).code(), value);
         assert_eq!(millis(Unit::Seconds, 0.0123), Some(12.3), "not 12.299999999999999");
         assert_eq!(millis(Unit::Milliseconds, 0.5), Some(0.5));
         assert_eq!(millis(Unit::Microseconds, 1_234.0), Some(1.234));

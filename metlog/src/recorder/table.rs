@@ -1,6 +1,6 @@
 //! A lock-free, insert-only hash table.
 //!
-//! A lock would not do: a forked child may inherit one that is held by a thread it does not have.
+//! A lock would not do: a forked child may inherit one that is held by a thread the child does not have.
 use crate::slot::Slot;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use std::sync::Arc;
 /// Slots probed per lookup.
 const PROBES_MAX: usize = 32;
 
-/// Has a fixed number of slots; collisions may leave some unused.
+/// A hash table with a fixed number of slots, of which collisions may leave some unused.
 #[derive(Debug)]
 pub(super) struct Table<T> {
-    /// A power of two of them.
+    /// The slots. Their number is a power of two.
     places: Box<[Slot<T>]>,
 }
 
-/// Where a text is looked for.
+/// The hash of a string key, for [`Table::get_or_insert`].
 pub(super) fn hash(text: &str) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(text)
 }
@@ -34,7 +34,7 @@ impl<T> Table<T> {
             let place = &self.places[(hash as usize).wrapping_add(probe) & mask];
             if place.get().is_none() {
                 let new = made.get_or_insert_with(|| Arc::new(make()));
-                place.replace(None, Some(new.clone())); // or another thread was first
+                place.replace(None, Some(new.clone())); // fails if another thread filled the slot first
             }
             if let Some(value) = place.get().filter(|value| is_it(value)) {
                 return Ok(value);
@@ -46,7 +46,9 @@ impl<T> Table<T> {
 
 impl<T> Drop for Table<T> {
     fn drop(&mut self) {
-        self.places.iter_mut().for_each(|place| drop(place.take()));
+        for place in &mut self.places {
+            drop(place.take());
+        }
     }
 }
 

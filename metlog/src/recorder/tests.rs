@@ -206,9 +206,9 @@ fn outcomes_are_counted_as_those_of_other_calls() {
     assert_eq!((stats.dropped, stats.oversize, stats.statsd_queued), (3, 1, 1));
 }
 
-/// Scenario: more series than are kept, each used twice, and absolute values of those.
-/// Guarantees: what is kept is bounded, and what is not kept is sent all the same; only a total that nobody remembers is
-/// dropped, and counted.
+/// Scenario: more series than the recorder caches, each used twice, and then with absolute values.
+/// Guarantees: the cache is bounded, and uncached series are still sent; only their absolute values are dropped, and
+/// counted.
 #[test]
 fn the_registry_is_bounded() {
     let (client, captured) = client(|config| config.queue_bytes(16 << 20));
@@ -231,7 +231,7 @@ fn the_registry_is_bounded() {
     assert!(sent <= (0..series).filter(grown).count() as u64 && sent > RECORDER_SERIES_MAX as u64 / 4, "{sent}");
 }
 
-/// Guarantees: what an absolute value has grown by is said again where it could not be queued.
+/// Guarantees: if the increase of an absolute value cannot be queued, the next absolute value includes it.
 #[test]
 fn absolute_values_make_good_what_was_dropped() {
     let (client, captured) = client(|config| config.statsd_datagram_bytes(512).queue_bytes(16_384));

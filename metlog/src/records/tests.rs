@@ -121,7 +121,7 @@ fn another_logger_gets_the_records_that_it_wants() {
 }
 
 /// Scenario: a value that logs while it is written, and another logger that logs while it logs.
-/// Guarantees: neither comes here again, on this thread; what is left out is counted.
+/// Guarantees: neither record re-enters the logger on this thread, and the dropped records are counted.
 #[test]
 fn what_is_logged_while_logging_is_dropped_and_counted() {
     struct Chatty(&'static Log);

@@ -1,13 +1,38 @@
-//! A statsd line on the stack, in cadence's terms a `Metric`. Nothing in a name or a member can end its line or
-//! its section.
+//! Formats a statsd line on the stack, as a cadence `Metric`. Delimiters in names, tags and set members become `_`, so
+//! that no text can end its section or its line: the name `a|b` with the tag `k` = `x,y` gives `a_b:1|c|#k:x_y`.
 use crate::text::InlineText;
 use cadence::Metric;
 use std::fmt::{self, Display, Write};
 
 /// Longer lines than this allocate.
 const LINE_BYTES_INLINE: usize = 256;
+/// Longer tag sections than this allocate.
+const TAGS_BYTES_INLINE: usize = 128;
 
-/// One line, or several that belong together.
+/// The tag section of a line, as DogStatsD writes it: empty, or `|#key:value,key:value`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Tags {
+    text: InlineText<TAGS_BYTES_INLINE>,
+}
+
+impl Tags {
+    pub fn new(tags: impl IntoIterator<Item = (impl Display, impl Display)>) -> Tags {
+        let mut text = InlineText::default();
+        for (index, (key, value)) in tags.into_iter().enumerate() {
+            text.push_str(if index == 0 { "|#" } else { "," });
+            push_displayed(&mut text, &key, ends_tag_key);
+            text.push_str(":");
+            push_displayed(&mut text, &value, ends_tag_value);
+        }
+        Tags { text }
+    }
+
+    pub fn as_str(&self) -> &str {
+        self.text.as_str()
+    }
+}
+
+/// One line, or the two lines of a negative gauge, which must share a datagram.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     text: InlineText<LINE_BYTES_INLINE>,
@@ -34,11 +59,19 @@ impl Line {
     /// `<prefix><name>:<member>|s`.
     pub fn add_member(&mut self, prefix: &str, name: &str, member: &dyn Display) {
         self.add_name(prefix, name);
-        // The error of a `Display` that fails leaves a member cut off, not a line.
-        let _ = write!(Clean(&mut self.text), "{member}");
+        push_displayed(&mut self.text, member, ends_name);
         self.text.push_str("|s");
     }
 
+    /// Appends the text of [`Tags`] to the last line.
+    #[inline]
+    pub fn add_tags(&mut self, tags: &str) {
+        if !tags.is_empty() {
+            self.text.push_str(tags);
+        }
+    }
+
+    /// Begins a line. In the name, `::` becomes a dot.
     fn add_name(&mut self, prefix: &str, name: &str) {
         if !self.text.as_str().is_empty() {
             self.text.push_str("\n");
@@ -46,11 +79,11 @@ impl Line {
         self.text.push_str(prefix);
         let mut parts = name.split("::");
         if let Some(first) = parts.next() {
-            push_clean(&mut self.text, first);
+            push_clean(&mut self.text, first, ends_name);
         }
         for part in parts {
             self.text.push_str(".");
-            push_clean(&mut self.text, part);
+            push_clean(&mut self.text, part, ends_name);
         }
         self.text.push_str(":");
     }
@@ -60,10 +93,21 @@ impl Line {
     }
 }
 
-/// What would end a name, a value or a line becomes `_`; in a name `::` becomes a dot before.
-fn push_clean<const N: usize>(text: &mut InlineText<N>, part: &str) {
-    let is_special = |c: char| matches!(c, ':' | '|' | '@' | '#') || c.is_ascii_control();
-    let mut pieces = part.split(is_special);
+fn ends_name(c: char) -> bool {
+    matches!(c, ':' | '|' | '@' | '#') || c.is_ascii_control()
+}
+
+fn ends_tag_value(c: char) -> bool {
+    matches!(c, '|' | ',' | '#') || c.is_ascii_control()
+}
+
+fn ends_tag_key(c: char) -> bool {
+    matches!(c, ':' | '=') || ends_tag_value(c)
+}
+
+/// Appends `part`, with `_` in place of each delimiter.
+fn push_clean<const N: usize>(text: &mut InlineText<N>, part: &str, is_delimiter: impl Fn(char) -> bool) {
+    let mut pieces = part.split(is_delimiter);
     text.push_str(pieces.next().unwrap_or_default());
     for piece in pieces {
         text.push_str("_");
@@ -71,12 +115,20 @@ fn push_clean<const N: usize>(text: &mut InlineText<N>, part: &str) {
     }
 }
 
-/// Cleans what a `Display` writes, piece by piece.
-struct Clean<'a, const N: usize>(&'a mut InlineText<N>);
+/// Like [`push_clean`], for any value. If the value's `Display` fails, the value is cut off, but the line stays whole.
+fn push_displayed<const N: usize>(text: &mut InlineText<N>, value: &dyn Display, is_delimiter: impl Fn(char) -> bool) {
+    let _ = write!(Clean { text, is_delimiter }, "{value}");
+}
 
-impl<const N: usize> Write for Clean<'_, N> {
+/// Cleans what a `Display` writes, piece by piece.
+struct Clean<'a, const N: usize, F> {
+    text: &'a mut InlineText<N>,
+    is_delimiter: F,
+}
+
+impl<const N: usize, F: Fn(char) -> bool> Write for Clean<'_, N, F> {
     fn write_str(&mut self, piece: &str) -> fmt::Result {
-        push_clean(self.0, piece);
+        push_clean(self.text, piece, &self.is_delimiter);
         Ok(())
     }
 }

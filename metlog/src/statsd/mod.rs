@@ -1,17 +1,18 @@
 //! statsd values: cadence's client over our queue, so that no call makes a system call.
 //!
-//! Cadence writes each line into a `String` of its own, and has no signed gauge deltas, negative gauges,
-//! fractional timers or sets of texts. So our calls hand it lines of ours (its `Metric` trait is made for
-//! that), which live on the stack; its own calls go through the same sink.
+//! cadence allocates a `String` for each line, and has no signed gauge deltas, negative gauges, fractional timers or
+//! sets of strings. So this client formats its own lines on the stack, and passes them through cadence's `Metric`
+//! trait. cadence's own calls reach the same sink.
 mod line;
 mod number;
 pub(crate) mod sample;
 #[cfg(feature = "metrics")]
 mod value;
 
-pub use number::Number;
+pub(crate) use line::Tags;
 #[cfg(feature = "metrics")]
 pub(crate) use number::Quantity;
+pub use number::{ExactDuration, Number};
 #[cfg(feature = "metrics")]
 pub(crate) use value::{Form, clean};
 
@@ -27,24 +28,24 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The statsd side of a client, where it is on.
+/// The statsd side of a client, which exists only if statsd is on.
 #[derive(Debug)]
 pub(crate) struct Statsd {
     cadence: StatsdClient,
-    /// Empty, or ends in a dot.
+    /// What every name begins with: empty, or ending in a dot.
     prefix: String,
     pipes: Arc<Pipes>,
 }
 
-/// What cadence writes to: the queue of the process that asks.
+/// The sink that cadence writes to: the queue of the calling process.
 #[derive(Debug)]
 struct QueueSink {
     pipes: Arc<Pipes>,
 }
 
 impl MetricSink for QueueSink {
-    /// 0 bytes where the line waits: nothing was written yet. An error kind stands for each other outcome;
-    /// such an error does not allocate.
+    /// Returns 0 bytes for a queued line, because nothing is written yet. Every other outcome becomes a bare
+    /// `ErrorKind`, which does not allocate.
     fn emit(&self, lines: &str) -> io::Result<usize> {
         match self.pipes.current().push_statsd(&[lines]) {
             Outcome::Queued => Ok(0),
@@ -80,7 +81,7 @@ impl Statsd {
         &self.cadence
     }
 
-    /// The call, or [`Outcome::Off`] where statsd is off: that costs one comparison.
+    /// Runs `call`, or returns [`Outcome::Off`] after a single comparison if statsd is off.
     #[inline]
     pub fn on(statsd: &Option<Statsd>, call: impl FnOnce(&Statsd) -> Outcome) -> Outcome {
         statsd.as_ref().map_or(Outcome::Off, call)
@@ -88,28 +89,27 @@ impl Statsd {
 
     #[cfg(feature = "tower")]
     pub fn incr(&self, name: &str) -> Outcome {
-        self.count(name, Quantity::Unsigned(1), 1.0)
+        self.count(name, Quantity::Unsigned(1), 1.0, "")
     }
 
-    pub fn count(&self, name: &str, increment: Quantity, rate: f64) -> Outcome {
+    pub fn count(&self, name: &str, increment: Quantity, rate: f64, tags: &str) -> Outcome {
         if !number::is_finite(&increment) {
             return self.pipes.current().count_dropped();
         }
         if !sample::takes(rate) {
             return Outcome::SampledOut;
         }
-        self.say(name, &increment, "c", rate)
+        self.send_line(name, &increment, "c", rate, tags)
     }
 
-    /// The sampling is decided. Whole µs, so that no float has digits that were never measured.
-    pub fn timed(&self, name: &str, elapsed: Duration, rate: f64) -> Outcome {
-        let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
-        self.say(name, &Quantity::Float(micros as f64 / 1_000.0), "ms", rate)
+    /// Sends a duration that the caller has already sampled at `rate`.
+    pub fn timed(&self, name: &str, elapsed: Duration, rate: f64, tags: &str) -> Outcome {
+        self.send_line(name, &Quantity::Float(number::milliseconds(elapsed)), "ms", rate, tags)
     }
 
     /// A sign makes a value a delta for every statsd since etsy's, so a negative gauge is set to 0 first; both
     /// lines are in one datagram, or neither is.
-    pub fn gauge(&self, name: &str, value: Quantity, rate: f64) -> Outcome {
+    pub fn gauge(&self, name: &str, value: Quantity, rate: f64, tags: &str) -> Outcome {
         if !number::is_finite(&value) {
             return self.pipes.current().count_dropped();
         }
@@ -119,9 +119,11 @@ impl Statsd {
         let mut line = Line::default();
         if number::is_negative(&value) {
             line.add(&self.prefix, name, &0, "g", 1.0);
+            line.add_tags(tags);
         }
         line.add(&self.prefix, name, &value, "g", 1.0);
-        self.hand_over(&line)
+        line.add_tags(tags);
+        self.enqueue(&line)
     }
 
     pub fn gauge_delta(&self, name: &str, delta: Quantity) -> Outcome {
@@ -134,26 +136,28 @@ impl Statsd {
         } else {
             line.add(&self.prefix, name, &format_args!("+{delta}"), "g", 1.0);
         }
-        self.hand_over(&line)
+        self.enqueue(&line)
     }
 
-    pub fn set(&self, name: &str, member: &dyn Display, rate: f64) -> Outcome {
+    pub fn set(&self, name: &str, member: &dyn Display, rate: f64, tags: &str) -> Outcome {
         if !sample::takes(rate) {
             return Outcome::SampledOut;
         }
         let mut line = Line::default();
         line.add_member(&self.prefix, name, member);
-        self.hand_over(&line)
+        line.add_tags(tags);
+        self.enqueue(&line)
     }
 
-    /// One line, whose sampling is decided.
-    fn say(&self, name: &str, value: &dyn Display, kind: &str, rate: f64) -> Outcome {
+    /// Sends a value that the caller has already sampled at `rate`.
+    fn send_line(&self, name: &str, value: &dyn Display, kind: &str, rate: f64, tags: &str) -> Outcome {
         let mut line = Line::default();
         line.add(&self.prefix, name, value, kind, rate);
-        self.hand_over(&line)
+        line.add_tags(tags);
+        self.enqueue(&line)
     }
 
-    fn hand_over(&self, line: &Line) -> Outcome {
+    fn enqueue(&self, line: &Line) -> Outcome {
         match self.cadence.send_metric(line) {
             Ok(()) => Outcome::Queued,
             Err(error) => outcome_of(&error),

@@ -1,10 +1,12 @@
 //! The numbers that statsd calls take.
-use cadence::ext::MetricValue;
+use cadence::MetricResult;
+use cadence::ext::{MetricValue, ToTimerValue};
 use std::fmt;
+use std::time::Duration;
 
 mod sealed {
     pub trait Sealed {
-        /// The number as a line has it.
+        /// Widens the number for formatting.
         fn quantity(self) -> super::Quantity;
     }
 }
@@ -15,7 +17,7 @@ pub trait Number: sealed::Sealed {
     fn value(self) -> MetricValue;
 }
 
-/// A number in its widest type. Nobody outside of the crate can name it.
+/// A number in its widest type. `pub` only because the sealed trait returns it; other crates cannot name this type.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Quantity {
     Signed(i64),
@@ -54,6 +56,31 @@ macro_rules! number {
 number!(Signed(i64): i8, i16, i32, i64, isize);
 number!(Unsigned(u64): u8, u16, u32, u64, usize);
 number!(Float(f64): f32, f64);
+
+/// A duration for cadence's timers that keeps fractions of a millisecond. cadence rounds a plain `Duration` down to
+/// whole milliseconds before this client sees the line, so 250 µs would be sent as 0.
+///
+/// ```
+/// use metlog::{ExactDuration, cadence::prelude::*};
+///
+/// let started = std::time::Instant::now();
+/// if let Some(statsd) = metlog::statsd() {
+///     statsd.time_with_tags("query", ExactDuration(started.elapsed())).with_tag("table", "users").send();
+/// }
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ExactDuration(pub Duration);
+
+impl ToTimerValue for ExactDuration {
+    fn try_to_value(self) -> MetricResult<MetricValue> {
+        Ok(MetricValue::Float(milliseconds(self.0)))
+    }
+}
+
+/// A duration in milliseconds, rounded down to whole µs, so that the float has no digits that were never measured.
+pub(super) fn milliseconds(elapsed: Duration) -> f64 {
+    u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX) as f64 / 1_000.0
+}
 
 pub(super) fn is_finite(value: &Quantity) -> bool {
     !matches!(value, Quantity::Float(value) if !value.is_finite())

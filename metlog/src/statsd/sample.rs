@@ -1,4 +1,4 @@
-//! Which calls a sample rate takes: decided per call, without a system call or a lock.
+//! Samples statsd calls: each is decided by itself, without a system call or a lock.
 use crate::pipe::generation;
 use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
@@ -12,21 +12,23 @@ pub(crate) fn takes(rate: f64) -> bool {
 /// A number from 0 (included) to 1 (excluded), by xorshift64*: good enough to sample with.
 fn uniform() -> f64 {
     thread_local!(static STATE: Cell<(u64, u64)> = const { Cell::new((0, 0)) });
-    let next = |state: &Cell<(u64, u64)>| {
-        let (made_in, mut x) = state.get();
-        // Children of one process would all go on from its state, and decide alike.
-        if x == 0 || made_in != generation() {
-            x = RandomState::new().hash_one((std::process::id(), crate::origin::now())) | 1;
-        }
-        x ^= x >> 12;
-        x ^= x << 25;
-        x ^= x >> 27;
-        state.set((generation(), x));
-        x.wrapping_mul(0x2545_F491_4F6C_DD1D)
-    };
-    // While a thread ends there is no state of its own: then each call is seeded again.
-    let bits = STATE.try_with(next).unwrap_or_else(|_| RandomState::new().hash_one(0));
+    // A thread that is ending has no thread-local state, so each of its calls is seeded again.
+    let bits = STATE.try_with(next_bits).unwrap_or_else(|_| RandomState::new().hash_one(0));
     (bits >> 11) as f64 / (1u64 << 53) as f64
+}
+
+/// Advances the generator. `state` holds the fork generation in which it was seeded, and its 64 bits.
+fn next_bits(state: &Cell<(u64, u64)>) -> u64 {
+    let (seeded_in, mut x) = state.get();
+    // Without a new seed, all forked children of a process would make the same decisions.
+    if x == 0 || seeded_in != generation() {
+        x = RandomState::new().hash_one((std::process::id(), crate::origin::now())) | 1;
+    }
+    x ^= x >> 12;
+    x ^= x << 25;
+    x ^= x >> 27;
+    state.set((generation(), x));
+    x.wrapping_mul(0x2545_F491_4F6C_DD1D)
 }
 
 #[cfg(test)]

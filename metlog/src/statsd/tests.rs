@@ -1,5 +1,6 @@
 //! statsd calls, as the lines that they become.
-use crate::{Captured, Client, Config, Destination, Outcome};
+use crate::{Captured, Client, Config, Destination, ExactDuration, Outcome};
+use serde_json::Value as Json;
 use std::time::Duration;
 
 fn client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
@@ -132,11 +133,94 @@ fn statsd_off() {
         client.timing("a", Duration::ZERO),
         client.set("a", 1),
         client.timer("a").stop(),
+        client.with_tags([("k", "v")]).incr("a"),
+        client.with_tags([("k", "v")]).timer("a").stop(),
     ];
-    assert_eq!(outcomes, [Outcome::Off; 8]);
+    assert_eq!(outcomes, [Outcome::Off; 10]);
     assert!(client.statsd().is_none());
     client.send(["a"], "messages still leave");
     assert!(client.flush());
     assert_eq!((captured.statsd_lines().len(), captured.messages().len()), (0, 1));
     assert_eq!(client.stats().dropped, 0);
+}
+
+/// Makes the call that a vector describes.
+fn call_vector(client: &Client, vector: &Json) -> Outcome {
+    let name = vector["name"].as_str().unwrap();
+    let value = &vector["value"];
+    let number = || value.as_f64().unwrap();
+    let duration = || Duration::from_micros((number() * 1_000.0).round() as u64);
+    let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let tagged = vector["tags"].as_array().map(|tags| {
+        let pairs = tags.iter().map(|pair| (text(&pair[0]), text(&pair[1])));
+        client.with_tags(pairs).rate(vector["rate"].as_f64().unwrap_or(1.0))
+    });
+    match (vector["call"].as_str().unwrap(), tagged) {
+        ("incr", None) => client.incr(name),
+        ("incr", Some(tagged)) => tagged.incr(name),
+        ("count", None) if value.is_i64() => client.count(name, value.as_i64().unwrap()),
+        ("count", None) => client.count(name, number()),
+        ("count", Some(tagged)) => tagged.count(name, number()),
+        ("gauge", None) => client.gauge(name, number()),
+        ("gauge", Some(tagged)) => tagged.gauge(name, number()),
+        ("gauge_delta", None) => client.gauge_delta(name, number()),
+        ("timing", None) => client.timing(name, duration()),
+        ("timing", Some(tagged)) => tagged.timing(name, duration()),
+        ("set", None) => client.set(name, text(value)),
+        ("set", Some(tagged)) => tagged.set(name, text(value)),
+        _ => panic!("unknown call: {vector}"),
+    }
+}
+
+#[test]
+fn lines_are_those_of_the_other_clients() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../schemas/examples/client.statsd.json");
+    let vectors: Vec<Json> = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    let (client, captured) = client(|config| config);
+    for vector in &vectors {
+        assert_eq!(call_vector(&client, vector), Outcome::Queued, "{vector}");
+        assert!(client.flush());
+        assert_eq!(captured.statsd_lines().join("\n"), vector["line"].as_str().unwrap());
+        captured.clear();
+    }
+}
+
+#[test]
+fn tagged_timers_outlive_their_tags_and_can_be_disabled() {
+    let (client, captured) = client(|config| config.statsd_prefix("shop").disabled_timers(["off"]));
+    let long = "v".repeat(300);
+    let timer = client.with_tags([("long", long.clone())]).timer("guard");
+    assert_eq!(timer.stop(), Outcome::Queued);
+    let tagged = client.with_tags([("a", 1)]);
+    assert_eq!(tagged.time("closure", || 42), 42);
+    assert_eq!([tagged.timer("off").stop(), tagged.timing("off", Duration::ZERO)], [Outcome::Off; 2]);
+    assert_eq!(tagged.rate(0.0).timer("never").stop(), Outcome::SampledOut);
+    assert_eq!(client.with_tags([("a", "v".repeat(2_000))]).incr("huge"), Outcome::Oversize);
+    assert!(client.flush());
+    let [guard, closure] = captured.statsd_lines().try_into().unwrap();
+    assert!(guard.starts_with("shop.guard:") && guard.ends_with(&format!("|ms|#long:{long}")), "{guard}");
+    assert!(closure.starts_with("shop.closure:") && closure.ends_with("|ms|#a:1"), "{closure}");
+}
+
+#[test]
+fn tags_made_before_init_use_the_later_client() {
+    let _turn = crate::global::TEST_TURN.lock();
+    let tagged = crate::with_tags([("region", "eu")]);
+    assert_eq!(tagged.incr("early"), Outcome::Off);
+    let (destination, captured) = Destination::capture();
+    let config = Config::for_tests().destination(Destination::noop()).statsd_destination(destination);
+    let guard = crate::init(config).unwrap();
+    assert_eq!(tagged.incr("orders"), Outcome::Queued);
+    drop(guard);
+    assert_eq!(captured.statsd_lines(), ["orders:1|c|#region:eu"]);
+}
+
+#[test]
+fn cadence_keeps_the_fractions_of_an_exact_duration() {
+    use cadence::prelude::*;
+    let (client, captured) = client(|config| config);
+    let took = ExactDuration(Duration::from_micros(250));
+    client.statsd().unwrap().time_with_tags("query", took).with_tag("table", "users").send();
+    assert!(client.flush());
+    assert_eq!(captured.statsd_lines(), ["query:0.25|ms|#table:users"]);
 }

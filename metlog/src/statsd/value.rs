@@ -1,20 +1,21 @@
-//! Values of series whose name and tags are prepared once: nothing of them is copied but into the datagram.
+//! Sends values for the `metrics` recorder, whose series format their name and tags once. Those strings are copied only
+//! into the datagram.
 use super::Statsd;
 use super::number::{Quantity, is_finite, is_negative};
 use crate::outcome::Outcome;
 use crate::text::InlineText;
 use std::fmt::Write;
 
-/// Holds every number that is not an extreme float.
+/// Enough bytes for every number but an extreme float.
 const NUMBER_BYTES_INLINE: usize = 40;
 
-/// What a value is.
+/// The statsd type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     Count,
-    /// What a gauge is set to.
+    /// A gauge's new value.
     Gauge,
-    /// What a gauge changes by.
+    /// A change of a gauge.
     Delta,
     Millis,
     Histogram,
@@ -32,7 +33,7 @@ impl Form {
 }
 
 impl Statsd {
-    /// One value. `head` is a clean name and its colon, `tags` is empty or begins with `|#`.
+    /// Sends one value. `head` is a sanitized name and its colon; `tags` is empty or begins with `|#`.
     pub fn send(&self, form: Form, head: &str, value: Quantity, tags: &str) -> Outcome {
         let pipe = self.pipes.current();
         if !is_finite(&value) {
@@ -52,20 +53,20 @@ impl Statsd {
     /// Calls `push` with the parts of a value's text.
     fn with_parts<R>(&self, form: Form, head: &str, value: Quantity, tags: &str, push: impl FnOnce(&[&str]) -> R) -> R {
         let mut number = InlineText::<NUMBER_BYTES_INLINE>::default();
-        let _ = write!(number, "{value}"); // an `InlineText` takes everything
+        let _ = write!(number, "{value}"); // an `InlineText` never fails
         let prefix = self.prefix.as_str();
         let number = number.as_str();
         let suffix = form.suffix();
         match (form, is_negative(&value)) {
             (Form::Delta, false) => push(&[prefix, head, "+", number, suffix, tags]),
-            // As in `gauge`: set to 0 first, or the sign would make it a change.
+            // A negative gauge is set to 0 first, because a sign alone means a change.
             (Form::Gauge, true) => push(&[prefix, head, "0|g", tags, "\n", prefix, head, number, suffix, tags]),
             _ => push(&[prefix, head, number, suffix, tags]),
         }
     }
 }
 
-/// Text in which each of these, and each control character, is `_`.
+/// Replaces each character of `special`, and each control character, with `_`.
 pub(crate) fn clean(text: &str, special: &str) -> String {
     text.replace(|c: char| special.contains(c) || c.is_ascii_control(), "_")
 }

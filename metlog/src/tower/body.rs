@@ -12,7 +12,7 @@ pin_project! {
     #[derive(Debug)]
     pub struct Body<B> {
         exchange: Option<Exchange>,
-        // Bytes that are still to come, where that is known: a server need not ask for the end of what it has sent whole.
+        // The bytes still to come, if known. A server that has sent them all need not poll the body again.
         left: Option<u64>,
         #[pin]
         inner: B,
@@ -20,14 +20,14 @@ pin_project! {
 }
 
 impl<B: http_body::Body> Body<B> {
-    /// `length`: what the headers say.
+    /// `length` is the response's `Content-Length`, if it has one.
     pub(super) fn new(inner: B, exchange: Option<Exchange>, length: Option<u64>) -> Body<B> {
         let left = length.or_else(|| inner.size_hint().exact());
         let mut exchange = exchange;
         if (inner.is_end_stream() || left == Some(0))
             && let Some(mut exchange) = exchange.take()
         {
-            exchange.whole();
+            exchange.complete();
         }
         Body { exchange, left, inner }
     }
@@ -46,7 +46,7 @@ where
         let polled = ready!(within(this.exchange, || this.inner.as_mut().poll_frame(task)));
         let Some(exchange) = this.exchange else { return Poll::Ready(polled) };
         match &polled {
-            None => exchange.whole(),
+            None => exchange.complete(),
             Some(Err(error)) => exchange.failed(&Exception::new(error)),
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
@@ -55,9 +55,9 @@ where
                 }
                 if let Some(trailers) = frame.trailers_ref() {
                     exchange.grpc(trailers);
-                    exchange.whole();
+                    exchange.complete();
                 } else if *this.left == Some(0) || this.inner.is_end_stream() {
-                    exchange.whole();
+                    exchange.complete();
                 }
             }
         }
@@ -73,7 +73,7 @@ where
     }
 }
 
-/// Some responses of axum must have a default.
+/// Some of axum's response types require a body that has a default.
 impl<B: Default> Default for Body<B> {
     fn default() -> Self {
         Body { exchange: None, left: None, inner: B::default() }

@@ -67,7 +67,7 @@ impl ClientLayer {
     }
 }
 
-/// Without the query, which may hold secrets.
+/// Adds the URL's path, host and port to the span. The query is left out, because it may hold secrets.
 fn describe_url(span: &Span, uri: &Uri) {
     span.attribute("url.path", uri.path());
     if let Some(host) = uri.host() {

@@ -2,8 +2,8 @@
 use std::any::{Any, type_name};
 use std::fmt::Display;
 
-/// The error behind a response. A handler's error is a response by the time that a layer sees it, so put this into the
-/// response's extensions; if the status is 500 or more, the span gets the error's type and text.
+/// The error behind a response. A layer sees only the response that a handler's error became, so put an `Exception`
+/// into the response's extensions. If the status is 500 or more, the span gets the error's type and text.
 ///
 /// ```
 /// use axum::{Extension, http::StatusCode, response::IntoResponse};
@@ -24,7 +24,7 @@ impl Exception {
         Exception { r#type: type_name::<E>(), message: error.to_string() }
     }
 
-    pub(super) fn of_panic(payload: &(dyn Any + Send)) -> Exception {
+    pub(super) fn from_panic(payload: &(dyn Any + Send)) -> Exception {
         let text = payload.downcast_ref::<&str>().copied();
         let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
         Exception {

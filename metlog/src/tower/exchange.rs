@@ -1,4 +1,7 @@
-//! One request and its response: from its first byte to the end of its body, however that comes.
+//! Follows one request and its response, and ends the span and sends the metrics exactly once.
+//!
+//! An exchange passes from the [`ResponseFuture`] to the response's [`Body`]. A download that is sent to its end counts
+//! with its status, say 200. If the client disconnects halfway, the body is dropped, and the request counts as 499.
 use super::body::Body;
 use super::exception::Exception;
 use crate::Status;
@@ -11,15 +14,16 @@ use std::fmt::{self, Display, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The status of a request whose client disconnected, as in nginx.
 const GONE: u16 = 499;
 /// The status recorded when the service fails.
 const FAILED: u16 = 500;
-/// gRPC's status of a method that is not there: its name is whatever a client made up.
+/// gRPC's status for an unknown method. Such a method's name is whatever a client made up.
 const GRPC_UNIMPLEMENTED: u16 = 12;
-/// Those that are the server's fault: unknown, deadline exceeded, unimplemented, internal, unavailable, data loss.
+/// The gRPC statuses that are the server's fault: unknown, deadline exceeded, unimplemented, internal, unavailable,
+/// data loss.
 const GRPC_FAULTS: [u16; 6] = [2, 4, GRPC_UNIMPLEMENTED, 13, 14, 15];
 /// Longer names than this allocate.
 const NAME_BYTES_INLINE: usize = 96;
@@ -40,22 +44,23 @@ pub(super) fn words(method: &Method) -> (&'static str, &'static str) {
     }
 }
 
-/// True for a request of gRPC.
+/// True if the headers have gRPC's content type.
 pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get(http::header::CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// What a server counts; a client counts nothing.
+/// The names of a server's metrics. A client layer sends no metrics.
 #[derive(Debug)]
 pub(super) struct Counted {
-    /// Empty, or ends in a dot.
+    /// What every name begins with: empty, or ending in a dot.
     pub prefix: String,
-    /// `<prefix>request`.
+    /// The timer's name, `<prefix>request`.
     pub timer: String,
 }
 
 impl Counted {
-    /// The logger, if the names are those that all services share and statsd leaves it as it is in a name.
+    /// The logger, under which the metrics are sent a second time. `None` if a prefix already tells this service's
+    /// metrics apart, or if the logger has characters that statsd would change in a name.
     fn service<'e>(&self, emitter: &'e Emitter) -> Option<&'e str> {
         let logger = emitter.settings.logger.as_str();
         let statsd = emitter.settings.statsd.as_ref()?;
@@ -70,7 +75,7 @@ pub(super) struct Exchange {
     pub span: Span,
     pub to: To,
     pub counted: Option<std::sync::Arc<Counted>>,
-    /// In lower case, for the counter.
+    /// The HTTP method in lower case, for the counter's name.
     pub method: &'static str,
     pub began: Instant,
     pub is_grpc: bool,
@@ -78,24 +83,29 @@ pub(super) struct Exchange {
     grpc_status: Option<u16>,
     /// The response has gRPC's content type.
     speaks_grpc: bool,
-    /// Its response has no more to come.
-    is_whole: bool,
+    /// True if the response has reached its end or failed, rather than being abandoned.
+    is_complete: bool,
     has_ended: bool,
 }
 
 impl Exchange {
     pub fn begin(span: Span, to: To, counted: Option<std::sync::Arc<Counted>>, method: &'static str) -> Exchange {
-        let began = Instant::now();
-        let is_grpc = Default::default();
-        let status = Default::default();
-        let grpc_status = Default::default();
-        let speaks_grpc = Default::default();
-        let is_whole = Default::default();
-        let has_ended = Default::default();
-        Exchange { span, to, counted, method, began, is_grpc, status, grpc_status, speaks_grpc, is_whole, has_ended }
+        Exchange {
+            span,
+            to,
+            counted,
+            method,
+            began: Instant::now(),
+            is_grpc: false,
+            status: None,
+            grpc_status: None,
+            speaks_grpc: false,
+            is_complete: false,
+            has_ended: false,
+        }
     }
 
-    /// The response begins. Where none of its body is sent, it ends.
+    /// Records the response's head. A response that cannot have a body ends the exchange.
     pub fn response(&mut self, status: StatusCode, headers: &HeaderMap) {
         self.status = Some(status.as_u16());
         self.speaks_grpc = is_grpc(headers);
@@ -104,25 +114,25 @@ impl Exchange {
             || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
             || self.method == "head";
         if is_empty {
-            self.whole();
+            self.complete();
         }
     }
 
-    /// Looks for gRPC's status: in the headers of a response that is nothing else, or in its trailers.
+    /// Looks for gRPC's status, which is in the trailers, or in the headers of a response without a body.
     pub fn grpc(&mut self, headers: &HeaderMap) {
         let Some(status) = headers.get("grpc-status").filter(|_| self.is_grpc) else { return };
-        // What is no number is `unknown`, as gRPC has it.
+        // As gRPC specifies, an invalid status counts as 2, `unknown`.
         self.grpc_status =
             Some(status.to_str().ok().and_then(|text| text.parse().ok()).filter(|code| *code <= 16).unwrap_or(2));
     }
 
-    /// Nothing more will come.
-    pub fn whole(&mut self) {
-        self.is_whole = true;
+    /// Ends the exchange, because the response is complete.
+    pub fn complete(&mut self) {
+        self.is_complete = true;
         self.end();
     }
 
-    /// Marks the span as failed because of this.
+    /// Marks the span as failed, and adds the exception as an event.
     fn record(&self, exception: &Exception) {
         let Exception { r#type, message } = exception;
         let attributes = [("exception.type", (*r#type).into()), ("exception.message", message.as_str().into())];
@@ -130,11 +140,11 @@ impl Exchange {
         self.span.status(Status::Error, message);
     }
 
-    /// The service, or the body, failed.
+    /// Ends the exchange, because the service or the body failed.
     pub fn failed(&mut self, exception: &Exception) {
         self.record(exception);
         self.status.get_or_insert(FAILED);
-        self.is_whole = true;
+        self.is_complete = true;
         self.end();
     }
 
@@ -142,34 +152,36 @@ impl Exchange {
         if std::mem::replace(&mut self.has_ended, true) {
             return;
         }
-        let status = self.status.filter(|_| self.is_whole).unwrap_or(GONE);
+        let status = self.status.filter(|_| self.is_complete).unwrap_or(GONE);
         if self.span.is_recording() {
             self.describe(status);
         }
         self.span.end_here();
         if let Some(counted) = &self.counted {
             let elapsed = self.began.elapsed();
-            // As in the other clients: what is no status of HTTP is 0.
+            // As in the other clients, a status outside HTTP's range counts as 0.
             let status = if (100..=599).contains(&status) { status } else { 0 };
-            let count = |emitter: &Emitter| {
-                let Some(statsd) = &emitter.statsd else { return };
-                let service = counted.service(emitter).map(|service| (service, "."));
-                for (service, dot) in std::iter::once(("", "")).chain(service) {
-                    let name = |rest: fmt::Arguments<'_>| {
-                        let mut name = InlineText::<NAME_BYTES_INLINE>::default();
-                        let _ = write!(name, "{service}{dot}{}{rest}", counted.prefix); // takes everything
-                        name
-                    };
-                    if emitter.is_timed(&counted.timer) {
-                        emitter.timing(name(format_args!("request")).as_str(), elapsed, 1.0);
-                    }
-                    statsd.incr(name(format_args!("response.{}.{status}", self.method)).as_str());
-                    if let Some(status) = self.grpc_status {
-                        statsd.incr(name(format_args!("grpc.{status}")).as_str());
-                    }
-                }
+            self.to.with(|emitter| self.send_metrics(emitter, counted, status, elapsed));
+        }
+    }
+
+    /// Sends the request's timer and counters under their shared names, and again under the service's, if it has any.
+    fn send_metrics(&self, emitter: &Emitter, counted: &Counted, status: u16, elapsed: Duration) {
+        let Some(statsd) = &emitter.statsd else { return };
+        let service = counted.service(emitter).map(|service| (service, "."));
+        for (service, dot) in std::iter::once(("", "")).chain(service) {
+            let name = |rest: fmt::Arguments<'_>| {
+                let mut name = InlineText::<NAME_BYTES_INLINE>::default();
+                let _ = write!(name, "{service}{dot}{}{rest}", counted.prefix); // an `InlineText` never fails
+                name
             };
-            self.to.with(count);
+            if emitter.is_timed(&counted.timer) {
+                emitter.timing(name(format_args!("request")).as_str(), elapsed, 1.0, "");
+            }
+            statsd.incr(name(format_args!("response.{}.{status}", self.method)).as_str());
+            if let Some(status) = self.grpc_status {
+                statsd.incr(name(format_args!("grpc.{status}")).as_str());
+            }
         }
     }
 
@@ -179,7 +191,7 @@ impl Exchange {
         if status >= 500 || (!is_server && status >= 400) {
             self.span.status_unless_set(Status::Error, &format!("HTTP {status}"));
         }
-        // Anybody can call a request one of gRPC. Its path names the span only where a service of gRPC knew it.
+        // Any client can send gRPC's content type, so the path names the span only if a gRPC service knew the method.
         let is_known = match self.grpc_status {
             Some(grpc) => grpc != GRPC_UNIMPLEMENTED,
             None => self.speaks_grpc,
@@ -203,7 +215,7 @@ pub(super) fn within<R>(exchange: &mut Option<Exchange>, run: impl FnOnce() -> R
     drop(entered);
     outcome.unwrap_or_else(|payload| {
         if let Some(mut exchange) = exchange.take() {
-            exchange.failed(&Exception::of_panic(&*payload));
+            exchange.failed(&Exception::from_panic(&*payload));
         }
         resume_unwind(payload)
     })
@@ -220,7 +232,7 @@ pin_project! {
     /// The response future of a [`Service`](super::Service) or a [`ClientService`](super::ClientService).
     #[derive(Debug)]
     pub struct ResponseFuture<F> {
-        // Before the future: where that is dropped, the request has ended.
+        // Declared before `future`, so that the request has ended by the time the future is dropped.
         exchange: Option<Exchange>,
         #[pin]
         future: F,

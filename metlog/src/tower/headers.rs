@@ -1,18 +1,19 @@
-//! Contexts in the headers of `http`.
+//! Reads and writes trace contexts in an `http::HeaderMap`.
 use crate::trace::{self, Context, Format};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// True for a trace header. `http` lower-cases names.
-fn is_of_context(name: &str) -> bool {
+fn is_trace_header(name: &str) -> bool {
     matches!(name, "traceparent" | "tracestate" | "baggage" | "uber-trace-id" | "b3")
         || name.starts_with("x-b3-")
         || name.starts_with("uberctx-")
 }
 
-/// The context of a request, and the baggage that came with it or without one.
+/// A request's trace context, if any, and its baggage, which may come without a context.
 pub(super) fn extract(headers: &HeaderMap) -> (Option<Context>, Vec<trace::Item>) {
-    let ours = headers.iter().filter(|(name, _)| is_of_context(name.as_str()));
-    // A value that is no text is an invalid one, and not none: a second `traceparent` makes the first one invalid.
+    let ours = headers.iter().filter(|(name, _)| is_trace_header(name.as_str()));
+    // A value that is not UTF-8 is passed on as empty rather than skipped: any second `traceparent` invalidates the
+    // first.
     trace::extract(ours.map(|(name, value)| (name.as_str(), std::str::from_utf8(value.as_bytes()).unwrap_or_default())))
 }
 
@@ -37,12 +38,12 @@ pub fn inject_formats(headers: &mut HeaderMap, formats: &[Format]) {
 
 pub(super) fn write(context: &Context, headers: &mut HeaderMap, formats: &[Format]) {
     for format in formats {
-        // What a proxy passes on is of another span.
+        // A `tracestate` that a proxy copied from its incoming request belongs to another span.
         if let Format::W3c = format {
             headers.remove("tracestate");
         }
         context.inject(*format, |name, value| {
-            // A key of baggage may be no name of a header.
+            // A baggage key may not be a valid header name.
             if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) {
                 headers.insert(name, value);
             }

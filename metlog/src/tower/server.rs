@@ -14,11 +14,11 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Head<'r> {
-    /// Its method.
+    /// The request's method.
     pub method: &'r Method,
-    /// Its URI.
+    /// The request's URI.
     pub uri: &'r Uri,
-    /// Its headers.
+    /// The request's headers.
     pub headers: &'r HeaderMap,
     /// Extensions added by outer layers and the router.
     pub extensions: &'r Extensions,
@@ -113,7 +113,7 @@ fn clip(text: &str) -> &str {
     &text[..text.floor_char_boundary(400)]
 }
 
-/// The name of a gRPC call is its path.
+/// Names a gRPC call's span after its path, such as `pkg.Service/Method`, and adds the `rpc.…` attributes.
 pub(super) fn describe_grpc(span: &Span, path: &str) {
     let name = path.trim_start_matches('/');
     let (service, method) = name.rsplit_once('/').unwrap_or(("", name));

@@ -72,8 +72,8 @@ fn app(client: &Client) -> Router {
         .layer(layer)
 }
 
-/// Guarantees: a request goes on with the trace that it came with, is named by its route's template, and what happens in it is
-/// its own.
+/// Guarantees: a request continues its caller's trace, and is named by its route's template. The handler's messages and
+/// spans belong to the request's span.
 #[tokio::test]
 async fn a_request_is_a_span_of_the_callers_trace() {
     let (client, captured) = client(Config::for_tests().logger("shop"));
@@ -183,8 +183,8 @@ async fn failures_panics_and_cancelled_requests() {
     assert_eq!(counters, ["500", "499", "500"].map(|status| format!("http.response.get.{status}:1|c")));
 }
 
-/// Guarantees: gRPC's status is found in the trailers, or in the headers of a response that is nothing else, and a method that
-/// is not there names no span.
+/// Guarantees: gRPC's status is found in the trailers, or in the headers of a response without a body. An unknown
+/// method does not name its span.
 #[tokio::test]
 async fn grpc() {
     let (client, captured) = client(Config::for_tests());
@@ -232,8 +232,8 @@ async fn grpc() {
     assert_eq!(counters, expected.map(|name| format!("http.{name}:1|c")));
 }
 
-/// Guarantees: each format that a caller may speak is understood, and what is not sampled there is not sampled here, costs no
-/// name, and is passed on; baggage also without a trace.
+/// Guarantees: every propagation format is understood. A trace that the caller did not sample is not recorded, builds
+/// no name, and is passed on. Baggage is passed on even without a trace.
 #[tokio::test]
 async fn propagation() {
     let (client, captured) = client(Config::for_tests().statsd(false));
@@ -326,7 +326,7 @@ async fn calls_of_a_client() {
 
 /// Scenario: requests over a real connection of HTTP/1.1: one whose response is sent whole, one of which the client reads the
 /// head and goes away.
-/// Guarantees: hyper, which asks a body for no more than it has said it holds, ends both.
+/// Guarantees: both requests end, although hyper stops polling a body once the announced length has been sent.
 #[tokio::test]
 async fn over_a_connection() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -399,7 +399,8 @@ async fn headers_are_read_as_the_vectors_say() {
     assert!(cases > 60 && !sent(&client, &captured).0.is_empty());
 }
 
-/// Guarantees: what a service calls carries on what it was asked with, as the W3C's suites have it: the cases that all languages share.
+/// Guarantees: a service's outgoing calls carry on the incoming request's context, in the W3C cases that all clients
+/// share.
 #[tokio::test]
 async fn requests_go_on_as_the_w3c_says() {
     use serde_json::Value as Json;

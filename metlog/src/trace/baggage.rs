@@ -3,7 +3,7 @@ use crate::text::hex;
 
 /// The most members that are propagated.
 const ITEMS_MAX: usize = 512;
-/// Their maximum total size.
+/// The maximum total size of the propagated members.
 const BYTES_MAX: usize = 8_192;
 
 /// One baggage member.
@@ -11,7 +11,7 @@ const BYTES_MAX: usize = 8_192;
 pub(crate) struct Item {
     pub(super) key: String,
     pub(super) value: String,
-    /// What is properties of it, as it stands in a header: `;name` or `;name=value`, each.
+    /// The member's properties as they are written in a header, each as `;name` or `;name=value`.
     properties: String,
 }
 
@@ -49,7 +49,7 @@ fn property(text: &str) -> Option<String> {
     is_token(key).then(|| format!(";{key}{value}"))
 }
 
-/// Adds an item without properties, as [`push`].
+/// Adds an item without properties, within the limits of [`push`].
 pub(super) fn add(key: &str, value: &str, items: &mut Vec<Item>) {
     push(Item { key: key.to_owned(), value: value.to_owned(), properties: String::new() }, items);
 }
@@ -63,18 +63,19 @@ fn push(item: Item, items: &mut Vec<Item>) {
     }
 }
 
-/// The header for these items.
+/// Formats the `baggage` header, with as many items as fit.
 pub(super) fn write(items: &[Item]) -> String {
+    let mut members = Vec::new();
     let mut bytes = 0;
-    let written = items
-        .iter()
-        .filter(|item| is_token(&item.key))
-        .map(|item| format!("{}={}{}", item.key, encoded(&item.value), item.properties))
-        .take_while(|member| {
-            bytes += member.len() + 1;
-            bytes <= BYTES_MAX + 1
-        });
-    written.collect::<Vec<_>>().join(",")
+    for item in items.iter().filter(|item| is_token(&item.key)) {
+        let member = format!("{}={}{}", item.key, encoded(&item.value), item.properties);
+        bytes += member.len() + 1;
+        if bytes > BYTES_MAX + 1 {
+            break;
+        }
+        members.push(member);
+    }
+    members.join(",")
 }
 
 /// True for an HTTP token.

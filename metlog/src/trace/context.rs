@@ -9,7 +9,7 @@ use std::fmt;
 pub struct Context {
     pub(super) trace_id: [u8; 16],
     pub(super) span_id: [u8; 8],
-    /// `None`: nobody has decided.
+    /// Whether the trace is sampled; `None` if nobody has decided yet.
     pub(super) sampled: Option<bool>,
     /// The lower bits of the trace id are random.
     pub(super) random: bool,
@@ -30,12 +30,12 @@ impl Context {
         self.span_id
     }
 
-    /// The trace in hexadecimal, 32 digits.
+    /// The trace ID in hexadecimal, 32 digits.
     pub fn trace_id_text(&self) -> String {
         hex(&self.trace_id)
     }
 
-    /// The span in hexadecimal, 16 digits.
+    /// The span ID in hexadecimal, 16 digits.
     pub fn span_id_text(&self) -> String {
         hex(&self.span_id)
     }
@@ -50,7 +50,7 @@ impl Context {
         self.debug
     }
 
-    /// True if it came from another program.
+    /// True if the context came from another program.
     pub fn is_remote(&self) -> bool {
         self.remote
     }
@@ -75,7 +75,7 @@ impl Context {
         Context { baggage, ..self }
     }
 
-    /// W3C's flags.
+    /// The W3C trace flags: 1 for sampled, and 2 for a random trace ID.
     pub(super) fn flags(&self) -> u8 {
         u8::from(self.sampled == Some(true)) | u8::from(self.random) << 1
     }
@@ -88,7 +88,7 @@ impl fmt::Display for Context {
     }
 }
 
-/// An id as text that needs no allocation.
+/// Formats an id of `N` bytes as `M` hexadecimal digits, without allocating.
 pub(super) fn hex_of<const N: usize, const M: usize>(id: [u8; N]) -> [u8; M] {
     let mut text = [b'0'; M];
     for (digits, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(id) {
@@ -97,7 +97,8 @@ pub(super) fn hex_of<const N: usize, const M: usize>(id: [u8; N]) -> [u8; M] {
     text
 }
 
-/// An id of `N` bytes from hexadecimal digits in any case; fewer are filled with zeros on the left. Zeros are no id.
+/// Parses an id of `N` bytes from hexadecimal digits in either case, padding with zeros on the left. An id that is all
+/// zeros is invalid.
 pub(super) fn id<const N: usize>(text: &str) -> Option<[u8; N]> {
     if text.is_empty() || text.len() > 2 * N || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;

@@ -9,7 +9,7 @@ thread_local! {
     static ENTERED: RefCell<Vec<Arc<Active>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Some thread has entered a span: until then nobody looks for one.
+/// Set once any thread has entered a span. Until then, no call looks for a current span.
 static IN_USE: AtomicBool = AtomicBool::new(false);
 
 /// True once a span was entered in this process.
@@ -37,14 +37,14 @@ pub(super) fn enter(active: Arc<Active>) {
     let _ = ENTERED.try_with(|entered| entered.borrow_mut().push(active));
 }
 
-/// Leaves a span. It need not be the innermost: guards may be dropped in any order.
+/// Leaves a span, which need not be the innermost one: guards may be dropped in any order.
 pub(super) fn leave(active: &Arc<Active>) {
     let found = ENTERED.try_with(|entered| {
         let mut entered = entered.borrow_mut();
         let at = entered.iter().rposition(|other| Arc::ptr_eq(other, active))?;
         Some(entered.remove(at))
     });
-    // Dropped where nothing is borrowed any more: it may end the span.
+    // This may be the span's last reference, so it is dropped only after the list's borrow has ended.
     drop(found);
 }
 
@@ -66,7 +66,7 @@ impl Ids {
     }
 }
 
-/// The ids of the span that this thread is in. It allocates nothing.
+/// Returns the ids of this thread's current span, without allocating.
 pub(crate) fn ids_of_current() -> Option<Ids> {
     let ids =
         |active: &Arc<Active>| Ids { trace: hex_of(active.context.trace_id), span: hex_of(active.context.span_id) };

@@ -1,10 +1,10 @@
-//! Random ids. A forked child and another thread never repeat those of this one.
+//! Random trace and span ids. Each thread and each forked child has its own sequence.
 use crate::origin::Origin;
 use crate::pipe::generation;
 use std::cell::Cell;
 
 thread_local! {
-    /// State of the generator, and the fork that it was seeded in.
+    /// The generator's state, and the fork generation in which it was seeded.
     static STATE: Cell<Option<([u64; 2], u64)>> = const { Cell::new(None) };
 }
 
@@ -12,7 +12,7 @@ thread_local! {
 pub(crate) fn random() -> u64 {
     let seeded = STATE.with(Cell::get).filter(|(_, forks)| *forks == generation());
     let ([a, b], forks) = seeded.unwrap_or_else(|| {
-        let seed = || Origin::of_this_process().sender | 1;
+        let seed = || Origin::new().sender | 1;
         ([seed(), seed()], generation())
     });
     let result = a.wrapping_add(b);
@@ -22,12 +22,10 @@ pub(crate) fn random() -> u64 {
     if result == 0 { random() } else { result }
 }
 
-/// An id of a trace.
 pub(crate) fn trace_id() -> [u8; 16] {
     (u128::from(random()) << 64 | u128::from(random())).to_be_bytes()
 }
 
-/// An id of a span.
 pub(super) fn span_id() -> [u8; 8] {
     random().to_be_bytes()
 }

@@ -4,9 +4,9 @@ use super::context::{Context, id};
 use super::w3c;
 use crate::text::hex;
 
-/// Bytes of a header's value that are looked at; a longer one is ignored.
+/// A header whose value is longer than this is ignored.
 const VALUE_BYTES_MAX: usize = 8_192;
-/// Headers that are looked at.
+/// Only this many headers of a request are examined.
 const HEADERS_MAX: usize = 1_024;
 const UBER_BAGGAGE: &str = "uberctx-";
 
@@ -72,7 +72,7 @@ impl Context {
     }
 }
 
-/// Extracts the context and the baggage, which may come without one.
+/// Extracts the context and the baggage. Baggage may come without a context.
 pub(crate) fn extract<'h>(headers: impl IntoIterator<Item = (&'h str, &'h str)>) -> (Option<Context>, Vec<Item>) {
     let headers: Vec<(&str, &str)> = headers.into_iter().take(HEADERS_MAX).collect();
     let mut items = Vec::new();
@@ -97,7 +97,7 @@ fn named<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> impl Iterator<
     headers.iter().filter(is_it).map(|(_, value)| *value)
 }
 
-/// The value of a header that is there once.
+/// The value of a header; `None` if the header is missing or repeated.
 fn only<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> Option<&'h str> {
     let mut values = named(headers, name);
     let value = values.next()?;
@@ -111,9 +111,16 @@ fn w3c(headers: &[(&str, &str)]) -> Option<Context> {
 }
 
 fn remote(trace_id: [u8; 16], span_id: [u8; 8], sampled: Option<bool>, debug: bool) -> Context {
-    let trace_state = Default::default();
-    let baggage = Default::default();
-    Context { trace_id, span_id, sampled, random: false, debug, trace_state, baggage, remote: true }
+    Context {
+        trace_id,
+        span_id,
+        sampled,
+        random: false,
+        debug,
+        trace_state: String::new(),
+        baggage: Vec::new(),
+        remote: true,
+    }
 }
 
 fn jaeger(headers: &[(&str, &str)]) -> Option<Context> {
@@ -125,7 +132,7 @@ fn jaeger(headers: &[(&str, &str)]) -> Option<Context> {
     Some(remote(id(trace)?, id(span)?, Some(flags & 1 != 0 || is_debug), is_debug))
 }
 
-/// B3 has ids of 16 or 32 digits.
+/// A B3 trace id has exactly 16 or 32 digits.
 fn b3_trace_id(text: &str) -> Option<[u8; 16]> {
     matches!(text.len(), 16 | 32).then(|| id(text))?
 }

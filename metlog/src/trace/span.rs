@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Instant;
 
-/// OTLP's bits of a span's flags: it is known whether its parent is remote, and it is.
+/// Two of OTLP's span flags: whether the parent's location is known, and whether the parent is in another process.
 const HAS_IS_REMOTE: u32 = 0x100;
 const IS_REMOTE: u32 = 0x200;
 
@@ -22,11 +22,11 @@ const IS_REMOTE: u32 = 0x200;
 #[derive(Debug)]
 pub(super) struct Active {
     pub(super) context: Context,
-    /// `None`: the trace is not sampled, and only its ids are passed on.
+    /// `None` if the trace is not sampled, so that only the span's ids are passed on.
     record: Option<Mutex<Record>>,
 }
 
-/// What is sent of it.
+/// The data of a sampled span, which is sent when the span ends.
 #[derive(Debug)]
 struct Record {
     emitter: To,
@@ -42,6 +42,7 @@ struct Record {
     attributes: Encoded,
     events: Encoded,
     links: Encoded,
+    /// How many attributes, events and links were left out, in that order.
     dropped: [u32; 3],
     is_ended: bool,
 }
@@ -51,7 +52,7 @@ struct Record {
 pub(crate) enum To {
     /// The process-wide client at the time the span ends.
     Global,
-    /// This one, while it exists.
+    /// A particular client, as long as that client exists.
     Client(Weak<Emitter>),
 }
 
@@ -75,7 +76,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// A child of a span, or else the root of a new trace.
+    /// Starts a child of `parent`, or else the root of a new trace.
     pub(crate) fn start(to: To, parent: Option<&Context>, name: &str) -> Span {
         Span::start_with(to, parent, Vec::new(), name)
     }
@@ -97,48 +98,35 @@ impl Span {
             None => {
                 let trace_id = ids::trace_id();
                 let (sampled, trace_state) = sampling.map(|sampling| sampling.decide(trace_id)).unwrap_or_default();
-                let span_id = ids::span_id();
-                let sampled = Some(sampled);
-                let random = true;
-                let debug = false;
-                let remote = false;
-                Context { trace_id, span_id, sampled, random, debug, trace_state, baggage, remote }
+                Context {
+                    trace_id,
+                    span_id: ids::span_id(),
+                    sampled: Some(sampled),
+                    random: true,
+                    debug: false,
+                    trace_state,
+                    baggage,
+                    remote: false,
+                }
             }
         };
-        let record = (context.sampled == Some(true) && sampling.is_some()).then(|| {
-            Mutex::new(Record {
-                emitter: to,
-                name: name.to_owned(),
-                parent_span_id: parent.map_or([0; 8], |parent| parent.span_id),
-                is_remote: parent.is_some_and(|parent| parent.remote),
-                kind: SpanKind::Internal,
-                status: Status::Unset,
-                message: String::new(),
-                service: None,
-                start: origin::nanos(),
-                started: Instant::now(),
-                attributes: Encoded::default(),
-                events: Encoded::default(),
-                links: Encoded::default(),
-                dropped: [0; 3],
-                is_ended: false,
-            })
-        });
+        let is_recording = context.sampled == Some(true) && sampling.is_some();
+        let record = is_recording.then(|| Mutex::new(Record::new(to, parent, name)));
         Span { active: Arc::new(Active { context, record }) }
     }
 
-    /// A child of the span that this thread is in, or else a root.
+    /// Starts a child of this thread's current span, or else the root of a new trace.
     pub(crate) fn start_here(to: To, name: &str) -> Span {
         let parent = current::active();
         Span::start(to, parent.as_ref().map(|active| &active.context), name)
     }
 
-    /// Returns its context, for propagation.
+    /// Returns the span's context, for propagation.
     pub fn context(&self) -> &Context {
         &self.active.context
     }
 
-    /// True if it will be sent. Check this before computing expensive attributes.
+    /// True if the span will be sent. Check this before computing expensive attributes.
     pub fn is_recording(&self) -> bool {
         self.active.record.is_some()
     }
@@ -148,7 +136,7 @@ impl Span {
         self.change(|record| name.clone_into(&mut record.name))
     }
 
-    /// Sets its role in a call. Default: [`SpanKind::Internal`].
+    /// Sets the span's role in a call. Default: [`SpanKind::Internal`].
     pub fn kind(&self, kind: SpanKind) -> &Self {
         self.change(|record| record.kind = kind)
     }
@@ -198,9 +186,12 @@ impl Span {
 
     /// Adds an attribute: a string, number, boolean or bytes.
     pub fn attribute<'v>(&self, key: &str, value: impl Into<Value<'v>>) -> &Self {
-        self.change(|record| match record.attributes.len() < SPAN_PARTS_MAX {
-            true => record.attributes.attribute(key, value.into()),
-            false => record.dropped[0] += 1,
+        self.change(|record| {
+            if record.attributes.len() < SPAN_PARTS_MAX {
+                record.attributes.attribute(key, value.into());
+            } else {
+                record.dropped[0] += 1;
+            }
         })
     }
 
@@ -211,25 +202,12 @@ impl Span {
 
     /// Adds an event with attributes.
     pub fn event_with(&self, name: &str, attributes: &[(&str, Value<'_>)]) -> &Self {
-        self.change(|record| {
-            if record.events.len() >= SPAN_PARTS_MAX {
-                record.dropped[1] += 1;
-                return;
-            }
-            let after = i64::try_from(record.started.elapsed().as_nanos()).unwrap_or(i64::MAX);
-            record.events.event(after, name, attributes.iter().copied());
-        })
+        self.change(|record| record.add_event(name, attributes))
     }
 
     /// Links to another span, in any trace.
     pub fn link(&self, to: &Context) -> &Self {
-        self.change(|record| match record.links.len() < SPAN_PARTS_MAX {
-            true => {
-                let flags = u32::from(to.flags()) | HAS_IS_REMOTE | if to.remote { IS_REMOTE } else { 0 };
-                record.links.link(to.trace_id, to.span_id, &to.trace_state, flags, std::iter::empty());
-            }
-            false => record.dropped[2] += 1,
-        })
+        self.change(|record| record.add_link(to))
     }
 
     fn change(&self, change: impl FnOnce(&mut Record)) -> &Self {
@@ -239,11 +217,11 @@ impl Span {
         self
     }
 
-    /// Makes it the thread's current span until the guard is dropped: new spans become its children, and messages carry
-    /// its IDs. Do not hold the guard across `await`; use [`Instrument`] instead.
+    /// Makes this span the thread's current one until the guard is dropped: new spans become its children, and messages
+    /// carry its IDs. Do not hold the guard across `await`; use [`Instrument`] instead.
     pub fn enter(&self) -> Entered<'_> {
         self.enter_here();
-        Entered { span: Held::Borrowed(self), of_this_thread: PhantomData }
+        Entered { span: Held::Borrowed(self), not_send: PhantomData }
     }
 
     pub(crate) fn enter_here(&self) {
@@ -254,10 +232,10 @@ impl Span {
         current::leave(&self.active);
     }
 
-    /// Enters it until the guard is dropped, which also ends it.
+    /// Enters the span until the guard is dropped, which also ends the span.
     pub(crate) fn entered(self) -> Entered<'static> {
         self.enter_here();
-        Entered { span: Held::Owned(self), of_this_thread: PhantomData }
+        Entered { span: Held::Owned(self), not_send: PhantomData }
     }
 
     /// Ends the span, as dropping it would, and returns the outcome.
@@ -265,7 +243,7 @@ impl Span {
         self.finish()
     }
 
-    /// Ends it now, while others still hold it.
+    /// Ends the span without consuming it.
     #[cfg(feature = "tower")]
     pub(crate) fn end_here(&self) {
         self.finish();
@@ -292,6 +270,44 @@ fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
 }
 
 impl Record {
+    fn new(emitter: To, parent: Option<&Context>, name: &str) -> Record {
+        Record {
+            emitter,
+            name: name.to_owned(),
+            parent_span_id: parent.map_or([0; 8], |parent| parent.span_id),
+            is_remote: parent.is_some_and(|parent| parent.remote),
+            kind: SpanKind::Internal,
+            status: Status::Unset,
+            message: String::new(),
+            service: None,
+            start: origin::nanos(),
+            started: Instant::now(),
+            attributes: Encoded::default(),
+            events: Encoded::default(),
+            links: Encoded::default(),
+            dropped: [0; 3],
+            is_ended: false,
+        }
+    }
+
+    fn add_event(&mut self, name: &str, attributes: &[(&str, Value<'_>)]) {
+        if self.events.len() >= SPAN_PARTS_MAX {
+            self.dropped[1] += 1;
+            return;
+        }
+        let after = i64::try_from(self.started.elapsed().as_nanos()).unwrap_or(i64::MAX);
+        self.events.event(after, name, attributes.iter().copied());
+    }
+
+    fn add_link(&mut self, to: &Context) {
+        if self.links.len() >= SPAN_PARTS_MAX {
+            self.dropped[2] += 1;
+            return;
+        }
+        let flags = u32::from(to.flags()) | HAS_IS_REMOTE | if to.remote { IS_REMOTE } else { 0 };
+        self.links.link(to.trace_id, to.span_id, &to.trace_state, flags, std::iter::empty());
+    }
+
     fn send(&self, context: &Context) -> Outcome {
         let duration = i64::try_from(self.started.elapsed().as_nanos()).unwrap_or(i64::MAX);
         let remote = if self.is_remote { IS_REMOTE } else { 0 };
@@ -332,8 +348,8 @@ enum Held<'s> {
 #[must_use = "the span is left when this is dropped"]
 pub struct Entered<'s> {
     span: Held<'s>,
-    /// It must be dropped on the thread that it was made on.
-    of_this_thread: PhantomData<*const ()>,
+    /// The guard must be dropped on the thread that created it.
+    not_send: PhantomData<*const ()>,
 }
 
 impl Deref for Entered<'_> {
@@ -366,13 +382,13 @@ impl<F: Future> Instrument for F {}
 /// A future in a span. Made by [`Instrument::in_span`].
 #[derive(Debug)]
 pub struct Instrumented<F> {
-    /// In a box: pinned there, so that no code has to be unsafe.
+    /// The future is pinned in a box, so that polling it needs no unsafe code.
     future: Pin<Box<F>>,
     span: Span,
 }
 
 impl<F> Instrumented<F> {
-    /// Its span.
+    /// The span that the future runs in.
     pub fn span(&self) -> &Span {
         &self.span
     }

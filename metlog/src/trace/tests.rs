@@ -1,4 +1,4 @@
-//! Spans nest, travel, are sampled as a whole, and never cost their host more than they may.
+//! Spans nest, propagate, are sampled as whole traces, and stay within their limits.
 use super::baggage::Item;
 use super::*;
 use crate::{CapturedSpan, Client, Config, Destination, Outcome, Sampling, SpanKind, Status};

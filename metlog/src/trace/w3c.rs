@@ -1,14 +1,15 @@
-//! W3C Trace Context: `traceparent` and `tracestate`, as its specification of level 2 reads them.
+//! Parses `traceparent` and `tracestate`, as level 2 of W3C Trace Context specifies them.
 use super::context::{Context, id};
 
-/// Members that a `tracestate` may have; with more it is invalid.
+/// A `tracestate` with more members than this is invalid.
 const MEMBERS_MAX: usize = 32;
-/// Bytes that are passed on; members of more than [`MEMBER_BYTES_LONG`] are left out first, and then the last ones.
+/// The longest `tracestate` that is passed on. Members over [`MEMBER_BYTES_LONG`] are left out first, then the last
+/// ones.
 const STATE_BYTES_MAX: usize = 4_096;
 const MEMBER_BYTES_LONG: usize = 128;
-/// Bytes that are looked at.
+/// `tracestate` headers that are longer than this in total are ignored.
 const HEADER_BYTES_MAX: usize = 64 * 1_024;
-/// `00-<32>-<16>-<2>`.
+/// The length of a `traceparent`: `00-<32 digits>-<16 digits>-<2 digits>`.
 const PARENT_BYTES: usize = 55;
 const SAMPLED: u8 = 1;
 const RANDOM: u8 = 2;
@@ -27,7 +28,7 @@ pub(super) fn parent(header: &str) -> Option<Context> {
     if parts.next().is_some() || lengths != [2, 32, 16, 2] || ![version, trace, span, flags].into_iter().all(is_lower) {
         return None;
     }
-    // A later version may say more behind a dash.
+    // A later version may add fields after another dash.
     let may_follow = rest.is_empty() || (version != "00" && rest.starts_with('-'));
     if version == "ff" || !may_follow {
         return None;
@@ -45,7 +46,7 @@ pub(super) fn parent(header: &str) -> Option<Context> {
     })
 }
 
-/// All `tracestate` headers as the one that is passed on; empty if they are invalid.
+/// Joins all `tracestate` headers into the one that is passed on; empty if any member is invalid.
 pub(super) fn state<'h>(headers: impl Iterator<Item = &'h str>) -> String {
     let mut members: Vec<&str> = Vec::new();
     let mut bytes = 0;
@@ -54,7 +55,7 @@ pub(super) fn state<'h>(headers: impl Iterator<Item = &'h str>) -> String {
         if bytes > HEADER_BYTES_MAX {
             return String::new();
         }
-        for member in header.split(',').map(|member| member.trim_matches([' ', '\t'])).filter(|of| !of.is_empty()) {
+        for member in header.split(',').map(|member| member.trim_matches([' ', '\t'])).filter(|text| !text.is_empty()) {
             let Some((key, value)) = member.split_once('=') else { return String::new() };
             if !is_key(key) || !is_value(value) {
                 return String::new();

@@ -15,11 +15,12 @@ import os
 from typing import Any, Mapping, Optional
 
 from . import _config, _switch
-from ._client import Client, Timer
+from ._client import Client
 from ._config import ConfigError, from_environment, from_ini, from_toml
 from ._outcome import Outcome, Stats
 from ._outlet import Captured, Destination
 from ._spans import Span, current_context
+from ._timer import Timer
 from .propagation import Context
 
 __version__ = "0.1.0"

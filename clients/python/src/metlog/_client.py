@@ -8,20 +8,20 @@ from __future__ import annotations
 
 import atexit
 import functools
-import inspect
 import os
 import threading
 import weakref
-from time import perf_counter_ns, time_ns
-from typing import Any, Callable, Mapping, Optional, Sequence, TypeVar, Union
+from time import time_ns
+from typing import Any, Callable, Mapping, Optional, Sequence, Union
 
 from . import _config, _lines, _messages, _severity, _spans, _switch, _values, _workers, sampling
-from ._lines import Number
+from ._lines import Number, Tags
 from ._messages import VARINTS, VERSION
 from ._outcome import DROPPED, FILTERED, OFF, OVERSIZE, QUEUED, SAMPLED_OUT, Outcome, Stats
 from ._pipe import Pipe
 from ._process import chance
 from ._stderr import complain
+from ._timer import Timer
 from .propagation import Context
 
 _getpid = os.getpid
@@ -29,7 +29,6 @@ _type = type
 _join = ",".join
 _keys = _messages.keys
 _current_span = _spans.current.get
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class Client:
@@ -197,12 +196,14 @@ class Client:
 
     # statsd values.
 
-    def incr(self, name: str, count: Number = 1, rate: float = 1.0) -> Outcome:
-        """Increments a counter. ``rate`` is the fraction of calls that are sent."""
+    def incr(self, name: str, count: Number = 1, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
+        """Increments a counter. ``rate`` is the fraction of calls that are sent. ``tags`` is a mapping such as
+        ``{"region": "eu"}``, or a list of pairs or of strings such as ``"region:eu"``."""
         pipe = self._pipe
         try:
             if (
                 count == 1
+                and tags is None
                 and rate >= 1.0
                 and type(name) is str
                 and len(name) < pipe.name_max
@@ -215,28 +216,28 @@ class Client:
                 return QUEUED
         except Exception:  # noqa: BLE001 - the general path deals with it
             pass
-        return self._value(name, count, "c", rate)
+        return self._value(name, count, "c", rate, tags)
 
-    def count(self, name: str, count: Number, rate: float = 1.0) -> Outcome:
+    def count(self, name: str, count: Number, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
         """Adds ``count``, which may be negative, to a counter."""
-        return self._value(name, count, "c", rate)
+        return self._value(name, count, "c", rate, tags)
 
-    def decr(self, name: str, count: Number = 1, rate: float = 1.0) -> Outcome:
+    def decr(self, name: str, count: Number = 1, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
         """Decrements a counter."""
         try:
-            return self._value(name, -count, "c", rate)
+            return self._value(name, -count, "c", rate, tags)
         except Exception:  # noqa: BLE001 - not a number, and dropped as such
             return self._value(name, None, "c", rate)
 
-    def gauge(self, name: str, value: Number, rate: float = 1.0) -> Outcome:
+    def gauge(self, name: str, value: Number, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
         """Sets a gauge. The value may be negative."""
-        return self._value(name, value, _lines.gauge, rate)
+        return self._value(name, value, _lines.gauge, rate, tags)
 
     def gauge_delta(self, name: str, delta: Number) -> Outcome:
-        """Adds ``delta`` to a gauge."""
+        """Adds ``delta`` to a gauge. A change has no tags, because with tags a signed number sets the gauge."""
         return self._value(name, delta, _lines.gauge_delta, 1.0)
 
-    def timing(self, name: str, milliseconds: Any, rate: float = 1.0) -> Outcome:
+    def timing(self, name: str, milliseconds: Any, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
         """Records a duration, given in milliseconds or as a ``timedelta``."""
         kind = type(milliseconds)
         # x - x is 0 only for finite numbers.
@@ -244,6 +245,7 @@ class Client:
             pipe = self._pipe
             if (
                 self._all_timed
+                and tags is None
                 and type(name) is str
                 and len(name) < pipe.name_max
                 and pipe.mine[0]
@@ -253,20 +255,20 @@ class Client:
                 if pipe.asleep:
                     pipe.wake()
                 return QUEUED
-        return self._value(name, milliseconds, "ms", rate)
+        return self._value(name, milliseconds, "ms", rate, tags)
 
-    def histogram(self, name: str, value: Number, rate: float = 1.0) -> Outcome:
+    def histogram(self, name: str, value: Number, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
         """Records a histogram sample, such as a size."""
-        return self._value(name, value, "h", rate)
+        return self._value(name, value, "h", rate, tags)
 
-    def set(self, name: str, member: Any, rate: float = 1.0) -> Outcome:
+    def set(self, name: str, member: Any, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
         """Adds a member to a set. The listener counts distinct members."""
-        return self._value(name, member, "s", rate)
+        return self._value(name, member, "s", rate, tags)
 
-    def timer(self, name: str, rate: float = 1.0) -> "Timer":
+    def timer(self, name: str, rate: float = 1.0, tags: Optional[Tags] = None) -> Timer:
         """Times a block (``with client.timer("work"):``), or a function or coroutine (``@client.timer("work")``).
         Each call is sampled independently."""
-        return Timer(self, name, rate)
+        return Timer(self, name, rate, tags)
 
     def line(self, write: Callable[[str, Any, Any], bytes], name: Any, value: Any) -> Outcome:
         """For facades: queues a value that ``write(prefix, name, value)`` formats on the sender thread."""
@@ -277,7 +279,7 @@ class Client:
             return OFF
         return _enqueue(pipe, pipe.values, pipe.values_limit, (write, name, value, None))
 
-    def _value(self, name: Any, value: Any, kind: Any, rate: Optional[float]) -> Outcome:
+    def _value(self, name: Any, value: Any, kind: Any, rate: Optional[float], tags: Optional[Tags] = None) -> Outcome:
         try:
             pipe = self._of_this_process()
             if pipe.values_limit == 0:
@@ -286,18 +288,22 @@ class Client:
             if kind == "ms":
                 if not self._is_timed(name):
                     return OFF
-                value = value.total_seconds() * 1_000 if hasattr(value, "total_seconds") else value
+                value = round(value.total_seconds() * 1_000, 6) if hasattr(value, "total_seconds") else value
             text = _lines.clean_member(value) if kind == "s" else _lines.number(value)
             if text is None:
                 pipe.count_dropped()
                 return DROPPED
             if not (rate >= 1.0 or chance(rate)):
                 return SAMPLED_OUT
-            if len(name) + len(text) > pipe.name_max:
+            section = "" if tags is None else _lines.tag_section(tags)
+            if len(name) + len(text) + len(section) > pipe.name_max:
                 pipe.count_dropped(is_oversize=True)
                 return OVERSIZE
             # Gauges and sets cannot be scaled up, so their lines carry no rate.
             line_rate = None if kind.__class__ is not str else 1.0 if kind == "s" else rate
+            if section:
+                kind = functools.partial(_lines.tagged, kind, line_rate, section)
+                line_rate = None
             return _enqueue(pipe, pipe.values, pipe.values_limit, (kind, name, text, line_rate))
         except Exception as error:  # noqa: BLE001 - never raise into the application
             return self._failed(error)
@@ -356,46 +362,6 @@ class Client:
         complain("dropped a call with invalid arguments", error)
         self._pipe.count_dropped()
         return DROPPED
-
-
-class Timer:
-    """Times a block or a function; see :meth:`Client.timer`."""
-
-    __slots__ = ("_client", "_name", "_rate", "_began", "result")
-
-    def __init__(self, client: Client, name: str, rate: float) -> None:
-        self._client, self._name, self._rate = client, name, rate
-        self._began: Optional[int] = None
-        #: Milliseconds, once the block has ended.
-        self.result: Optional[float] = None
-
-    def __enter__(self) -> "Timer":
-        self._began = perf_counter_ns()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        if self._began is not None:
-            micros = (perf_counter_ns() - self._began) // 1_000
-            self.result = micros / 1_000
-            self._client.timing(self._name, self.result, self._rate)
-
-    def __call__(self, function: _Function) -> _Function:
-        client, name, rate = self._client, self._name, self._rate
-        if inspect.iscoroutinefunction(function):
-
-            @functools.wraps(function)
-            async def timed_coroutine(*args: Any, **kwargs: Any) -> Any:
-                with Timer(client, name, rate):
-                    return await function(*args, **kwargs)
-
-            return timed_coroutine  # type: ignore[return-value]
-
-        @functools.wraps(function)
-        def timed(*args: Any, **kwargs: Any) -> Any:
-            with Timer(client, name, rate):
-                return function(*args, **kwargs)
-
-        return timed  # type: ignore[return-value]
 
 
 def _enqueue(pipe: Any, queue: Any, limit: int, item: Any) -> Outcome:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import math
 import re
-from typing import Any, Dict, Optional, Union
+from collections import abc
+from typing import Any, Dict, Iterable, Mapping, Optional, Tuple, Union
 
 from ._values import as_text, decimal
 from ._wire import DATAGRAM_BYTES_MIN, remember, utf8
 
 Number = Union[int, float]
+Tags = Union[Mapping[str, Any], Iterable[Union[str, Tuple[str, Any]]]]
 
 
 class Alone(bytes):
@@ -24,6 +26,8 @@ def alone(text: str) -> bytes:
 
 #: Delimiters of the line format.
 _SPECIAL = re.compile(r"[:|@#\x00-\x1f\x7f]")
+_SPECIAL_IN_TAG = re.compile(r"[|,#\x00-\x1f\x7f]")
+_SPECIAL_IN_TAG_KEY = re.compile(r"[:=|,#\x00-\x1f\x7f]")
 #: A bounded cache of sanitized names.
 _names: Dict[str, str] = {}
 
@@ -40,6 +44,21 @@ def clean_name(name: Any) -> str:
 def clean_member(member: Any) -> str:
     """Replaces delimiters in a set member."""
     return _SPECIAL.sub("_", as_text(member))
+
+
+def tag_section(tags: Any) -> str:
+    """Formats tags as DogStatsD's section of a line, ``|#key:value,key:value``. Without tags, the section is empty."""
+    items = tags.items() if isinstance(tags, abc.Mapping) else [tags] if isinstance(tags, str) else tags
+    text = ",".join(map(_tag, items))
+    return f"|#{text}" if text else ""
+
+
+def _tag(tag: Any) -> str:
+    """Formats a pair, or a whole tag such as ``region:eu``."""
+    if isinstance(tag, (tuple, list)):
+        key, value = tag
+        return f"{_SPECIAL_IN_TAG_KEY.sub('_', as_text(key))}:{_SPECIAL_IN_TAG.sub('_', as_text(value))}"
+    return _SPECIAL_IN_TAG.sub("_", as_text(tag))
 
 
 def number(value: Any) -> Optional[str]:
@@ -76,3 +95,10 @@ def gauge(prefix: str, name: Any, value: str) -> bytes:
 def gauge_delta(prefix: str, name: Any, value: str) -> bytes:
     """A change of a gauge: always with a sign."""
     return line(prefix, name, value if value.startswith("-") else "+" + value, "g")
+
+
+def tagged(kind: Any, rate: Optional[float], section: str, prefix: str, name: Any, value: str) -> bytes:
+    """A value's lines, each with the tag section. Without a ``rate``, ``kind`` is a function such as :func:`gauge`."""
+    lines: bytes = kind(prefix, name, value) if rate is None else line(prefix, name, value, kind, rate)
+    tags = utf8(section)
+    return lines.replace(b"\n", tags + b"\n") + tags

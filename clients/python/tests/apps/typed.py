@@ -35,6 +35,8 @@ def main() -> int:
     outcome: metlog.Outcome = metlog.send(("a", "b"), "x")
     metlog.message("x", type="t", fields={"a": 1}, severity=4)
     metlog.timing("t", 1.5)
+    metlog.incr("a", tags={"status": 200})
+    metlog.gauge("g", 1, tags=["env:prod"])
     with metlog.span("s") as span, metlog.timer("t") as timer:
         span.set("a", 1).event("e").status("ok")
     result: Optional[float] = timer.result
