@@ -1,7 +1,7 @@
-//! The first record of a segment: how to read the segment, and the counts of everything before it.
+//! The first record of a segment: the settings for decoding the segment, and the counts of everything before it.
 //!
-//! It is JSON, so a newer program can add fields and an older one reads those it knows. State too large for it (series
-//! and senders) is in a separate file next to the segment (`state_file`).
+//! The record is JSON, so a newer version can add fields and an older version reads the fields that it knows. State
+//! that is too large for the record (series and senders) is in a separate file next to the segment (`state_file`).
 use crate::config::{Config, WindowConfig};
 use crate::ledger::{Receipts, Totals};
 use metlog_formats::statsd::GaugeDeltas;
@@ -10,20 +10,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The settings that determine how a segment is decoded. It is read back with the settings it was written with, even if
-/// the configuration has changed.
+/// The settings that determine how a segment is decoded. A segment is always read back with the settings that it was
+/// written with, even if the configuration has changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Context {
     /// The host name in `metrics` rows.
     pub hostname: Arc<str>,
-    /// How values are aggregated.
+    /// How statsd values are aggregated.
     pub windows: WindowConfig,
-    /// In µs; set if signatures are checked.
+    /// The age in µs at which a signed datagram counts as a replay; `None` if signatures are not checked.
     pub replay_window: Option<i64>,
     /// Fields of Metlog JSON counters and timers that become tags.
     #[serde(default)]
     pub json_tags: Vec<String>,
-    /// How to interpret a signed gauge value; segments without this field date from when it was always a delta.
+    /// How to interpret a signed gauge value. In segments without this field, a signed value is always a delta.
     #[serde(default, with = "gauge_deltas")]
     pub gauge_deltas: GaugeDeltas,
 }
@@ -52,7 +52,7 @@ impl Context {
         scratch
     }
 
-    /// Builds it from the configuration.
+    /// Copies the decoding settings from the configuration.
     pub fn new(config: &Config) -> Context {
         let replay_window = (!config.keys.is_empty()).then_some(config.replay_window.as_micros() as i64);
         Context {
@@ -68,21 +68,21 @@ impl Context {
 /// The first record of a segment, which lets it be read without the segments before it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Begin {
-    /// How the segment is read.
+    /// The settings for decoding the segment.
     pub context: Context,
-    /// It was written at start-up, not by a running listener.
+    /// True if the record was written at start-up, and not by a running listener.
     #[serde(default)]
     pub by_start: bool,
     /// Counts of everything before the segment.
     #[serde(default)]
     pub totals: Totals,
-    /// Values in the window that is open at the segment's start.
+    /// The number of values in the window that is open at the segment's start.
     #[serde(default)]
     pub open_values: u64,
-    /// End of that window, µs.
+    /// The end of the open window, in µs since 1970.
     #[serde(default)]
     pub window_end: i64,
-    /// That window's serial number.
+    /// The serial number of the open window.
     #[serde(default)]
     pub window_serial: u64,
     /// The sinks' progress, in case the receipts file is lost.
@@ -91,25 +91,25 @@ pub struct Begin {
 }
 
 impl Begin {
-    /// Facts before the segment that are not in the open window.
+    /// The number of facts (accepted messages and values) before the segment, excluding the values in the open window.
     pub fn closed_facts(&self) -> u64 {
         self.totals.facts.saturating_sub(self.open_values)
     }
 
-    /// The record's payload, for a segment that is written by the current rules.
+    /// Encodes the record's payload, for a segment that is written with the current [`Revision`] of the decoders.
     pub fn encode(&self) -> Vec<u8> {
         self.to_json(Revision::default()).to_string().into_bytes()
     }
 
-    /// The record of a segment that is written by the rules of `revision`. That is stored with the context, but is not
-    /// a field of it: other programs build a [`Context`] from its fields.
+    /// The record as JSON, for a segment that is written with `revision`. The revision is stored inside the context,
+    /// but is not a field of [`Context`], because other programs construct that struct field by field.
     pub(crate) fn to_json(&self, revision: Revision) -> Value {
         let mut record = json!(self);
         record["context"]["revision"] = json!(revision);
         record
     }
 
-    /// Like [`Begin::decode`], with the rules that the segment was written by.
+    /// Like [`Begin::decode`], and also returns the revision of the decoders that the segment was written with.
     pub(crate) fn decode_with_revision(payload: &[u8]) -> Option<(Begin, Revision)> {
         let record: Value = serde_json::from_slice(payload).ok()?;
         let revision = Option::<Revision>::deserialize(&record["context"]["revision"]).ok()?;

@@ -1,5 +1,7 @@
-//! A segment whose rows are only in the journal: its bytes and those of its start state, which stay readable after the
-//! files are deleted, and their decoding, which may happen in another process.
+//! Cold segments: segments whose rows are only in the journal, and not in memory.
+//!
+//! [`Cold`] holds the files of the segment and of its start state open, so they stay readable after being deleted.
+//! [`decode_segment`] turns their bytes into rows, possibly in another process.
 use crate::journal::replay::{self, Collected, Sealed};
 use crate::journal::segment::Segment;
 use crate::journal::state_file;
@@ -18,7 +20,7 @@ use std::sync::OnceLock;
 /// Bytes read at a time.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// The bytes of a state file, followed by those of a segment.
+/// A segment's state file and segment file, which are read as one sequence of bytes in that order.
 #[derive(Debug)]
 pub struct Cold {
     /// Opened when the segment was found: the file may be deleted before it is read.
@@ -27,15 +29,15 @@ pub struct Cold {
     folder: PathBuf,
     pub(super) number: u64,
     pub(super) sealed: Option<Sealed>,
-    /// The state, if it has no file of its own.
-    made: OnceLock<Vec<u8>>,
+    /// The encoded start state, for a segment that has no state file.
+    rebuilt_state: OnceLock<Vec<u8>>,
 }
 
-/// What decoding needs besides the bytes.
+/// What [`decode_segment`] needs to know besides the bytes.
 #[derive(Debug, Serialize, Deserialize)]
 struct Description {
     sealed: Option<Sealed>,
-    /// How many of the bytes belong to the state.
+    /// The number of leading bytes that belong to the state file.
     state_bytes: u64,
 }
 
@@ -53,7 +55,7 @@ impl Cold {
             folder: folder.to_owned(),
             number,
             sealed,
-            made: OnceLock::new(),
+            rebuilt_state: OnceLock::new(),
         }
     }
 
@@ -65,16 +67,16 @@ impl Cold {
             folder: PathBuf::new(),
             number,
             sealed: Some(sealed),
-            made: state_file::encode(&state_file::StateAt::default())?.into(),
+            rebuilt_state: state_file::encode(&state_file::StateAt::default())?.into(),
         })
     }
 
-    /// The origin of the segment's rows, of which there are this many messages.
+    /// The origin of the segment's rows. `messages` is the number of messages in the segment.
     pub(crate) fn origin(&self, messages: u64, history: History) -> io::Result<Origin> {
-        super::origin::of(self.segment()?, self.sealed, messages, history)
+        super::origin::from_file(self.segment()?, self.sealed, messages, history)
     }
 
-    /// Passes on its bytes in pieces.
+    /// Calls `take` with successive chunks of the state file and the segment file.
     pub(super) fn write(&self, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let end = self.bytes()?;
         let mut piece = vec![0; PIECE_BYTES];
@@ -95,14 +97,14 @@ impl Cold {
     pub(super) fn state_bytes(&self) -> io::Result<u64> {
         match &self.state {
             Ok(file) => Ok(file.metadata()?.len()),
-            Err(_) => Ok(self.made().len() as u64),
+            Err(_) => Ok(self.rebuilt_state().len() as u64),
         }
     }
 
-    /// In the rare case that the state has no file, it is rebuilt from earlier segments.
-    fn made(&self) -> &[u8] {
-        self.made.get_or_init(|| {
-            // On failure the bytes are empty, which decoding refuses.
+    /// The start state of a segment that has no state file, which is rare. The state is rebuilt from earlier segments.
+    fn rebuilt_state(&self) -> &[u8] {
+        self.rebuilt_state.get_or_init(|| {
+            // On failure the bytes are empty, so decoding fails with an error.
             let state = replay::state_at(&self.folder, self.number).ok().flatten();
             state.and_then(|state| state_file::encode(&state).ok()).unwrap_or_default()
         })
@@ -128,13 +130,13 @@ impl ColdSegment for Cold {
         if offset >= state_bytes {
             return self.segment()?.read_at(buffer, offset - state_bytes);
         }
-        let of_state = buffer.len().min((state_bytes - offset) as usize);
-        let buffer = &mut buffer[..of_state];
+        let state_part = buffer.len().min((state_bytes - offset) as usize);
+        let buffer = &mut buffer[..state_part];
         match &self.state {
             Ok(file) => file.read_at(buffer, offset),
             Err(_) => {
-                buffer.copy_from_slice(&self.made()[offset as usize..][..of_state]);
-                Ok(of_state)
+                buffer.copy_from_slice(&self.rebuilt_state()[offset as usize..][..state_part]);
+                Ok(state_part)
             }
         }
     }
@@ -143,7 +145,7 @@ impl ColdSegment for Cold {
 /// Decodes a segment's rows from its description and all its bytes. Blocking and CPU-bound.
 ///
 /// # Errors
-/// If it is not a segment, or is too corrupt to read.
+/// If the bytes are not a segment, or are too corrupt to read.
 pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
     let mut rows = decode_compact_segment(description, bytes)?;
     rows.expand()?;

@@ -10,22 +10,24 @@ use std::io;
 /// Describes each record of a journal segment, or each message of a datagram, as one JSON value.
 ///
 /// # Errors
-/// If the bytes are neither.
-pub fn decode(bytes: &[u8], tell: &mut dyn FnMut(Value)) -> io::Result<()> {
+/// If the bytes are neither a segment nor a datagram of a known format.
+pub fn decode(bytes: &[u8], emit: &mut dyn FnMut(Value)) -> io::Result<()> {
     match Framing::of(bytes) {
-        Some((framing, start)) => segment(framing, bytes, start, tell),
+        Some((framing, start)) => segment(framing, bytes, start, emit),
         None => {
             let described = metlog_formats::describe_any(bytes).map_err(|reason| {
                 let none = "neither a journal segment nor a datagram of a known format";
                 io::Error::new(io::ErrorKind::InvalidData, format!("{none}: {reason}"))
             })?;
-            described.into_iter().for_each(tell);
+            for message in described {
+                emit(message);
+            }
         }
     }
     Ok(())
 }
 
-fn segment(framing: Framing, bytes: &[u8], mut at: usize, tell: &mut dyn FnMut(Value)) {
+fn segment(framing: Framing, bytes: &[u8], mut at: usize, emit: &mut dyn FnMut(Value)) {
     while let Some(found) = read(framing, &bytes[at..]) {
         let lost = |kind: &str, region: &[u8]| {
             let text = String::from_utf8_lossy(region);
@@ -33,15 +35,15 @@ fn segment(framing: Framing, bytes: &[u8], mut at: usize, tell: &mut dyn FnMut(V
         };
         let length = match found {
             Read::Record(record, length) => {
-                tell(describe(at, &record));
+                emit(describe(at, &record));
                 length
             }
             Read::Corrupt(region) => {
-                tell(lost("corrupt", region));
+                emit(lost("corrupt", region));
                 region.len()
             }
             Read::Torn(length) => {
-                tell(lost("torn", &bytes[at..]));
+                emit(lost("torn", &bytes[at..]));
                 length
             }
         };
@@ -66,7 +68,6 @@ fn describe_input(at: usize, record: &Record<'_>) -> Value {
     let Record { code, received_at, payload } = *record;
     let with =
         |kind: &str, key: &str, value: Value| json!({"at": at, "kind": kind, "received_at": received_at, key: value});
-    let counts = |totals: Option<Totals>| json!({"at": at, "kind": "tally", "received_at": received_at, "datagrams": [], "totals": totals});
     match code {
         code::CHECKPOINT => {
             let totals = v01::checkpoint(payload).map(|(begin, _)| begin.totals);
@@ -77,8 +78,8 @@ fn describe_input(at: usize, record: &Record<'_>) -> Value {
             "begin",
             json!(Begin::decode_with_revision(payload).map(|(begin, revision)| begin.to_json(revision))),
         ),
-        code::TALLY => counts(v01::tally(payload)),
-        code::COUNTS => counts(serde_json::from_slice(payload).ok()),
+        code::TALLY => describe_counts(at, received_at, v01::tally(payload)),
+        code::COUNTS => describe_counts(at, received_at, serde_json::from_slice(payload).ok()),
         code::WINDOW => with("window", "end", json!(payload.first_chunk().map(|end| i64::from_le_bytes(*end)))),
         code => match metlog_formats::name(code) {
             Some(name) => {
@@ -89,6 +90,10 @@ fn describe_input(at: usize, record: &Record<'_>) -> Value {
             }
         },
     }
+}
+
+fn describe_counts(at: usize, received_at: i64, totals: Option<Totals>) -> Value {
+    json!({"at": at, "kind": "tally", "received_at": received_at, "datagrams": [], "totals": totals})
 }
 
 fn datagrams(code: u8, bytes: &[u8]) -> Value {

@@ -1,5 +1,7 @@
-//! A segment on its way to a gateway: one zstd frame with a checksum, which holds a line of JSON, the start state's file
-//! and the segment's file. A reader skips unknown fields of that line, and refuses other versions.
+//! The envelope in which a host sends a segment to a gateway.
+//!
+//! An envelope is one zstd frame with a checksum. The frame holds a line of JSON (the [`Label`]), the file of the start
+//! state, and the file of the segment. A reader skips unknown fields of the label, and refuses other versions.
 use super::cold::Cold;
 use super::replay::Sealed;
 use metlog_model::hot::ColdSegment;
@@ -9,50 +11,53 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 
 const VERSION: u32 = 1;
 const LABEL_BYTES_MAX: u64 = 4 << 10;
-/// The fastest, since hosts pay for it.
+/// The fastest compression level, since the forwarding hosts pay for the CPU time.
 const LEVEL: i32 = 1;
-/// Bounds the memory that a frame can ask its decoder for, to 8 MiB.
+/// Limits the memory that a frame can make the decoder allocate to 8 MiB.
 const WINDOW_LOG_MAX: u32 = 23;
 
-/// The first line.
+/// The first line of an envelope, which describes the segment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Label {
     version: u32,
-    /// The name in the keys of its objects.
+    /// The listener's name, as used in the keys of the segment's objects.
     pub listener: String,
-    /// The number in them.
+    /// The segment's number, as used in the keys of its objects.
     pub segment: u64,
-    /// What the host has counted in it. A gateway that reads any other number stores nothing.
+    /// The number of messages that the host counted in the segment. A gateway that decodes a different number stores
+    /// nothing.
     pub messages: u64,
     pub sealed: Option<Sealed>,
     #[serde(default)]
     pub history: History,
-    /// That of the host's file. Older hosts send it with a segment that they have rewritten without streams, which
-    /// would otherwise look like another segment with the same number.
+    /// The fingerprint of the segment's file on the host. Older hosts send it when they have rewritten a segment
+    /// without streams; the rewritten segment would otherwise look like a different one with the same number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprint: Option<Fingerprint>,
     pub state_bytes: u64,
-    /// Of the state and the segment together.
+    /// The combined size of the state file and the segment file.
     pub bytes: u64,
 }
 
 impl Label {
-    /// The origin of the rows in the segment that follows it.
+    /// The origin of the rows in `segment`, which is the segment file that follows this label.
     ///
     /// # Errors
-    /// If the label has no fingerprint, and that is not a segment.
+    /// If the label has no fingerprint and `segment` is not a valid segment file.
     pub fn origin(&self, segment: &[u8]) -> io::Result<Origin> {
         match self.fingerprint {
-            Some(fingerprint) => Ok(super::origin::with(fingerprint, self.sealed, self.history.clone())),
-            None => super::origin::of(io::Cursor::new(segment), self.sealed, self.messages, self.history.clone()),
+            Some(fingerprint) => Ok(super::origin::from_fingerprint(fingerprint, self.sealed, self.history.clone())),
+            None => {
+                super::origin::from_file(io::Cursor::new(segment), self.sealed, self.messages, self.history.clone())
+            }
         }
     }
 }
 
-/// Compresses a segment from its files, a piece at a time.
+/// Builds the envelope of a segment, compressing its files one chunk at a time.
 ///
 /// # Errors
-/// If they cannot be read.
+/// If the files cannot be read.
 pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io::Result<Vec<u8>> {
     let label = Label {
         version: VERSION,
@@ -72,15 +77,17 @@ pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io:
     frame.finish()
 }
 
-/// An envelope of which only the label has been read, so that its size can be judged first.
+/// An envelope of which only the label has been read, so that the caller can check the size before decompressing.
 pub struct Opened<'b> {
     pub label: Label,
     rest: BufReader<zstd::Decoder<'static, &'b [u8]>>,
 }
 
 impl<'b> Opened<'b> {
+    /// Reads the label of an envelope.
+    ///
     /// # Errors
-    /// If it does not begin with a label of this version.
+    /// If the envelope does not begin with a label of this version.
     pub fn new(envelope: &'b [u8]) -> io::Result<Opened<'b>> {
         let mut frame = zstd::Decoder::with_buffer(envelope)?;
         frame.window_log_max(WINDOW_LOG_MAX)?;
@@ -95,14 +102,14 @@ impl<'b> Opened<'b> {
         }
     }
 
-    /// The state followed by the segment. It takes as much memory as the label says.
+    /// Decompresses the state file followed by the segment file. Allocates as many bytes as the label declares.
     ///
     /// # Errors
     /// If the length or the checksum is wrong.
     pub fn content(mut self) -> io::Result<Vec<u8>> {
         let mut content = vec![0; usize::try_from(self.label.bytes).map_err(io::Error::other)?];
         self.rest.read_exact(&mut content)?;
-        // Reaching the end is what verifies the checksum.
+        // The decoder verifies the checksum only when it reaches the end of the frame.
         match self.rest.read(&mut [0])? {
             0 => Ok(content),
             _ => Err(io::Error::other("it is longer than its label says")),
@@ -115,7 +122,8 @@ mod tests {
     use super::*;
     use crate::journal::record::{Builder, Framing, code};
 
-    /// The bytes of a segment with one record of logs as a gateway gets them, and the fingerprint that it finds.
+    /// Packs and unpacks a segment with one record of logs. Returns the bytes and the fingerprint as a gateway sees
+    /// them.
     fn received(datagram: &[u8]) -> (Vec<u8>, Fingerprint) {
         let framing = Framing::salted(0x0102_0304_0506_0708);
         let mut record = Builder::default();

@@ -1,9 +1,9 @@
-//! The journal: puts what the sockets received on disk before anything else can fail.
+//! The journal: writes received input to disk before any later step can fail.
 //!
-//! A **segment** is a file of records; the newest is being written, and older ones are *sealed* and wait for the sinks.
-//! A segment starts with counts and decoding settings (`begin`), and its start state is in a file next to it
-//! (`state_file`), so each can be read without its predecessors. This file owns the files; `record` owns their format;
-//! `replay` interprets the records; `v01` reads what version 0.1 left.
+//! A **segment** is a file of records. The newest segment is being written; older ones are *sealed* and wait for the
+//! sinks. A segment starts with counts and decoding settings (`begin`), and its start state is in a file next to it
+//! (`state_file`), so each segment can be read without its predecessors. This module owns the files; `record` owns
+//! their format; `replay` interprets the records; `v01` reads the data of version 0.1.
 //!
 //! Nothing here waits for a disk sync: the next segment's file is created in advance ([`Spare`]), and callers that need
 //! an append to be durable wait for a sync performed elsewhere (`pipeline/sync.rs`).
@@ -77,7 +77,7 @@ impl Spare {
         Ok(Spare { segment, file: made?, framing, head_bytes: head.len() as u64 })
     }
 
-    /// Its number.
+    /// The number of the segment that this file is for.
     pub fn segment(&self) -> u64 {
         self.segment
     }
@@ -93,13 +93,14 @@ pub struct Journal {
     bytes: u64,
     /// Size of older segments and state files.
     other_bytes: u64,
-    /// The file has unsynced bytes.
+    /// True if the active segment's file has unsynced bytes.
     dirty: bool,
     /// Sealed files with unsynced bytes.
     unsynced: Vec<Arc<File>>,
-    /// Total bytes appended by this process; identifies a record's end for those waiting for it to be synced.
+    /// Total bytes appended by this process. Callers that wait for a sync identify the end of their record by this
+    /// position.
     position: u64,
-    /// Window starts not yet recorded because the write failed.
+    /// The end and serial number of each window whose start is not recorded yet because the write failed.
     windows: Vec<(i64, u64)>,
 }
 
@@ -138,7 +139,8 @@ pub fn list(folder: &Path, extension: &str) -> io::Result<Vec<(u64, u64)>> {
 }
 
 impl Journal {
-    /// Starts writing to `spare`; `other_bytes` is what else counts against the budget.
+    /// Starts a journal by writing the first record to `spare`. `other_bytes` is the size of the existing segments and
+    /// state files, which count against the budget too.
     ///
     /// # Errors
     /// On a disk error.
@@ -165,7 +167,7 @@ impl Journal {
         })
     }
 
-    /// The active segment.
+    /// The number of the active segment.
     pub fn segment(&self) -> u64 {
         self.segment
     }
@@ -175,18 +177,18 @@ impl Journal {
         self.bytes
     }
 
-    /// Bytes of all segments and states.
+    /// The size of all segments and state files.
     pub fn total_bytes(&self) -> u64 {
         self.bytes + self.other_bytes
     }
 
-    /// Where the last record ends.
+    /// The position at which the last record ends, counted in bytes appended by this process.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Records the start of a window, with its end and serial number. If that cannot be written now, it is written
-    /// before the next append.
+    /// Records the start of a window, with its end and serial number. If the write fails, it is retried before the next
+    /// append.
     pub fn window_began(&mut self, end: i64, serial: u64, now: i64) {
         self.windows.push((end, serial));
         let _ = self.write_windows(now);
@@ -204,7 +206,7 @@ impl Journal {
     /// Finishes a record and appends it.
     ///
     /// # Errors
-    /// [`Refused`]: nothing of it is left in the file.
+    /// [`Refused`]; no part of the record is left in the file.
     pub fn append(&mut self, builder: &mut Builder, received_at: i64) -> Result<(), Refused> {
         if self.total_bytes() + builder.len() as u64 > self.config.budget_bytes {
             return Err(Refused::Budget);
@@ -252,8 +254,8 @@ impl Journal {
         Ok(())
     }
 
-    /// The files written since the last call, and the position reached. Syncing is slow, so the caller does it without
-    /// holding the journal, and passes files that failed to [`Journal::sync_failed`].
+    /// Returns the files written since the last call, and the position reached. Syncing is slow, so the caller syncs
+    /// the files without holding the journal's lock, and passes those that fail to [`Journal::sync_failed`].
     pub fn take_unsynced(&mut self) -> (Vec<Arc<File>>, u64) {
         let mut files = std::mem::take(&mut self.unsynced);
         if std::mem::take(&mut self.dirty) {
@@ -262,7 +264,7 @@ impl Journal {
         (files, self.position)
     }
 
-    /// A sync failed: the file needs another.
+    /// Marks a file as unsynced again after its sync has failed.
     pub fn sync_failed(&mut self, file: Arc<File>) {
         self.unsynced.push(file);
     }
@@ -272,7 +274,7 @@ impl Journal {
         self.config.budget_bytes
     }
 
-    /// Changes that size, as other files take or return a part of the budget.
+    /// Sets the size above which appends are refused. The size changes because `set_aside` shares the budget.
     pub(crate) fn set_budget_bytes(&mut self, bytes: u64) {
         self.config.budget_bytes = bytes;
     }

@@ -1,5 +1,8 @@
-//! State that depends on journal order: senders' sequences and the open window. The same code serves the live pipeline
-//! and replay.
+//! Applies a record of datagrams, with the same code in the live pipeline and in a replay.
+//!
+//! Some state depends on the order of the records: the senders' sequence numbers and the open window. A record is
+//! therefore applied in three phases. [`enter`] updates that state in journal order, [`decode`] builds rows in any
+//! order, and [`settle`] adds the values that decoding found to the open window.
 use crate::aggregate::Aggregator;
 use crate::journal::begin::Context;
 use crate::journal::record::{Opened, Record};
@@ -15,13 +18,13 @@ use metlog_model::wire::v1::{Header, Heartbeat};
 /// The state to which records must be applied in journal order, both live and in a replay.
 #[derive(Debug)]
 pub struct Ordered {
-    /// The senders.
+    /// The senders and their sequence numbers.
     pub senders: Senders,
-    /// The open window.
+    /// The series and the open window.
     pub aggregator: Aggregator,
-    /// The settings it was created with.
+    /// The decoding settings of the segment.
     pub context: Context,
-    /// The rules that decide which input is accepted.
+    /// The revision of the decoders, which determines what input is accepted.
     pub revision: Revision,
     /// Set when replaying version 0.1 data: whatever that version accepted is accepted.
     pub is_v1: bool,
@@ -74,12 +77,13 @@ impl InOrder for Ordered {
     }
 }
 
-/// First phase for a datagram record, in journal order. `input` is the number in its header.
+/// The first phase of applying a record, which must run in journal order. `input` is the input number in the record's
+/// header.
 pub fn enter(record: &Record<'_>, input: u16, ordered: &mut Ordered, scratch: &mut Scratch, decoded: &mut Decoded) {
     enter_observed(record, input, ordered, scratch, decoded, |_, _| ());
 }
 
-/// [`enter`], which shows `observe` each datagram's index and the output so far.
+/// Like [`enter`], and calls `observe` after each datagram with the datagram's index and the output so far.
 pub(crate) fn enter_observed(
     record: &Record<'_>,
     input: u16,
@@ -99,7 +103,7 @@ pub(crate) fn enter_observed(
     decoded.rows.of::<MetricRows>().set_constants(&scratch.constants);
     ordered.aggregator.set_constants(&constants);
     ordered.aggregator.set_input(input);
-    // Their messages have no sender, and nothing else that depends on the order.
+    // Messages read from logs have no sender, so only the read positions depend on journal order.
     if let Some(positions) = positions {
         return ordered.senders.positions.apply(positions);
     }
@@ -110,12 +114,12 @@ pub(crate) fn enter_observed(
     }
 }
 
-/// Second phase, in any order. Returns true if [`settle`] must follow.
+/// The second phase: decodes the record into rows, in any order. Returns true if [`settle`] must follow.
 pub fn decode(record: &Record<'_>, scratch: &mut Scratch, decoded: &mut Decoded) -> bool {
     decode_observed(record, scratch, decoded, |_, _| ())
 }
 
-/// [`decode`], which shows `observe` each datagram's index and the output so far.
+/// Like [`decode`], and calls `observe` after each datagram with the datagram's index and the output so far.
 pub(crate) fn decode_observed(
     record: &Record<'_>,
     scratch: &mut Scratch,
@@ -131,7 +135,7 @@ pub(crate) fn decode_observed(
     !decoded.samples.is_empty()
 }
 
-/// Third phase: adds values found in the unordered phase to the open window.
+/// The third phase: adds the values that [`decode`] found to the open window.
 pub fn settle(record: &Record<'_>, ordered: &mut Ordered, decoded: &mut Decoded) {
     let Opened { constants, input, .. } = record.open();
     ordered.aggregator.set_constants(&constants);

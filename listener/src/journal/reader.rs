@@ -21,7 +21,7 @@ pub enum Entry<'r> {
     Torn,
 }
 
-/// A position in a segment. Bytes appended after it was opened are not read.
+/// Reads the entries of a segment in order. Bytes appended after the reader was opened are not read.
 #[derive(Debug)]
 pub struct Reader<R> {
     input: Input<R>,
@@ -49,7 +49,7 @@ impl<R: Read + Seek> Reader<R> {
         self.framing
     }
 
-    /// The next entry and its place in the file; `None` at the end.
+    /// The next entry and its byte range in the file; `None` at the end.
     pub fn next(&mut self) -> io::Result<Option<(Range<u64>, Entry<'_>)>> {
         let start = self.at;
         if start >= self.input.len {
@@ -66,7 +66,7 @@ impl<R: Read + Seek> Reader<R> {
         Ok(Some((start..self.at, if next.is_some() { Entry::Corrupt } else { Entry::Torn })))
     }
 
-    /// Passes on a range of the file, in pieces.
+    /// Calls `take` with successive chunks of a byte range of the file.
     pub fn read_range(&mut self, range: Range<u64>, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let mut at = range.start;
         let end = range.end.min(self.input.len);
@@ -78,7 +78,8 @@ impl<R: Read + Seek> Reader<R> {
         Ok(())
     }
 
-    /// The size of the record at this offset, if it is intact. It is checked in pieces: its length may be corrupt.
+    /// The size of the record at this offset, if the record is intact. The checksum is computed in chunks, because a
+    /// corrupt length could otherwise cause a huge allocation.
     fn intact_at(&mut self, at: u64) -> io::Result<Option<usize>> {
         let Some(mut check) = self.framing.check(self.input.get(at, HEADER_BYTES)?) else { return Ok(None) };
         let end = at + check.record_bytes as u64;
@@ -96,7 +97,7 @@ impl<R: Read + Seek> Reader<R> {
     fn find_record(&mut self, mut at: u64) -> io::Result<Option<u64>> {
         let magic = self.framing.magic();
         loop {
-            // Half a chunk, so that a run of false starts does not read the same bytes again for each.
+            // Search half a chunk, so that a run of false matches does not reread the same bytes for each match.
             let piece = self.input.get(at, CHUNK_BYTES / 2)?;
             match memchr::memmem::find(piece, &magic) {
                 Some(found) => {
@@ -107,14 +108,14 @@ impl<R: Read + Seek> Reader<R> {
                     at += 1;
                 }
                 None if piece.len() < magic.len() => return Ok(None),
-                // A record may start in the last bytes.
+                // The magic number may straddle the end of this piece.
                 None => at += (piece.len() - magic.len() + 1) as u64,
             }
         }
     }
 }
 
-/// Buffered random access.
+/// Buffered random access to a file.
 #[derive(Debug)]
 struct Input<R> {
     source: R,
@@ -124,7 +125,7 @@ struct Input<R> {
 }
 
 impl<R: Read + Seek> Input<R> {
-    /// This many bytes from an offset; fewer only at the end.
+    /// Returns `bytes` bytes from offset `at`, or fewer at the end of the file.
     fn get(&mut self, at: u64, bytes: usize) -> io::Result<&[u8]> {
         let left = usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX);
         let bytes = bytes.min(left);
@@ -156,7 +157,7 @@ mod tests {
         bytes
     }
 
-    /// Compares with the parser for slices; returns the buffer's capacity.
+    /// Checks that [`Reader`] finds the same entries as [`record::read`]. Returns the capacity of the reader's buffer.
     fn assert_same_entries(bytes: &[u8]) -> usize {
         let mut reader = Reader::new(io::Cursor::new(bytes)).unwrap().unwrap();
         let mut at = FILE_HEAD_BYTES_MAX;

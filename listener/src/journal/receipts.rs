@@ -1,4 +1,5 @@
-//! Receipts: how far each sink has got, in one file, rebuilt from the journal if that is lost.
+//! Reads and writes `receipts.json`, which records the last segment that each sink has. A lost file is rebuilt from the
+//! journal.
 use crate::journal;
 use crate::journal::begin::Begin;
 use crate::ledger::Receipts;
@@ -11,15 +12,15 @@ fn path(data: &Path) -> PathBuf {
     data.join("receipts.json")
 }
 
-/// Replaces the receipts as a whole.
+/// Replaces the receipts file atomically.
 ///
 /// # Errors
-/// On a disk error; see [`journal::replace`] for what remains.
+/// On a disk error; see [`journal::replace`] for the state of the file afterwards.
 pub fn write_receipts(data: &Path, receipts: &Receipts) -> io::Result<()> {
     journal::replace(&path(data), &serde_json::to_vec_pretty(receipts)?)
 }
 
-/// Reads the receipts; `None` if there are none that can be read. An unreadable file is kept in `set_aside`.
+/// Reads the receipts; `None` if the file is missing or invalid. An invalid file is moved to `set_aside`.
 ///
 /// # Errors
 /// On a disk error.
@@ -45,8 +46,11 @@ pub fn read_receipts(data: &Path) -> io::Result<Option<Receipts>> {
     }
 }
 
-/// The receipts for these sinks. If there are none on disk, everything before the first segment counts as stored, since
-/// a segment's file is deleted only when every sink has it.
+/// Adapts the receipts that were `read` from disk to the configured `sinks`. `first` and `begin` are the number and the
+/// first record of the oldest segment.
+///
+/// If there are no receipts on disk, everything before the oldest segment counts as stored, since a segment's file is
+/// deleted only when every sink has the segment.
 pub fn for_sinks(
     read: Option<Receipts>,
     sinks: &[&'static str],
@@ -83,8 +87,8 @@ pub fn for_sinks(
     receipts
 }
 
-/// True if a receipt or a note of the sink `name` is for this store. Offering a new store what the former one has would
-/// count it as stored twice.
+/// True if the sink `name` in a receipt or a note stands for the sink `store`. All kinds of store count as the same,
+/// because offering a new store the segments that the previous one has would count them as stored twice.
 pub fn is_same_store(name: &str, store: &str) -> bool {
     name == store || STORES.contains(&name) && STORES.contains(&store)
 }
@@ -94,7 +98,7 @@ pub fn last_stored(receipts: &Receipts, store: &str) -> Option<u64> {
     receipts.sinks.iter().find(|(name, _)| is_same_store(name, store)).map(|(_, last)| *last)
 }
 
-/// Where numbering begins in a new data folder: hundredths of a second since 1970. A folder that was lost and
+/// The first segment number in a new data folder: hundredths of a second since 1970. A folder that was lost and
 /// recreated therefore never repeats a number, and no object in the store is overwritten by other rows.
 fn first_number(now: i64) -> u64 {
     (now / 10_000).max(1).cast_unsigned()

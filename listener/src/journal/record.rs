@@ -11,7 +11,7 @@
 use crate::retries::Digest;
 use metlog_formats::{metlog_json, streams};
 
-/// What a record holds.
+/// The codes for the kinds of record. Records of datagrams may also have the code of their format.
 pub mod code {
     /// Version 0.1: all state; the first record of a segment.
     pub const CHECKPOINT: u8 = 1;
@@ -23,11 +23,13 @@ pub mod code {
     pub const COUNTS: u8 = 6;
     /// A window began.
     pub const WINDOW: u8 = 7;
-    /// Datagrams made from logs, which have no sender. The first holds the positions after the others, if there are any.
+    /// Datagrams made from logs, which have no sender. The first datagram instead holds the read positions, if any,
+    /// that follow the messages in the other datagrams.
     pub const FILES: u8 = 8;
     /// Like [`FILES`], with datagrams that may have streams.
     pub const LOGS: u8 = 9;
-    /// A record of datagrams whose rows all get some fields. The first datagram holds that record's code and the fields.
+    /// Wraps a record of datagrams whose rows all get the same constant fields. The first datagram holds the code of
+    /// the wrapped record and the fields.
     pub const CONSTANTS: u8 = 10;
 }
 
@@ -39,12 +41,13 @@ const FILE_MAGIC_V2: [u8; 8] = *b"METLOGJ2";
 const RECORD_MAGIC_V1: [u8; 4] = [0xF5, b'R', b'E', b'C'];
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 24;
+/// The offset from which the checksum covers the rest of the record.
 const CHECKED_FROM: usize = 12;
-/// The offset of the flags. Programs that know none ignore them.
+/// The offset of the flags byte. Versions that do not know the flags ignore the byte.
 const FLAGS_AT: usize = 13;
-/// The offset of the number of the input that the record came from; it is 0 if that is not known.
+/// The offset of the input number, which identifies the input that the record came from, or is 0 if unknown.
 const INPUT_AT: usize = 14;
-/// A flag: the record is a request whose retries are recognised.
+/// The flag for a record that is a request whose retries are recognised.
 const UNIQUE: u8 = 1;
 /// Maximum buffer capacity kept between records.
 const KEPT_BYTES_MAX: usize = 4 << 20;
@@ -56,7 +59,7 @@ const PAYLOAD_BYTES_MAX: usize = 1 << 30;
 pub struct Framing {
     magic: [u8; 4],
     seed: u32,
-    /// `None` in a version 0.1 file.
+    /// The file's salt; `None` in a version 0.1 file.
     salt: Option<u64>,
 }
 
@@ -70,7 +73,7 @@ impl Framing {
         Framing { magic: [a, b, c, d], seed: u32::from_le_bytes([e, f, g, h]), salt: Some(salt) }
     }
 
-    /// Parses a file header; returns the framing and header length, or `None` if it is not a segment.
+    /// Parses a file header. Returns the framing and the header's length, or `None` if the file is not a segment.
     pub fn of(file: &[u8]) -> Option<(Framing, usize)> {
         let (magic, rest) = file.split_first_chunk::<8>()?;
         match *magic {
@@ -108,7 +111,7 @@ impl Framing {
         self.magic
     }
 
-    /// Starts checking the record whose header these bytes begin with; `None` if they cannot be a header.
+    /// Starts verifying the record at the start of `bytes`; `None` if the bytes do not begin with a valid header.
     pub(super) fn check(&self, bytes: &[u8]) -> Option<Check> {
         let header = bytes.first_chunk::<HEADER_BYTES>().filter(|header| header[..4] == self.magic)?;
         let expected = u32::from_le_bytes([header[8], header[9], header[10], header[11]]);
@@ -120,10 +123,10 @@ impl Framing {
     }
 }
 
-/// The check of a record whose header has been read.
+/// The running checksum of a record whose header has been read.
 #[derive(Debug)]
 pub(super) struct Check {
-    /// The size that the header declares, including itself.
+    /// The size that the header declares for the record, including the header.
     pub record_bytes: usize,
     expected: u32,
     crc: u32,
@@ -144,11 +147,11 @@ impl Check {
 /// A record in a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// What it holds: one of [`code`], or a format's code.
+    /// The kind of record: one of [`code`], or a format's code.
     pub code: u8,
-    /// When it was received, µs since 1970 UTC.
+    /// When the record was received, in µs since 1970 UTC.
     pub received_at: i64,
-    /// Its content.
+    /// The bytes after the header.
     pub payload: &'a [u8],
 }
 
@@ -164,7 +167,7 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// Separates the input from what the listener has put in front of it.
+    /// Separates the received datagrams from the constant fields and read positions that the listener put before them.
     pub(crate) fn open(&self) -> Opened<'a> {
         let (constants, input) = self.open_constants();
         let opened = Opened { constants, positions: None, input };
@@ -177,7 +180,7 @@ impl<'a> Record<'a> {
         Opened { positions: Some(positions), input: Record { code, payload, ..*self }, ..opened }
     }
 
-    /// Its constant fields, and the record that it would be without them.
+    /// Returns the record's constant fields, and the record without the fields.
     fn open_constants(&self) -> (Vec<(&'a str, &'a str)>, Record<'a>) {
         if self.code == code::CONSTANTS
             && let Some(([code, fields @ ..], payload)) = self.split_first()
@@ -197,9 +200,9 @@ impl<'a> Record<'a> {
 /// The parts of a record of datagrams.
 #[derive(Debug)]
 pub(crate) struct Opened<'a> {
-    /// The fields that all its rows get.
+    /// The fields that all rows of the record get.
     pub constants: Vec<(&'a str, &'a str)>,
-    /// Set if it was made from logs.
+    /// The encoded read positions, if the record was made from logs.
     pub positions: Option<&'a [u8]>,
     /// The datagrams, with the code of their format.
     pub input: Record<'a>,
@@ -209,7 +212,7 @@ pub(crate) struct Opened<'a> {
 #[derive(Debug, Default)]
 pub struct Builder {
     bytes: Vec<u8>,
-    /// The size of the record's constants, which are no content.
+    /// The size of the record's constant fields, which [`Builder::is_empty`] does not count as content.
     constants_bytes: usize,
 }
 
@@ -249,18 +252,18 @@ impl Builder {
         self.bytes[FLAGS_AT] |= UNIQUE;
     }
 
-    /// Names the input of a record, by its key in `[listener]`.
+    /// Records which input the record came from. `key` is the input's key in `[listener]`.
     pub(crate) fn set_input(&mut self, key: &str) {
         let number = (crc32c::crc32c(key.as_bytes()) as u16).max(1);
         self.bytes[INPUT_AT..INPUT_AT + 2].copy_from_slice(&number.to_le_bytes());
     }
 
-    /// See [`input`].
+    /// The record's input number: see [`input`].
     pub(crate) fn input(&self) -> u16 {
         input(&self.bytes)
     }
 
-    /// See [`digest`].
+    /// The record's digest: see [`digest`].
     pub(crate) fn digest(&self) -> Option<Digest> {
         digest(&self.bytes)
     }
@@ -293,7 +296,7 @@ impl Builder {
         self.bytes.len()
     }
 
-    /// The finished record.
+    /// Fills in the header, and returns the bytes of the complete record.
     pub fn finish(&mut self, framing: Framing, received_at: i64) -> &[u8] {
         let length = (self.bytes.len() - HEADER_BYTES) as u32;
         self.bytes[..4].copy_from_slice(&framing.magic);
@@ -353,8 +356,8 @@ fn whole(framing: Framing, bytes: &[u8]) -> Option<(Record<'_>, usize)> {
     check.is_intact().then_some((fields(record)?, record.len()))
 }
 
-/// The digest of a valid record, if it is marked as a request whose retries are recognised. Its constant fields
-/// are left out, since they may change before the retry.
+/// The digest of a valid record, if the record is marked as a request whose retries are recognised. Constant fields are
+/// left out, since a reload may change them before the retry.
 pub(super) fn digest(record: &[u8]) -> Option<Digest> {
     let Record { code, payload, .. } = fields(record).filter(|_| record[FLAGS_AT] & UNIQUE != 0)?.open_constants().1;
     Some(Digest::new(code, payload))

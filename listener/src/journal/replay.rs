@@ -20,43 +20,43 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Rows are cut into batches of about this many, or of this many bytes of text.
+/// A batch ends once it has about this many rows, or `BYTES_PER_BATCH` bytes of text.
 const ROWS_PER_BATCH: usize = 32 * 1024;
 const BYTES_PER_BATCH: usize = 16 << 20;
 
-/// Where a segment ends.
+/// The state of the windows when a segment was sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
-    /// End of the window that was open then, µs; the windows before it closed in the segment.
+    /// The end of the window that was open at the seal, in µs since 1970. Earlier windows closed within the segment.
     pub until: i64,
-    /// That window's serial number.
+    /// The serial number of the window that was open at the seal.
     pub serial: u64,
-    /// It was sealed at start-up.
+    /// True if the segment was sealed at start-up.
     pub by_start: bool,
 }
 
-/// How a segment begins.
+/// The decoded first record of a segment.
 #[derive(Debug, Clone)]
 pub struct Head {
-    /// Its first record.
+    /// The settings and counts at the segment's start.
     pub begin: Begin,
-    /// The rules that the segment was written by.
+    /// The revision of the decoders that the segment was written with.
     pub revision: Revision,
-    /// The state, if version 0.1 wrote it into that record.
+    /// The start state, which only version 0.1 wrote into the first record.
     pub state: Option<Box<StateAt>>,
-    /// When that was written, µs.
+    /// When the first record was written, in µs since 1970.
     pub begun_at: i64,
 }
 
-/// Where rows go as they are read back.
+/// Receives the rows and windows of a replay.
 pub trait Collector {
-    /// Takes a batch.
+    /// Receives a batch of rows.
     fn rows(&mut self, table: Table, batch: RecordBatch);
-    /// Takes a closed window, with its `metrics` rows, if any.
+    /// Receives a closed window, with its `metrics` rows, if any.
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch);
 }
 
-/// Keeps everything in memory. Batches of messages and spans may be [compact](metlog_model::streams).
+/// A collector that keeps everything in memory. Batches of messages and spans may be [compact](metlog_model::streams).
 #[derive(Debug, Default)]
 pub struct Collected {
     /// Rows of every table; the `metrics` rows come from the windows.
@@ -66,7 +66,7 @@ pub struct Collected {
 }
 
 impl Collected {
-    /// Gives all batches their tables' schemas.
+    /// Converts compact batches to their tables' full schemas.
     ///
     /// # Errors
     /// If Arrow refuses the rows, which would be a bug.
@@ -87,7 +87,7 @@ impl Collector for Collected {
     }
 }
 
-/// Keeps nothing, for callers that only want the final state.
+/// A collector that keeps nothing, for callers that only want the final state.
 #[derive(Debug)]
 pub struct Discard;
 
@@ -96,16 +96,16 @@ impl Collector for Discard {
     fn window(&mut self, _: Arc<Window>, _: RecordBatch) {}
 }
 
-/// What is known at the end of a segment.
+/// The result of replaying a segment.
 #[derive(Debug)]
 pub struct Replayed {
-    /// The state at its end.
+    /// The senders and the open window at the segment's end.
     pub ordered: Ordered,
     /// Builds rows for windows that close afterwards.
     pub closer: Closer,
-    /// Counts of everything up to its end.
+    /// The counts of everything up to the segment's end.
     pub totals: Totals,
-    /// Rows, plus values in closed windows.
+    /// The number of the segment's rows, plus the values in windows that closed in the segment.
     pub facts: u64,
     /// Byte ranges of corrupt records, from the start of the file.
     pub corrupt: Vec<Range<u64>>,
@@ -113,9 +113,9 @@ pub struct Replayed {
     pub unknown: Vec<Range<u64>>,
     /// The byte range of a torn final record, if any.
     pub torn: Option<Range<u64>>,
-    /// Intact records after the first.
+    /// The number of intact records after the first.
     pub records: u64,
-    /// When its last record was received.
+    /// When the last record of datagrams was received, in µs since 1970.
     pub last_received_at: i64,
 }
 
@@ -129,7 +129,7 @@ impl Replayed {
     /// Closes the open window and opens the one containing `now`.
     ///
     /// # Errors
-    /// If Arrow refuses its rows, which would be a bug.
+    /// If Arrow refuses the window's rows, which would be a bug.
     pub fn close_window(&mut self, now: i64, keep: &mut dyn Collector) -> io::Result<()> {
         let closing = self.ordered.aggregator.close(now);
         self.closed(closing, keep)
@@ -167,8 +167,8 @@ fn start<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>> {
     Ok(decoded.map(|(begin, revision, state)| (Head { begin, revision, state, begun_at: received_at }, reader)))
 }
 
-/// A segment's start state: from its first record, from its state file, or by replaying the previous segment. `None` if
-/// none of these has it.
+/// Finds a segment's start state in its first record, in its state file, or by replaying earlier segments. Returns
+/// `None` if all three fail.
 ///
 /// # Errors
 /// If a file cannot be read.
@@ -180,7 +180,7 @@ pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
     if let Some(state) = state_file::read(folder, segment) {
         return Ok(Some(state));
     }
-    // Go back to a segment with a state, then forwards, so that a long run without states does not recurse.
+    // Go back to a segment that has a state, then replay forwards. Recursion could be deep if many states are missing.
     let mut from = segment;
     let mut state = loop {
         let Some(before) = from.checked_sub(1) else { return Ok(None) };
@@ -200,10 +200,10 @@ pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
     Ok(Some(state))
 }
 
-/// Reads a whole segment from a folder. `sealed` is `None` if it was never sealed.
+/// Replays a whole segment from a folder. `sealed` is `None` if the segment was never sealed.
 ///
 /// # Errors
-/// If it is not a segment, or its first record or state cannot be read.
+/// If the file is not a segment, or its first record or start state cannot be read.
 pub fn segment(folder: &Path, number: u64, sealed: Option<Sealed>, keep: &mut dyn Collector) -> io::Result<Replayed> {
     segment_from(folder, number, sealed, MissingState::Fail, keep)
 }
@@ -211,7 +211,7 @@ pub fn segment(folder: &Path, number: u64, sealed: Option<Sealed>, keep: &mut dy
 /// How to handle a missing state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MissingState {
-    /// The segment cannot be read as it was written.
+    /// Return an error, since the segment cannot be decoded as it was originally.
     Fail,
     /// Series and senders start afresh: used at start-up, when there is no better option.
     StartEmpty,
@@ -230,7 +230,7 @@ pub fn segment_from(
 ) -> io::Result<Replayed> {
     let path = journal::path(folder, number);
     let file = File::open(&path)?;
-    // Between two checks, the state may be written and the previous segment removed.
+    // While `state_at` runs, another thread may write the state file and remove the previous segment, so look again.
     let state = match state_at(folder, number)? {
         None => state_file::read(folder, number),
         found => found,
@@ -255,7 +255,7 @@ pub fn state_in(segment: &[u8]) -> Option<StateAt> {
 /// Replays a whole segment from its start state.
 ///
 /// # Errors
-/// If it is not a segment, its first record cannot be read, or Arrow refuses the rows.
+/// If the bytes are not a segment, the first record cannot be read, or Arrow refuses the rows.
 pub fn replay(
     segment: impl Read + Seek,
     state: StateAt,
@@ -295,6 +295,7 @@ fn defect(error: ArrowError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
+/// A replay in progress.
 struct Reading<'k> {
     replayed: Replayed,
     framing: Framing,
@@ -311,7 +312,7 @@ impl<'k> Reading<'k> {
         Reading { replayed, framing, scratch, decoded: Decoded::default(), counted: Totals::default(), keep }
     }
 
-    /// `bytes` is the record with its header.
+    /// Applies one intact record. `bytes` is the raw record with its header, and `place` is its range in the file.
     fn record(&mut self, record: &Record<'_>, bytes: &[u8], place: Range<u64>) -> io::Result<()> {
         self.replayed.records += 1;
         match record.code {
@@ -366,6 +367,7 @@ impl<'k> Reading<'k> {
         Ok(())
     }
 
+    /// Passes the rows decoded so far to the collector.
     fn cut(&mut self) -> io::Result<()> {
         for (table, batch) in self.decoded.rows.compact_batches().map_err(defect)? {
             if let Some(batch) = batch {
@@ -376,7 +378,8 @@ impl<'k> Reading<'k> {
         Ok(())
     }
 
-    /// Version 0.1: windows close one by one, driven by record times.
+    /// Closes the windows that end by `moment`, one by one. In version 0.1, the records' times decided when windows
+    /// closed.
     fn close_until(&mut self, moment: i64) -> io::Result<()> {
         while self.replayed.ordered.aggregator.window_end() <= moment {
             let end = self.replayed.ordered.aggregator.window_end();
@@ -389,7 +392,7 @@ impl<'k> Reading<'k> {
         let open_until = self.replayed.ordered.aggregator.window_end();
         match sealed {
             Some(Sealed { until, serial, .. }) if !self.framing.is_v1() => self.window_began(until, serial)?,
-            // Here the last window closed late and on its own, skipping the intervening ones.
+            // At start-up, version 0.1 closed only the last window, and skipped the windows of the downtime.
             Some(Sealed { until, by_start: true, .. }) if open_until < until => {
                 self.replayed.close_window(until - 1, self.keep)?;
             }
@@ -409,7 +412,7 @@ impl<'k> Reading<'k> {
 }
 
 impl Begin {
-    /// Where the previous segment ends.
+    /// The seal of the previous segment, which ends where this one begins.
     pub fn sealed(&self) -> Sealed {
         Sealed { until: self.window_end, serial: self.window_serial, by_start: self.by_start }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// Enough for receipts and a state of a few thousand series.
 const RESERVE_BYTES: usize = 4 << 20;
-/// Upper limit: the size of a state is bounded too.
+/// The largest size of the reserve. The size of a state file is bounded too.
 const RESERVE_BYTES_MAX: usize = 256 << 20;
 /// Delay before retrying on a full disk.
 const RESTORE_AGAIN: Duration = Duration::from_secs(1);
@@ -55,8 +55,8 @@ impl Reserve {
         }
     }
 
-    /// True from when the file was deleted, or could not be created, until it exists again. During that time the space is
-    /// for work that frees space, and no message may use it.
+    /// True from when the file was deleted, or could not be created, until it exists again. Meanwhile the released
+    /// space is only for work that frees more space, and no message may be journaled.
     pub fn is_given_up(&self) -> bool {
         self.given_up.load(Ordering::Relaxed)
     }
@@ -70,7 +70,7 @@ impl Reserve {
         }
     }
 
-    /// Sets how many bytes must be writable on a full disk.
+    /// Grows the reserve, so that this many bytes can be written on a full disk.
     pub fn want(&self, bytes: u64) {
         let bytes = usize::try_from(bytes).unwrap_or(RESERVE_BYTES).clamp(RESERVE_BYTES, RESERVE_BYTES_MAX);
         // Never shrink: a state that was large once will be large again.
@@ -79,7 +79,7 @@ impl Reserve {
         }
     }
 
-    /// Creates the file again. Half a file would not help, so an incomplete one is deleted.
+    /// Creates the file again. A partial file would not help, so an incomplete one is deleted.
     pub fn restore(&self) {
         let bytes = self.bytes.load(Ordering::Relaxed);
         let length = self.path.metadata().map_or(0, |file| file.len());

@@ -1,4 +1,5 @@
-//! Segments in memory: their contents, who still needs them, and which rows are not in the store yet.
+//! The list of segments in memory: their decoded contents, which sinks still need them, and which rows are not in the
+//! store yet.
 use super::state_file;
 use crate::journal::replay::{Collector, Sealed};
 use crate::ledger::Receipts;
@@ -10,30 +11,30 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-/// A segment's decoded content, as far as it is known.
+/// A segment's decoded rows and windows, or only their counts if the segment is not in memory.
 #[derive(Debug, Clone, Default)]
 pub struct Content {
     /// Rows of every table, which may be [compact](metlog_model::streams); `None` if they are only in the journal.
     pub rows: Option<TableMap<Vec<RecordBatch>>>,
-    /// Windows that closed in it, for window sinks; `None` if they are only in the journal.
+    /// The windows that closed in the segment, for window sinks; `None` if they are only in the journal.
     pub windows: Option<Vec<Arc<Window>>>,
-    /// Rows plus window values, as the ledger counts them; known even if they are not in memory.
+    /// The number of rows plus window values, as the ledger counts them. Also known for content that is not in memory.
     pub facts: u64,
     /// Approximate total memory use.
     pub memory_bytes: usize,
-    /// What a reader adds to that by giving each row a copy of its stream.
+    /// The additional memory that a reader needs to expand compact rows, giving each row a copy of its stream.
     pub shared_bytes: usize,
     /// The memory that evicted content took, and will take again when it is read back.
     evicted_bytes: usize,
 }
 
 impl Content {
-    /// Empty, and in memory.
+    /// Empty content that is in memory.
     pub fn empty() -> Content {
         Content { rows: Some(TableMap::default()), windows: Some(Vec::new()), ..Content::default() }
     }
 
-    /// This many facts, in the journal only.
+    /// Content that has this many facts, and is only in the journal.
     pub fn cold(facts: u64) -> Content {
         Content { facts, ..Content::default() }
     }
@@ -44,7 +45,7 @@ impl Content {
         self.put(table, batch);
     }
 
-    /// Adds a window with its rows. Its facts are its values.
+    /// Adds a closed window with its rows. Each value in the window counts as one fact.
     pub fn add_window(&mut self, window: Arc<Window>, rows: RecordBatch) {
         self.facts += window.values;
         self.memory_bytes += window_bytes(&window);
@@ -69,7 +70,7 @@ impl Content {
         self.rows.is_some() && self.windows.is_some()
     }
 
-    /// Keeps only the counts.
+    /// Frees the rows and windows, and keeps only the counts.
     pub fn evict(&mut self) {
         self.evicted_bytes += self.memory_bytes;
         self.rows = None;
@@ -78,10 +79,10 @@ impl Content {
     }
 }
 
-/// Keeps content up to a memory limit, and only its counts after that.
+/// A collector that keeps content up to a memory limit, and only the counts beyond the limit.
 #[derive(Debug)]
 pub struct Bounded {
-    /// What was kept.
+    /// The content collected so far.
     pub content: Content,
     /// The memory limit.
     pub bytes_max: usize,
@@ -107,7 +108,8 @@ impl Bounded {
     }
 }
 
-/// Includes idle series, for Graphite. Names and tags are shared with the aggregator.
+/// The memory that a window takes, including the idle series that Graphite needs. Names and tags are not counted, since
+/// they are shared with the aggregator.
 fn window_bytes(window: &Window) -> usize {
     let row = |row: &Metric| {
         size_of::<Metric>()
@@ -124,21 +126,19 @@ fn window_bytes(window: &Window) -> usize {
 /// A segment that is being written or that some sink still needs.
 #[derive(Debug)]
 pub struct Segment {
-    /// Its number.
     pub number: u64,
-    /// Its file.
+    /// The path of the segment's file.
     pub path: PathBuf,
-    /// Its decoded content.
     pub content: Content,
-    /// Where it ends; `None` while it is being written.
+    /// The state of the windows at the seal; `None` while the segment is being written.
     pub sealed: Option<Sealed>,
-    /// Bytes of its file, once sealed, and of its state.
+    /// The size of the segment's state file, plus the size of its own file once it is sealed.
     pub bytes: u64,
-    /// Finished windows whose rows are being built.
+    /// The number of closed windows whose rows are still being built.
     pub closing: usize,
-    /// Values in them.
+    /// The number of values in the windows whose rows are still being built.
     pub closing_values: u64,
-    /// Its start state is on disk, so it can be read back without the previous segment.
+    /// True if the start state is on disk, so the segment can be read back without the previous one.
     pub has_state: bool,
 }
 
@@ -149,12 +149,12 @@ impl Segment {
         Segment { number, path, content, sealed: None, bytes: 0, closing: 0, closing_values: 0, has_state: false }
     }
 
-    /// True if it is complete and can be handed to sinks.
+    /// True if the segment is sealed and all its rows are built, so it can be handed to sinks.
     pub fn is_whole(&self) -> bool {
         self.sealed.is_some() && self.closing == 0
     }
 
-    /// Removes its file and its state.
+    /// Removes the segment's file and its state file.
     ///
     /// # Errors
     /// On a disk error.
@@ -168,11 +168,13 @@ impl Segment {
         Ok(())
     }
 
-    /// The memory that its content takes while a sink writes it. If it was never decoded, its size on disk stands in.
+    /// The memory that the content takes while a sink writes the segment. For a segment that was never decoded, the
+    /// size on disk serves as the estimate.
     fn decoded_bytes(&self) -> usize {
-        match self.content.is_resident() {
-            true => self.content.memory_bytes,
-            false => self.content.evicted_bytes.max(self.bytes as usize),
+        if self.content.is_resident() {
+            self.content.memory_bytes
+        } else {
+            self.content.evicted_bytes.max(self.bytes as usize)
         }
     }
 
@@ -214,13 +216,13 @@ impl Segments {
         self.list.iter().filter(move |segment| segment.number >= first)
     }
 
-    /// Rows and finished windows' values that are not in the store.
+    /// The number of rows, and of values in closed windows, that are not in the store.
     pub fn held(&self) -> u64 {
         self.unstored().map(Segment::held).sum()
     }
 
-    /// Removes the segments that every sink has, so their files can be deleted. A segment stays until the next one's
-    /// start state is on disk, since it would be needed to rebuild that state.
+    /// Removes and returns the segments that every sink has, so that their files can be deleted. A segment stays until
+    /// the next segment's start state is on disk, since rebuilding that state would need the segment.
     pub fn take_retired(&mut self) -> Vec<Segment> {
         let Some(done) = self.receipts.sinks.values().min().copied() else { return Vec::new() };
         let may_go = self.list.iter().take_while(|segment| segment.is_whole() && segment.number <= done).count();
@@ -233,8 +235,8 @@ impl Segments {
         self.list.iter().filter(|segment| segment.sealed.is_some()).map(|segment| segment.content.memory_bytes).sum()
     }
 
-    /// Keeps sealed segments' rows in memory only up to `memory_bytes`, preferring the newest. The segment that the store
-    /// is writing counts first, evicted or not: the store holds its rows either way.
+    /// Evicts sealed segments' rows beyond `memory_bytes`, keeping the newest in memory. The segment that the store is
+    /// writing is counted first, evicted or not, because the store holds its rows either way.
     pub fn evict(&mut self, memory_bytes: usize) {
         let writing = self.unstored().next().filter(|segment| segment.is_whole()).map(|segment| segment.number);
         let mut used = 0;

@@ -1,4 +1,4 @@
-//! The `set_aside` directory: segments that a sink did not get, each with a note that says why, and its size.
+//! The `set_aside` directory, which holds the segments that a sink did not get. Each segment has a note that says why.
 use super::replay::{self, Sealed};
 use super::state_file;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What the directory holds, including the subdirectories of sinks.
+/// The number and size of the files in the directory, including the subdirectories of sinks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
     pub files: u64,
@@ -33,27 +33,28 @@ impl Usage {
 /// Metadata for a segment that was set aside, kept in a file next to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
-    /// The sink that it was not delivered to.
+    /// The sink that the segment was not delivered to.
     pub sink: String,
-    /// Messages that count as set aside for it.
+    /// The number of the segment's messages that count as set aside.
     pub messages: u64,
-    /// Its messages that were stored nonetheless.
+    /// The number of the segment's messages that were stored nonetheless.
     #[serde(default)]
     pub stored: u64,
-    /// Where it ends.
+    /// The state of the windows when the segment was sealed.
     pub sealed: Sealed,
-    /// Why it was set aside.
+    /// Why the segment was set aside.
     pub why: String,
-    /// Further sinks that it was not delivered to. The store is never one of them.
+    /// Further sinks that the segment was not delivered to. Never includes the store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_sinks: Vec<String>,
-    /// The name that its objects have, since the listener's may change. `None`: the configured name.
+    /// The listener's name in the keys of the segment's objects, since a listener may be renamed. `None` stands for the
+    /// configured name.
     #[serde(default)]
     pub listener: Option<String>,
 }
 
 impl Note {
-    /// Its file in the `set_aside` directory.
+    /// The path of a segment's note in the `set_aside` directory.
     pub fn path(folder: &Path, number: u64) -> PathBuf {
         folder.join(format!("segment-{number:012}.json"))
     }
@@ -65,7 +66,8 @@ impl Note {
     pub fn keep(&self, data: &Path, number: u64) -> io::Result<()> {
         let journal = data.join("journal");
         let folder = data.join("set_aside");
-        // The state may be unwritten or thinned out, and the segments that it is rebuilt from will be deleted.
+        // The state file may be unwritten or deleted to save space. Rebuild it now, before the earlier segments are
+        // deleted.
         if !state_file::path(&journal, number).exists()
             && let Ok(Some(state)) = replay::state_at(&journal, number)
             && let Err(error) = state_file::write(&folder, number, &state)
@@ -92,7 +94,9 @@ impl Note {
         super::replace(&Note::path(folder, number), &serde_json::to_vec_pretty(self)?)
     }
 
-    /// One note for this sink and those of an `earlier` one. The ledger needs the store's counts, so they prevail.
+    /// Combines this note with an `earlier` note of the same segment, so that one note lists all sinks. The ledger
+    /// needs the store's counts, so the store's note takes precedence. `is_store` is true if `self` is the store's
+    /// note.
     pub fn merge(self, earlier: Option<Note>, is_store: bool) -> Note {
         let Some(earlier) = earlier else { return self };
         let (mut note, other) = if is_store { (self, earlier) } else { (earlier, self) };
@@ -104,7 +108,7 @@ impl Note {
         note
     }
 
-    /// The note of a segment; `None` if it has none that can be read.
+    /// Reads the note of a segment; `None` if the note is missing or invalid.
     pub fn read(folder: &Path, number: u64) -> Option<Note> {
         serde_json::from_slice(&fs::read(Note::path(folder, number)).ok()?).ok()
     }

@@ -1,5 +1,5 @@
-//! A segment's start state, in a file next to it: series, idle gauges, the open window, senders, their totals and their
-//! recent requests, and the positions in log files.
+//! The file next to a segment that holds its start state: series, idle gauges, the open window, the positions in log
+//! files, and the senders with their running totals and recent requests.
 //!
 //! `METLOGS1`, then sections: `name length u8, name, version u32, length u64, crc32c u32`, all little-endian, followed
 //! by that many bytes. A reader skips unknown sections, and reads only known versions of those it needs. The file is
@@ -29,7 +29,7 @@ const POSITIONS: (&str, u32) = ("positions", 1);
 pub struct StateAt {
     /// Series and the open window.
     pub aggregate: State,
-    /// The senders.
+    /// The senders, with their running totals and recent requests, and the positions in logs.
     pub senders: Senders,
 }
 
@@ -51,7 +51,7 @@ pub fn write(folder: &Path, segment: u64, state: &StateAt) -> io::Result<u64> {
 /// Encodes the state file.
 ///
 /// # Errors
-/// None known.
+/// If serialisation fails, for which there is no known cause.
 pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     let mut bytes = MAGIC.to_vec();
     section(&mut bytes, AGGREGATE, &postcard::to_allocvec(&state.aggregate).map_err(io::Error::other)?);
@@ -79,7 +79,7 @@ pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads the state; `None` if it is absent or this program cannot read it.
+/// Reads a segment's start state; `None` if the file is missing or this version cannot read it.
 pub fn read(folder: &Path, segment: u64) -> Option<StateAt> {
     decode(&fs::read(path(folder, segment)).ok()?)
 }
@@ -134,7 +134,7 @@ fn section(bytes: &mut Vec<u8>, (name, version): (&str, u32), content: &[u8]) {
     bytes.extend_from_slice(content);
 }
 
-/// A section, and what follows it.
+/// A parsed section, and the bytes that follow it.
 struct Section<'b> {
     name: &'b [u8],
     version: u32,
@@ -142,7 +142,7 @@ struct Section<'b> {
     rest: &'b [u8],
 }
 
-/// `None` if the section is not intact.
+/// Parses the section at the start of `bytes`; `None` if the section is not intact.
 fn next(bytes: &[u8]) -> Option<Section<'_>> {
     let (length, rest) = bytes.split_first()?;
     let (name, rest) = rest.split_at_checked(usize::from(*length))?;

@@ -1,7 +1,7 @@
 //! Permanent support for reading version 0.1 data: its checkpoints and counts, converted to the current types.
 //!
-//! These types are frozen: they define that version's postcard encoding. One of its data folders is kept as a fixture
-//! (`tests/fixtures/v0.1`) to catch breaking changes.
+//! These types are frozen: they define the postcard encoding of version 0.1. A data folder of that version is kept as a
+//! fixture (`tests/fixtures/v0.1`) to catch breaking changes.
 use super::begin::{Begin, Context};
 use super::state_file::StateAt;
 use crate::aggregate;
@@ -81,7 +81,8 @@ struct Sender {
     last_seen: i64,
 }
 
-/// Reads a checkpoint as today's first record and start state. `None` if it is invalid or has another version.
+/// Converts a checkpoint to the current first record and start state; `None` if the checkpoint is invalid or has
+/// another version.
 pub fn checkpoint(payload: &[u8]) -> Option<(Begin, StateAt)> {
     let (version, _) = postcard::take_from_bytes::<u32>(payload).ok()?;
     if version != CHECKPOINT_VERSION {

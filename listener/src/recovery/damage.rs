@@ -1,4 +1,5 @@
-//! Damage in the data folder: kept for an operator, counted and logged.
+//! Handles damage that start-up finds in the data folder: keeps the bytes for an operator, and counts and logs the
+//! loss.
 use crate::config::Config;
 use crate::journal;
 use crate::journal::begin::{Begin, Context};
@@ -15,7 +16,7 @@ use std::ops::Range;
 pub struct Damage {
     /// Torn records at the end.
     pub torn_tails: u64,
-    /// Segments whose first record was corrupt and was rebuilt; its bytes are in `set_aside`.
+    /// Segments whose first record was corrupt and was rebuilt. The corrupt bytes are in `set_aside`.
     pub healed: u64,
     /// Completely unreadable segments; their files are in `set_aside`.
     pub unreadable_segments: u64,
@@ -58,8 +59,8 @@ pub fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &
     totals.received += uncounted;
 }
 
-/// Keeps bytes of a segment that are not a record, for an operator; `metlog decode` reads them as a segment. `at`
-/// distinguishes the files of one segment.
+/// Copies a corrupt `region` of a segment to `set_aside`, for an operator. `metlog decode` reads the copy as a segment.
+/// `at` goes into the file name, to distinguish several regions of one segment.
 ///
 /// # Errors
 /// On a disk error.
@@ -76,7 +77,8 @@ pub fn keep_region(
     segment.read_range(region, |piece| file.write_all(piece))
 }
 
-/// Keeps records from a newer program in a separate segment, which that program's `metlog recover` can offer again.
+/// Copies records from a newer version to a separate segment in `set_aside`, which that version's `metlog recover` can
+/// store.
 ///
 /// # Errors
 /// On a disk error.

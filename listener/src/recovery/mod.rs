@@ -1,8 +1,8 @@
 //! Start-up recovery: locks the data folder, reads receipts and segments, replays the last segment and starts a new
 //! one. Older segments are left as they are.
 //!
-//! Anything missing or damaged is logged with its name and count, and never prevents start-up: counts that nothing on
-//! disk accounts for are *missing*.
+//! Anything missing or damaged is logged with its name and count, and never prevents start-up. Messages that were
+//! counted but cannot be found on disk appear as *missing* in the ledger.
 mod damage;
 mod redeliver;
 
@@ -51,16 +51,16 @@ pub fn lock(data: &Path) -> io::Result<File> {
     }
 }
 
-/// What was found on disk at start-up.
+/// The state that recovery rebuilt from the disk, from which the pipeline starts.
 #[derive(Debug)]
 pub struct Recovered {
     /// The journal, open for writing.
     pub journal: Journal,
-    /// Its start state.
+    /// The senders and the open window at the start of the new segment.
     pub ordered: Ordered,
-    /// Builds rows from its windows.
+    /// Builds the rows of closed windows.
     pub closer: Closer,
-    /// The counts up to that point.
+    /// The counts of everything before the new segment.
     pub totals: Totals,
     /// Older segments and the new one.
     pub segments: Segments,
@@ -74,7 +74,7 @@ pub struct Recovered {
 /// On a disk error.
 pub fn last_segment(data: &Path) -> io::Result<Option<u64>> {
     let segments = journal::segments(&data.join("journal"))?;
-    // The number of a spare file is used again.
+    // Skip a spare file, which has no records yet: its number will be used again.
     let last = segments.iter().rfind(|(_, bytes)| *bytes > SPARE_BYTES).or(segments.last());
     Ok(last.map(|(number, _)| *number))
 }
@@ -86,13 +86,13 @@ struct OnDisk {
     bytes: u64,
     path: PathBuf,
     head: Head,
-    /// The head was rebuilt, and does not say how the segment ended.
+    /// True if the first record was rebuilt, so its counts are not reliable.
     healed: bool,
     has_state: bool,
 }
 
-/// Reads the data folder and starts a new segment. `sinks` are those that segments must wait for; `store` is the one
-/// whose receipt marks a message as stored.
+/// Reads the data folder and starts a new segment. `sinks` names the sinks that must receive each segment; `store` is
+/// the sink whose receipt marks a message as stored.
 ///
 /// # Errors
 /// On a disk error. Damage is not an error.
@@ -112,10 +112,12 @@ pub fn open(
     let mut receipts = receipts::for_sinks(read, sinks, store, list.front().map(|front| front.number), first, now);
     let known = list.iter().map(|segment| segment.number).chain(receipts.sinks.values().copied());
     let number = known.max().unwrap_or_default() + 1;
-    receipts.sinks.values_mut().for_each(|last| *last = (*last).min(number - 1));
+    for last in receipts.sinks.values_mut() {
+        *last = (*last).min(number - 1);
+    }
     damage::log_gaps(&list.iter().map(|segment| segment.number).collect::<Vec<_>>(), &receipts, store);
     let mut segments = Segments { list: VecDeque::new(), receipts, store };
-    let mut last = Last::of(config, options, StateAt::default(), Totals::default(), now);
+    let mut last = StartState::new(config, options, StateAt::default(), Totals::default(), now);
     let mut following: Option<(Begin, u64)> = None;
     for found in list.into_iter().rev() {
         let begin = (found.head.begin.clone(), found.number);
@@ -137,20 +139,20 @@ pub fn open(
 }
 
 /// The new segment's start state.
-struct Last {
+struct StartState {
     ordered: Ordered,
     closer: Closer,
     totals: Totals,
 }
 
-impl Last {
-    /// Applies the current configuration from here on; the open window keeps its original settings.
-    fn of(config: &Config, options: &Options, mut state: StateAt, totals: Totals, now: i64) -> Last {
+impl StartState {
+    /// Resumes from `state` with the current configuration. The open window keeps its original settings.
+    fn new(config: &Config, options: &Options, mut state: StateAt, totals: Totals, now: i64) -> StartState {
         state.aggregate.gauges.repeats = options.repeats_gauges;
         let context = Context::new(config);
         let (aggregator, closer) =
             Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);
-        Last {
+        StartState {
             ordered: Ordered {
                 senders: state.senders,
                 aggregator,
@@ -168,12 +170,13 @@ impl Last {
     }
 }
 
+/// Writes the state and the first record of the new segment, and removes the segments that every sink has.
 fn begin(
     config: &Config,
     folder: &Path,
     number: u64,
     mut segments: Segments,
-    mut last: Last,
+    mut last: StartState,
     reserve: Reserve,
     now: i64,
 ) -> io::Result<Recovered> {
@@ -224,14 +227,14 @@ fn on_disk(
     let states: Vec<(u64, u64)> = journal::list(folder, ".state")?;
     for (number, bytes) in journal::segments(folder)? {
         let path = journal::path(folder, number);
-        let state_bytes = states.iter().find(|(of, _)| *of == number).map(|(_, bytes)| *bytes);
+        let state_bytes = states.iter().find(|(segment, _)| *segment == number).map(|(_, bytes)| *bytes);
         let bytes = bytes + state_bytes.unwrap_or_default();
         let found = match replay::head(&path)? {
             Some(head) => {
                 let has_state = head.state.is_some() || state_bytes.is_some();
                 Some(OnDisk { number, bytes, path: path.clone(), head, healed: false, has_state })
             }
-            // A spare file, or one whose first record was torn: it never held anything.
+            // A spare file, or a file whose first record was torn, never held any messages.
             None if is_unused(&path)? => {
                 fs::remove_file(&path)?;
                 continue;
@@ -263,7 +266,7 @@ fn on_disk(
     Ok(list)
 }
 
-/// True for a file with no intact record, whose first record was torn while being written.
+/// True for a file that never held a record: a spare file, or one whose first record was torn while being written.
 fn is_unused(path: &Path) -> io::Result<bool> {
     if path.metadata()?.len() < SPARE_BYTES {
         return Ok(true);
@@ -274,7 +277,7 @@ fn is_unused(path: &Path) -> io::Result<bool> {
         Some((rest, Entry::Torn)) => rest,
         Some(_) => return Ok(false),
     };
-    // The write was torn, or a power cut left zeros in its place. Anything else once held data.
+    // The file is unused if the write was cut short, or a power cut left zeros. Any other content once was data.
     let framing = reader.framing();
     let mut is_cut = None;
     let mut is_zero = true;
@@ -287,12 +290,14 @@ fn is_unused(path: &Path) -> io::Result<bool> {
     Ok(is_cut == Some(true) || is_zero)
 }
 
-/// A segment with a successor: its counts are the difference between their starting counts.
+/// Loads a segment that has a successor. The number of its facts is the difference between the two segments' starting
+/// counts, so it usually need not be replayed.
 fn older(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Result<Segment> {
     let OnDisk { number, bytes, path, head, healed, has_state } = found;
     let sealed = next.sealed();
     let mut facts = next.closed_facts().saturating_sub(head.begin.closed_facts());
-    // If segments between the two are gone, the difference is not this segment's alone.
+    // If a first record was rebuilt, or segments between the two are gone, the difference does not count this segment
+    // alone.
     if healed || next_number != number + 1 {
         facts =
             replay::segment_from(folder, number, Some(sealed), MissingState::StartEmpty, &mut replay::Discard)?.facts;
@@ -301,8 +306,9 @@ fn older(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Re
     Ok(Segment { content, sealed: Some(sealed), bytes, has_state, ..Segment::new(number, path) })
 }
 
-/// Rebuilds a first record that is corrupt or from a later version, from the previous segment's outcome or else from
-/// scratch, so that the rest of the segment can be read. `stored` is the last segment that the store has.
+/// Rebuilds a first record that is corrupt or from a later version, so that the rest of the segment can be read. The
+/// new record comes from replaying the segment `before`, or from scratch if there is none. `stored` is the last segment
+/// that the store has.
 fn heal(
     config: &Config,
     receipts: &Receipts,
@@ -371,7 +377,7 @@ fn newest(
     is_delivered: bool,
     now: i64,
     damage: &mut Damage,
-) -> io::Result<(Segment, Last)> {
+) -> io::Result<(Segment, StartState)> {
     let OnDisk { number, path, has_state, mut bytes, .. } = found;
     if !has_state && replay::state_at(folder, number)?.is_none() {
         tracing::error!("the start state of {} is lost: series and senders start afresh", path.display());
@@ -388,17 +394,17 @@ fn newest(
         bytes -= torn.end - torn.start;
         damage.torn_tails += 1;
     }
-    // What is counted from here on must not be lost to a power cut.
+    // Sync the segment, so that a power cut cannot lose records that the new segment's counts include.
     File::open(&path)?.sync_all()?;
-    // No value arrived after its last record, so the window open at that point is over. If a sink already has the
-    // segment (say a power cut destroyed the next one), the window carries over into the new segment, since that sink
-    // has not received it.
+    // No value arrived after the segment's last record, so the window that was open then can be closed. But if a sink
+    // already has the segment (say a power cut destroyed the next one), the window carries over into the new segment,
+    // since that sink has not received the window.
     if !is_delivered && replayed.ordered.aggregator.window_end() <= now {
         replayed.close_window(now, &mut kept)?;
     }
     let state = replayed.state();
     let Replayed { totals, facts, .. } = replayed;
-    let last = Last::of(config, options, state, totals, now);
+    let last = StartState::new(config, options, state, totals, now);
     let sealed = Some(Sealed {
         serial: last.ordered.aggregator.window_serial(),
         until: last.ordered.aggregator.window_end(),

@@ -1,8 +1,8 @@
-//! Offers what was set aside to the sinks again, so that being set aside is never a dead end.
+//! `metlog recover`: offers the data in `set_aside` to the sinks again.
 //!
-//! A segment is stored under its own number, so any part already there is overwritten. Records that an older program
-//! could not read are stored under the listener's name plus `.recovered`. So is the rest of a segment whose part is merged
-//! by now, or whose number a clone may have used.
+//! A segment is stored under its own number, so any part that is already stored is overwritten. Three kinds of data are
+//! instead stored under the listener's name plus `.recovered`: records that an older version could not read, the rest
+//! of a segment whose stored part has since been merged, and a segment whose number a clone may have used.
 use super::lock;
 use crate::config::Config;
 use crate::journal::cold::Cold;
@@ -24,26 +24,29 @@ use std::path::{Path, PathBuf};
 pub struct Redelivered {
     /// The file in `set_aside`.
     pub file: PathBuf,
-    /// Messages that are now in the store; for a file that only other sinks lacked, in those.
+    /// The number of messages that are now in the store or, if only other sinks lacked the file, in those sinks.
     pub stored: u64,
-    /// Why it is still set aside; `None`: it was removed.
+    /// Why the file is still set aside; `None` if it was delivered and removed.
     pub left: Option<String>,
 }
 
 /// Offers everything in `set_aside` to the store. No other process may use the data folder meanwhile.
 ///
 /// # Errors
-/// If the folder is in use, or the disk refuses.
+/// If the folder is in use, or on a disk error.
 pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
     segments(config, &config.name, store, &mut []).await
 }
 
-/// Offers everything in `set_aside` to the sinks that lack it, and reports every file that remains. No other process may
-/// use the data folder meanwhile. `configured_name` may lack the ID that `config.name` has: older versions stored under it.
+/// Offers everything in `set_aside` to the sinks that lack it, and reports every file that remains. No other process
+/// may use the data folder meanwhile.
+///
+/// `configured_name` is the listener's name as configured, which may lack the ID that `config.name` has. Older versions
+/// stored segments under the configured name.
 ///
 /// # Errors
-/// If the folder is in use, or the disk refuses.
+/// If the folder is in use, or on a disk error.
 pub async fn redeliver_all(
     config: &Config,
     configured_name: &str,
@@ -65,9 +68,10 @@ pub async fn redeliver_all(
     let stem = |file: &Path| file.with_file_name(file.file_prefix().unwrap_or_default());
     let reported: HashSet<_> = outcomes.iter().filter(|one| one.left.is_some()).map(|one| stem(&one.file)).collect();
     for file in files(&folder)?.into_iter().filter(|file| !reported.contains(&stem(file))) {
-        let why = match file.parent() == Some(&folder) {
-            true => "it is damaged: inspect it with `metlog decode`, then delete it",
-            false => "no configured sink can deliver it",
+        let why = if file.parent() == Some(&folder) {
+            "it is damaged: inspect it with `metlog decode`, then delete it"
+        } else {
+            "no configured sink can deliver it"
         };
         outcomes.push(Redelivered { file, ..left(why) });
     }
@@ -111,6 +115,7 @@ async fn segments(
     Ok(offered)
 }
 
+/// The outcome for a file that stays in `set_aside`. The caller fills in the path.
 fn left(why: impl ToString) -> Redelivered {
     Redelivered { file: PathBuf::new(), stored: 0, left: Some(why.to_string()) }
 }
@@ -131,10 +136,11 @@ async fn segment(
         Err(error) => return Ok(left(error)),
     };
     found.expand()?;
-    // Under the name that it had, so that the part which was stored is overwritten.
+    // Use the name that the listener had then, so that any part that was already stored is overwritten.
     let listener = note.as_ref().map_or(&*config.name, |note| note.listener.as_deref().unwrap_or(configured_name));
     let batch = Batch { listener: listener.into(), segment: number, rows: found.rows, windows: found.windows };
-    // The messages of a segment without a description file were never counted. What an earlier run moved is not moved again.
+    // The messages of a segment without a note were never counted, so the ledger does not change for them. Messages
+    // that an earlier run counted as stored are not counted again.
     let (counted, before) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
     let recovered = facts.saturating_sub(before).min(counted);
     let mut stored = 0;
@@ -156,7 +162,8 @@ async fn segment(
         receipts.recovered.insert(name, recovered);
         receipts::write_receipts(&config.data, receipts)?;
     }
-    // Other sinks get a segment only once it is whole: they may not recognise a part that they already have.
+    // Other sinks get a segment only if all of it can be read, since they may not recognise a part that they already
+    // have.
     if recovered < counted {
         return Ok(Redelivered { stored, ..left(format!("{} of its messages cannot be read", counted - recovered)) });
     }
@@ -183,7 +190,7 @@ async fn segment(
     Ok(Redelivered { file: PathBuf::new(), stored, left: None })
 }
 
-/// Gives the store a segment with this many messages, as rows or as its files.
+/// Gives the store a segment that has this many messages. Gateways get the segment's files; other stores get its rows.
 async fn write(
     store: &mut dyn Sink,
     batch: &Batch,
@@ -206,7 +213,7 @@ async fn write(
     }
 }
 
-/// Writes a segment to the sink with this name. Returns why that failed, if it did.
+/// Writes a segment to the sink with this name. Returns the reason if the write failed.
 async fn offer(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option<String> {
     let why = match sinks.iter_mut().find(|sink| sink.name() == name) {
         Some(sink) => sink.write(batch).await.err()?.message,
@@ -215,7 +222,7 @@ async fn offer(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option
     Some(format!("it is stored, but was not delivered to the sink `{name}`: {why}"))
 }
 
-/// Records that the program which set them aside could not read.
+/// Stores a file of records from a newer version, which an older version set aside because it could not read them.
 async fn newer(
     config: &Config,
     number: u64,
