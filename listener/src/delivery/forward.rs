@@ -1,5 +1,5 @@
-//! Delivery to gateways: segments go as the journal has them, and are not decoded here unless a gateway disagrees about
-//! their content.
+//! Delivery to gateways. Segments are sent as they are in the journal, and are decoded here only if a gateway cannot
+//! decode them, or counts a different number of messages.
 use super::store::history;
 use super::{BACKOFF, SinkStates, blocking, note, pass_over, set_aside, set_aside_unreadable, wait};
 use crate::journal::envelope;
@@ -36,8 +36,8 @@ pub async fn segment(
     Ok(true)
 }
 
-/// Retries until a gateway has stored the segment, and returns how many messages that were. The outer error is the
-/// journal's, and the inner one a permanent refusal.
+/// Retries until a gateway has stored the segment, and returns the number of messages stored. The outer error means
+/// that the journal cannot be read, and the inner one that the gateways refused the segment permanently.
 async fn send(
     outbox: &Arc<Outbox>,
     syncer: &Arc<Syncer>,
@@ -45,7 +45,7 @@ async fn send(
     sink: &mut Forward,
     states: &SinkStates,
 ) -> io::Result<Result<u64, SinkError>> {
-    // Every start and stop seals one, and must not wait for a gateway because of it.
+    // Every start and stop seals a segment, often an empty one, which must not make the listener wait for a gateway.
     if outbox.has_no_rows(number) {
         return Ok(Ok(0));
     }
@@ -65,7 +65,7 @@ async fn send(
     }
 }
 
-/// What carries over from one envelope of a segment to the next.
+/// The state of one segment's delivery, which is kept when the segment is packed again.
 struct Attempts {
     number: u64,
     messages: u64,
@@ -74,16 +74,16 @@ struct Attempts {
     backoff: Backoff,
 }
 
-/// What became of an envelope.
+/// The outcome of sending an envelope.
 enum Offered {
     Stored,
-    /// Every gateway has refused it for good.
+    /// Every gateway has refused the segment permanently.
     Unstorable(SinkError),
-    /// The name or the count has changed, so the segment must be packed again.
+    /// The listener's name or the message count has changed, so the segment must be packed again.
     Outdated,
 }
 
-/// Sends one envelope for as long as another attempt with it may succeed.
+/// Sends one envelope, and retries for as long as the same envelope may still succeed.
 async fn offer(
     outbox: &Arc<Outbox>,
     envelope: Bytes,
@@ -94,7 +94,7 @@ async fn offer(
     let Attempts { number, messages, .. } = *attempts;
     let _charged = outbox.config().budget.charge(Use::Sinks, envelope.len() as u64);
     while let Err(refused) = sink.send(envelope.clone(), messages).await {
-        // The new name is random, so a second refusal has another cause.
+        // Rename only once. The new name is random, so a second refusal must have another cause.
         if refused.kinds.contains(&Kind::Reused) && !attempts.is_renamed {
             match sink.rename(outbox.active_segment()).await {
                 Ok(name) => {
@@ -105,8 +105,8 @@ async fn offer(
                 Err(error) => tracing::error!("{NAME}: cannot take a new name: {error}"),
             }
         }
-        // Either the file is damaged, or the gateway is too old for it. Only the first is a reason to go on without a
-        // part.
+        // Either the file is damaged, or the gateway is too old to decode it. Only damage, which a local recount shows,
+        // justifies sending the segment without some of its messages.
         if refused.kinds.contains(&Kind::Undecodable) && !std::mem::replace(&mut attempts.is_recounted, true) {
             attempts.messages = blocking(outbox, move |outbox| outbox.recount(number)).await?;
             if attempts.messages != messages {
@@ -123,18 +123,18 @@ async fn offer(
         wait(&mut attempts.backoff, NAME, &error).await;
     }
     note(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
-    if let Some(checkpoint) = blocking(outbox, move |outbox| Ok(outbox.checkpoints.of(number))).await? {
+    if let Some(checkpoint) = blocking(outbox, move |outbox| Ok(outbox.checkpoints.for_segment(number))).await? {
         sink.save_checkpoint(checkpoint).await;
     }
     Ok(Offered::Stored)
 }
 
-/// The envelope of a sealed segment.
+/// Syncs a sealed segment, and builds its envelope.
 ///
-/// A gateway may finish an attempt after the host has restarted and had the segment stored again, so both must have the
-/// same content. Without the sync, a power cut could change where the segment ends.
+/// A gateway may finish an attempt after the host has restarted and sent the segment again, so both attempts must have
+/// the same content. Without the sync, a power cut could change where the segment ends.
 pub fn pack(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64, history: History) -> io::Result<Vec<u8>> {
-    // A disk that cannot sync is reported elsewhere, and is all the more reason to get the segment off it.
+    // Ignore a failed sync: it is reported elsewhere, and makes it more urgent to get the segment off this disk.
     syncer.sync();
     envelope::pack(&outbox.cold(number)?, &outbox.stored_name(), messages, history)
 }

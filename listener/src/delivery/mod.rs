@@ -29,7 +29,7 @@ const BACKOFF: Backoff = Backoff::new(WAIT_MIN, Duration::from_secs(30));
 const NO_ROOM_WAIT: Duration = Duration::from_secs(5);
 const NO_ROOM: &str = "set_aside has used up its half of journal.budget, so delivery waits until there is room";
 
-/// A sink's queue may take this fraction of `journal.budget`, in addition to it: it must never crowd out messages.
+/// A sink's queue may take this fraction of `journal.budget` on top of the budget, so a queue never displaces messages.
 const QUEUE_FRACTION: u64 = 4;
 
 /// Held while a segment's note is read and replaced.
@@ -42,11 +42,11 @@ pub struct SinkState {
     pub batches: u64,
     /// Messages or metrics delivered.
     pub written: u64,
-    /// Messages it refused permanently.
+    /// Messages that the sink refused permanently.
     pub set_aside: u64,
     /// Failed attempts.
     pub failures: u64,
-    /// Why the last attempt failed; `None` if it did not.
+    /// Why the last attempt failed; `None` if it succeeded.
     pub failing: Option<String>,
     /// Why the start-up check failed, until it passes.
     pub probe_failure: Option<String>,
@@ -152,7 +152,8 @@ async fn segment(
     let name = sink.name();
     let has_own_files = written.as_ref().is_ok_and(|receipt| receipt.set_aside > 0) && sink.role() == Role::Copy;
     blocking(outbox, move |outbox| outbox.acknowledge(name, number, written.is_err(), unreadable)).await?;
-    // Such a sink sets messages aside by itself, and would go on doing so with the next segment.
+    // A copy sink sets messages aside by itself, and would set more aside from the next segment. Wait until there is
+    // room.
     let mut has_paused = false;
     while has_own_files && !blocking(outbox, |outbox| Ok(outbox.quota.has_room(0))).await? {
         pause(name, states, NO_ROOM).await;
@@ -173,7 +174,7 @@ async fn windows(
 ) -> std::io::Result<bool> {
     let name = sink.name();
     let mut from = *cursor;
-    // The cursor is returned even on error: it says which segment cannot be read.
+    // The cursor is returned even on error, because it identifies the segment that cannot be read.
     let (next, from) = blocking(outbox, move |outbox| Ok((outbox.next_windows(name, &mut from), from))).await?;
     let ClosedWindows { segment, windows, metrics, last } = match next {
         Ok(Some(next)) => next,
@@ -185,7 +186,8 @@ async fn windows(
         let mut batch = Batch { listener, segment, rows: TableMap::default(), windows };
         batch.rows[Table::Metrics] = metrics;
         if outbox.queue(name).is_some() {
-            // This says nothing about the destination, whose state the queue reports.
+            // This write only reaches the queue, so the sink's state is not updated. The queue reports on the
+            // destination.
             sink.write(&batch).await.map_err(std::io::Error::other)?;
         } else if let Err(error) = write(sink, &batch, states).await {
             tracing::error!("{name} permanently refused metric windows: {error}");
@@ -198,7 +200,8 @@ async fn windows(
     Ok(true)
 }
 
-/// Sets aside a segment that cannot be read back, since it would block all later ones; other errors may be temporary.
+/// Handles an `error` in reading a segment back. A corrupt or missing segment is set aside, since it would block all
+/// later ones. Other errors may be temporary, and are returned.
 async fn pass_over(
     outbox: &Arc<Outbox>,
     sink: &'static str,
@@ -227,7 +230,7 @@ fn require_room(outbox: &Outbox, number: u64, why: &str) -> std::io::Result<()> 
     Err(std::io::Error::new(std::io::ErrorKind::QuotaExceeded, stays))
 }
 
-/// Reports why a sink gets nothing for now, and waits.
+/// Reports why delivery to a sink is paused, and waits before the next attempt.
 async fn pause(sink: &'static str, states: &SinkStates, why: impl ToString) {
     let why = why.to_string();
     tracing::error!("{sink}: {why}");
@@ -257,6 +260,7 @@ async fn wait(backoff: &mut Backoff, sink: &str, error: &SinkError) {
     tokio::time::sleep(requested.unwrap_or(WAIT_MIN) + backoff.next_wait().mul_f64(rand::random())).await;
 }
 
+/// Updates a sink's state with the result of an attempt.
 fn note(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkError>) {
     let mut states = crate::lock(states);
     let state = states.entry(name).or_default();
@@ -274,7 +278,7 @@ fn note(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkEr
     }
 }
 
-/// Keeps a segment of which this many messages cannot be read back, if there are any.
+/// Sets a segment aside if some of its messages cannot be read back. `messages` is the number of unreadable messages.
 fn set_aside_unreadable(
     outbox: &Outbox,
     number: u64,
@@ -289,8 +293,8 @@ fn set_aside_unreadable(
     Ok(())
 }
 
-/// Keeps an undeliverable segment where an operator can find it, even on a full disk. If `set_aside` has no room for
-/// it, that is an error, and it stays in the journal.
+/// Keeps an undeliverable segment where an operator can find it, even on a full disk. If `set_aside` has no room, this
+/// returns an error, and the segment stays in the journal.
 fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str) -> std::io::Result<()> {
     require_room(outbox, number, why)?;
     let Some(sealed) = outbox.sealed(number) else { return Ok(()) };
@@ -310,11 +314,12 @@ fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str)
         other_sinks: Vec::new(),
         listener,
     };
-    // Sinks fail on an unreadable segment at the same moment, and share its note.
+    // Several sinks can fail on an unreadable segment at the same moment, and they all update the same note.
     let _noting = crate::lock(&NOTING);
     note.merge(Note::read(&folder, number), outbox.is_store(sink)).keep(&outbox.config().data, number)
 }
 
+/// Runs disk work on a blocking thread. A stop waits for the work, even if the calling task has been aborted.
 async fn blocking<T: Send + 'static>(
     outbox: &Arc<Outbox>,
     work: impl FnOnce(&Outbox) -> std::io::Result<T> + Send + 'static,

@@ -1,5 +1,5 @@
-//! The start-up check of a sink's destination. It runs in parallel with intake, before the sink's first batch, and is
-//! repeated while it fails, so that a wrong address or a missing permission is reported before any data waits for it.
+//! The start-up check of a sink's destination. The check runs in parallel with intake, before the sink's first batch,
+//! and is repeated until it passes. A wrong address or a missing permission is thus reported before any data waits.
 use super::SinkStates;
 use crate::lock;
 use metlog_sink::{Sink, probe};
@@ -12,17 +12,17 @@ const AGAIN: Duration = Duration::from_secs(30);
 /// The schedule of one sink's check.
 pub struct Probe {
     next: Option<Instant>,
-    /// The last check failed, and the failure was logged.
+    /// True if the last check failed, and the failure was logged.
     is_reported: bool,
 }
 
 impl Probe {
-    /// Due immediately.
+    /// A schedule whose first check is due immediately.
     pub fn new() -> Probe {
         Probe { next: Some(Instant::now()), is_reported: false }
     }
 
-    /// Ready when a check is due; never if the last one passed.
+    /// Waits until a check is due. Never completes if the last check passed.
     pub async fn due(&self) {
         match self.next {
             Some(next) => tokio::time::sleep_until(next).await,
@@ -40,7 +40,7 @@ impl Probe {
         self.next = result.is_err().then(|| Instant::now() + AGAIN);
         match &result {
             Ok(()) => tracing::info!("{name}: start-up check passed"),
-            // One error is enough: /health keeps showing it.
+            // Log the error only once, since /health keeps showing it.
             Err(error) if self.is_reported => tracing::debug!("{name}: start-up check failed again: {error}"),
             Err(error) => tracing::error!("{name}: start-up check failed, will retry: {error}"),
         }

@@ -1,4 +1,5 @@
-//! A forwarding host's reports to the fleet. Nobody can connect to it, so it sends its ledger through its gateways.
+//! Sends a forwarding host's status to the fleet. Other listeners cannot connect to such a host, so the host sends its
+//! ledger through its gateways.
 use crate::pipeline::Pipeline;
 use metlog_model::fleet::Report;
 use metlog_sink::forward::{NAME, Reporter};
@@ -14,7 +15,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(15);
 /// The longest that gateways can delay a stop.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 
-/// Reports until it is stopped or dropped.
+/// A task that sends reports periodically, until this handle is stopped or dropped.
 pub struct Reports {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -26,7 +27,7 @@ impl Reports {
         let task = runtime.spawn(async move {
             let mut is_failing = false;
             loop {
-                // Never interrupted by the stop: it could then overwrite the last report.
+                // A stop never interrupts this send, or the report could arrive late and overwrite the final one.
                 is_failing = !send(&reporter, &pipeline, false, is_failing).await;
                 tokio::select! {
                     () = sleep(if is_failing { reporter.interval.min(RETRY_AFTER) } else { reporter.interval }) => (),
@@ -52,6 +53,7 @@ impl Reports {
     }
 }
 
+/// Sends one report; false if that failed. With `is_quiet`, a failure is not logged.
 async fn send(reporter: &Reporter, pipeline: &Arc<Pipeline>, stopped: bool, is_quiet: bool) -> bool {
     let pipeline = pipeline.clone();
     let Ok(report) = tokio::task::spawn_blocking(move || report(&pipeline)).await else { return false };
@@ -69,7 +71,7 @@ fn report(pipeline: &Pipeline) -> Report {
         backlog.into_iter().find(|backlog| backlog.sink == NAME).and_then(|backlog| backlog.oldest_sealed_at);
     Report {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        // A new journal does not start at zero.
+        // Segment numbers do not start at zero, so a new journal has a receipt before anything is stored.
         stored_segment: pipeline.outbox.last_stored().filter(|_| ledger.stored > 0),
         lag_seconds: sealed_at.map_or(0, |at| crate::clock::wall().saturating_sub(at).max(0)) as f64 / 1e6,
         ledger,

@@ -1,4 +1,4 @@
-//! What a listener learns from its store when it starts: one of them may have been restored from a backup.
+//! Compares the data directory with the store at start-up, since either may have been restored from a backup.
 use crate::pipeline::Outbox;
 use metlog_sink::parquet::Owner;
 use metlog_sink::{Destination, Sink, SinkError};
@@ -6,12 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long logs wait for their checkpoints, and segments for the search for missing objects.
+/// How long start-up waits for a remote store: first for the checkpoints of logs, then for the search for missing
+/// objects.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A directory is never unreachable, and a known restore is worth the wait.
+/// The longer timeout for a local store, which is never unreachable, and for a data directory that is known to be
+/// restored.
 const PATIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Gives the followers of logs their checkpoints, and reports the objects that the warehouse lacks.
+/// Fetches the stored checkpoints for the threads that follow logs, and reports the objects that the warehouse lacks.
 pub async fn compare_with_store(outbox: &Outbox, sink: &mut dyn Sink) {
     let (owner, is_local) = match sink.destination() {
         Destination::Gateways(gateways) => (gateways.owner(), false),
@@ -30,7 +32,7 @@ pub async fn compare_with_store(outbox: &Outbox, sink: &mut dyn Sink) {
         outbox.checkpoints.may_repeat_lines.store(true, Ordering::Relaxed);
     }
     if let Destination::Parquet(store) = sink.destination() {
-        // What this leaves undone is done before the first segment is stored.
+        // If this times out, the sink finishes the search before it stores the first segment.
         let _ = timeout(limit, store.report_missing()).await;
     }
 }

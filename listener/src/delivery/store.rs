@@ -1,5 +1,8 @@
-//! Delivery to the warehouse itself, by a data directory that may turn out to be restored, reverted or cloned. It then
-//! goes on under a new name, and its twin's rows stay as they are.
+//! Delivery directly to the warehouse.
+//!
+//! The data directory may turn out to be restored, reverted or cloned. Another copy of the directory, its **twin**, has
+//! then stored different rows under the same listener name and segment numbers. The listener continues under a new
+//! name, so that the twin's rows are not overwritten.
 use super::{BACKOFF, SinkStates, blocking, note, wait};
 use crate::pipeline::{Outbox, Syncer};
 use metlog_model::table::Table;
@@ -9,10 +12,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often an idle listener looks for a twin in a directory, where that is free, and in a remote store.
+/// How often an idle listener looks for a twin in a local warehouse, where looking is free.
 const LOCAL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often an idle listener looks for a twin in a remote warehouse.
 const REMOTE_INTERVAL: Duration = Duration::from_secs(120);
-/// The longest that looking can delay the next segment.
+/// The longest that looking for a twin can delay the next segment.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Retries a segment until the store has it; an error means a permanent refusal.
@@ -32,7 +36,7 @@ pub async fn write(
     let origin = match blocking(outbox, move |outbox| origin(outbox, &syncer, number, messages)).await {
         Ok(origin) => origin,
         Err(error) => {
-            // The rows are in memory, and this is their last chance.
+            // The rows are still in memory, and would be lost if they were not stored now.
             tracing::error!("segment {number} cannot be read back, and is stored all the same: {error}");
             Origin::unique()
         }
@@ -48,14 +52,15 @@ pub async fn write(
     }
 }
 
-/// Identifies a sealed segment. Without the sync, a power cut could shorten it, and its retry would look like a twin's.
+/// Syncs a sealed segment and computes its origin. Without the sync, a power cut could shorten the segment, and a retry
+/// would then look like a twin's segment.
 pub fn origin(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Origin> {
     syncer.sync();
     let origin = outbox.cold(number)?.origin(messages, History::Own)?;
-    Ok(Origin { checkpoint: outbox.checkpoints.of(number), ..origin })
+    Ok(Origin { checkpoint: outbox.checkpoints.for_segment(number), ..origin })
 }
 
-/// One attempt to store a segment, under a new name if its number is used.
+/// Makes one attempt to store a segment. If a twin has used the segment's number, the listener takes a new name.
 pub async fn attempt(
     outbox: &Outbox,
     store: &mut Parquet,
@@ -84,7 +89,7 @@ async fn under_current_name(
     store.store(&batch, &origin).await
 }
 
-/// What else may have happened to a segment in the journal.
+/// Whether a segment in the journal is this directory's own, or began under a name that a twin has too.
 pub fn history(owner: Option<&Owner>, segment: u64) -> History {
     owner.map_or(History::Own, |owner| owner.history(segment))
 }
@@ -94,11 +99,12 @@ pub fn look_interval(store: &Parquet) -> Duration {
     if store.is_local() { LOCAL_INTERVAL } else { REMOTE_INTERVAL }
 }
 
-/// Takes a new name if a twin has stored numbers that this listener has yet to reach: its queries would take them for
-/// its own hot rows, and leave them out. No segment may be waiting for the store.
+/// Takes a new name if a twin has stored segment numbers that this listener has not reached yet. Queries on this
+/// listener would otherwise mistake the twin's objects for copies of the hot rows, and leave them out. Must only be
+/// called while no segment is waiting for the store.
 pub async fn look_for_twin(outbox: &Outbox, store: &mut Parquet) {
     let unstored = outbox.last_stored().map_or(0, |last| last + 1);
-    // A store that fails is reported when there is something to store.
+    // Errors are ignored here: a failing store is reported when there is something to store.
     if matches!(tokio::time::timeout(LOOK_TIMEOUT, store.is_used(unstored)).await, Ok(Ok(true))) {
         match store.rename(outbox.active_segment()).await {
             Ok(name) => outbox.rename(name),

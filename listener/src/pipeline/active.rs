@@ -1,4 +1,5 @@
-//! What is still changing in the active segment: the workers' rows, the senders and the open window, behind the gate.
+//! The part of the active segment that is still changing: the workers' rows, the senders and the open window. The gate
+//! (see the parent module) protects all three.
 use super::background::Background;
 use super::items::Items;
 use super::lock::{Gate, Guard, Rank, Ranked};
@@ -18,25 +19,25 @@ use metlog_formats::{Decoded, Scratch};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Rows stay in their slot until there are this many, or until they are requested. Few enough that they are still in
-/// the cache when they become a batch, and that intake hardly waits for it.
+/// Rows stay in a worker's slot until there are this many, or until a reader asks for them. The limit is low enough
+/// that the rows are still in the CPU cache when they become a batch, and that building the batch hardly delays intake.
 const SLOT_ROWS_MAX: usize = 8 * 1024;
 /// Rows also leave their slot once they have this many bytes of text.
 const SLOT_BYTES_MAX: usize = 2 << 20;
-/// With this much text in its slot, a worker waits until it can hand the rows over.
+/// With this much text in its slot, a worker blocks until it can move the rows into the segment.
 const OVERFULL_BYTES: usize = 16 << 20;
 
 /// The size of a segment's rows.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RowBytes {
-    /// The memory that they take.
+    /// The memory that the rows take now.
     pub held: u64,
-    /// The memory that they would take if each had a copy of its stream, as some sinks and readers need for a
-    /// whole segment.
+    /// The memory that the rows would take if each had a copy of its stream. Some sinks and readers expand a whole
+    /// segment in this way.
     pub expanded: u64,
 }
 
-/// What one worker owns.
+/// One worker's buffers: the record being built, and the rows decoded but not yet moved into the segment.
 #[derive(Debug)]
 pub(super) struct Slot {
     pub builder: Builder,
@@ -46,7 +47,7 @@ pub(super) struct Slot {
     pub sources: Vec<Source>,
     /// Messages that must be journaled in a different format from the one they arrived in.
     pub moved: Vec<(u8, Vec<u8>)>,
-    /// Set while it takes a request whose sender is told about each item.
+    /// Tracks the outcome of each item, during a request whose response reports on each item.
     pub items: Option<Items>,
     pub buffers: Buffers,
     /// The serial number of the open window, if the batch may have values in it.
@@ -67,7 +68,7 @@ impl Slot {
         }
     }
 
-    /// Starts a record whose rows get these fields.
+    /// Starts a record whose rows get these constant fields.
     pub fn begin(&mut self, code: u8, constants: &[(String, String)]) {
         self.builder.begin_with(code, constants);
         self.sources.clear();
@@ -80,7 +81,7 @@ impl Slot {
         self.sources.shrink_to(SLOT_ROWS_MAX);
     }
 
-    /// Messages in the record.
+    /// The number of messages in the record being built.
     pub fn messages(&self) -> u64 {
         let Some(record) = self.builder.record().map(|record| record.open().input) else { return 0 };
         record.datagrams().map(|datagram| metlog_formats::count(record.code, datagram)).sum()
@@ -89,9 +90,9 @@ impl Slot {
 
 /// How full the active segment is, which decides when it is sealed.
 pub(super) struct Fill {
-    /// The memory that its rows take.
+    /// The memory that the segment's rows take.
     pub memory: RowBytes,
-    /// True if it has anything to store.
+    /// True if the segment has anything to store.
     pub has_content: bool,
 }
 
@@ -103,7 +104,7 @@ pub struct Active {
     pub(super) ordered: Ranked<Ordered>,
     pub(super) window: WindowClock,
     live: Broadcast,
-    /// The limits of a slot, scaled to the budget.
+    /// The limits of a slot, scaled to the memory budget.
     slot_rows_max: usize,
     slot_bytes_max: usize,
     overfull_bytes: usize,
@@ -144,7 +145,7 @@ impl Active {
         read(&self.ordered.lock())
     }
 
-    /// Rows as they arrive, for live subscribers.
+    /// Subscribes to rows as they arrive.
     pub fn subscribe(&self) -> Live {
         self.live.subscribe()
     }
@@ -153,7 +154,7 @@ impl Active {
         self.live.has_readers()
     }
 
-    /// Hands the workers' rows over early if anyone is watching.
+    /// Moves the workers' rows into the segment early if there are live subscribers, who get the rows at that point.
     pub(super) fn feed_subscribers(&self) {
         if self.has_subscribers() {
             let _gate = self.gate.shared();
@@ -163,13 +164,19 @@ impl Active {
 
     /// Moves the rows of all slots into the active segment.
     pub(super) fn cut(&self, segments: &mut Segments) {
-        self.slots.iter().for_each(|slot| self.cut_slot(segments, &mut slot.lock()));
+        for slot in &self.slots {
+            self.cut_slot(segments, &mut slot.lock());
+        }
     }
 
-    /// Frees the room that empty slots keep for their next record and rows, if the budget is small. It is megabytes for
-    /// each worker and table, and would stay long after a flood on that input has ended.
+    /// Frees the buffers that empty slots keep for their next record and rows, if the memory budget is small. The
+    /// buffers take megabytes for each worker and table, and would stay allocated long after a burst of input has
+    /// ended.
     pub(super) fn release_slots(&self) {
-        for slot in self.slots.iter().filter(|_| is_small(&self.outbox.config().budget)) {
+        if !is_small(&self.outbox.config().budget) {
+            return;
+        }
+        for slot in &self.slots {
             let mut slot = slot.lock();
             if slot.decoded.rows.is_empty() {
                 slot.builder = Default::default();
@@ -179,7 +186,8 @@ impl Active {
         }
     }
 
-    /// Queries and other workers may hold the segments for a while, so this waits for them only if it must.
+    /// Moves a full slot's rows into the active segment. Queries and other workers may hold the lock of the segments
+    /// for a while, so this waits for the lock only if the slot is overfull.
     pub(super) fn cut_if_full(&self, mut slot: Guard<'_, Slot>) {
         let bytes = slot.decoded.rows.text_bytes();
         if slot.decoded.rows.len() < self.slot_rows_max && bytes < self.slot_bytes_max {
@@ -232,7 +240,8 @@ impl Active {
         self.fill().has_content
     }
 
-    /// Closes the open window if it is due. Its rows are built in the background; this takes microseconds.
+    /// Closes the open window if it is due. This takes microseconds, since the window's rows are built in the
+    /// background.
     pub(super) fn close_window_if_due(&self) {
         if self.window.next_begins(self.clock.now()).is_some() {
             let _gate = self.gate.exclusive();
@@ -258,17 +267,18 @@ impl Active {
         }
     }
 
-    /// Adds the reader of a socket that knows when its datagrams arrived, and returns its number.
+    /// Registers the reader of a socket that has arrival timestamps, and returns the reader's number.
     pub fn add_timed_reader(&self) -> usize {
         self.window.add_reader()
     }
 
-    /// True while such readers must call [`Active::wait_for_window`], because the process was paused.
+    /// True after a pause of the process, while timed readers must call [`Active::wait_for_window`].
     pub fn is_catching_up(&self) -> bool {
         self.window.slowest_reader(self.clock.now()).is_some()
     }
 
-    /// Waits until the windows before an arrival have ended, which takes until the other readers have come as far.
+    /// Waits until all windows before the time `arrived_at` have closed. They close once the other timed readers have
+    /// reached that time too.
     pub fn wait_for_window(&self, reader: usize, arrived_at: i64) {
         let now = self.clock.now();
         let steady = now.steady - (now.wall - arrived_at).max(0);
@@ -282,7 +292,8 @@ impl Active {
         }
     }
 
-    /// True if the open window holds values or losses, or rows are being built from values.
+    /// True if the open window holds values or losses, or the rows of a closed window with values are still being
+    /// built.
     pub fn has_open_data(&self) -> bool {
         let segments = self.outbox.segments.lock();
         segments.list.iter().any(|segment| segment.closing_values > 0) || self.ordered.lock().aggregator.has_open_data()

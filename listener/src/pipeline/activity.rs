@@ -1,43 +1,47 @@
-//! Lets the clock thread rest while little or nothing arrives. A wake-up costs more than the work that it then finds.
+//! Lets the clock thread sleep while little or no input arrives, when a wake-up costs more than the work that it finds.
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::Thread;
 use std::time::Duration;
 
-/// Whether input has arrived lately.
+/// Tracks whether input has arrived since the clock thread last rested.
 #[derive(Debug, Default)]
 pub struct Activity {
     has_input: AtomicBool,
-    /// Input that ends before this position in the journal waits for the end of the rest.
+    /// Input that ends before this journal position is *light*: it does not wake the clock thread.
     light_until: AtomicU64,
     sleeper: OnceLock<Thread>,
 }
 
 impl Activity {
-    /// Ends a rest, or prevents the next.
+    /// Notes that input has arrived: wakes the clock thread, or prevents its next rest.
     pub fn note(&self) {
         if !self.has_input.load(Ordering::Relaxed) {
             self.has_input.store(true, Ordering::SeqCst);
-            self.sleeper.get().into_iter().for_each(Thread::unpark);
+            if let Some(sleeper) = self.sleeper.get() {
+                sleeper.unpark();
+            }
         }
     }
 
-    /// From now on, input is light unless it reaches this position in the journal.
+    /// Sets the journal position up to which input is light, and so does not wake the clock thread.
     pub fn set_light_until(&self, position: u64) {
         self.light_until.store(position, Ordering::Relaxed);
     }
 
-    /// True if input that ends at this position need not be noted, provided that nobody waits for it.
+    /// True if input that ends at this position need not wake the clock thread, provided that no subscriber waits for
+    /// it.
     pub fn is_light(&self, position: u64) -> bool {
         position < self.light_until.load(Ordering::Relaxed)
     }
 
-    /// Waits for input, unless there has been some since the last call. Only one thread may call it.
+    /// Sleeps until input arrives or for the time that `at_most` returns. Returns at once if input has arrived since
+    /// the last call. Only one thread may call this.
     pub fn rest(&self, at_most: impl FnOnce() -> Duration) {
         self.sleeper.get_or_init(std::thread::current);
         if !self.has_input.swap(false, Ordering::SeqCst) {
             let at_most = at_most();
-            // Whatever that has called may have used up a wake-up.
+            // Check again, because `at_most` may have parked the thread and so consumed the wake-up.
             if !self.has_input.load(Ordering::SeqCst) {
                 std::thread::park_timeout(at_most);
             }

@@ -6,13 +6,13 @@ use crate::rules::{Rewriter, Rewritten, Rules, Settings};
 use metlog_model::wire::v1::SigningKey;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The checks, which can be replaced at any time.
+/// Holds the current [`Checks`], which a reload can replace at any time.
 #[derive(Debug)]
 pub struct Admission {
     current: RwLock<Arc<Checks>>,
 }
 
-/// What a whole batch is judged by.
+/// The signing keys and rules. One batch is checked against the same set throughout.
 #[derive(Debug)]
 pub struct Checks {
     keys: Vec<SigningKey>,
@@ -22,19 +22,19 @@ pub struct Checks {
 /// Where a batch enters the pipeline.
 #[derive(Debug, Clone, Copy)]
 pub struct Inlet<'f> {
-    /// Less than the number of workers.
+    /// The index of the worker that handles the batch.
     pub worker: usize,
-    /// The key of its input in `[listener]`, if that can have constant fields.
+    /// The input's key in `[listener]`, if constant fields can be configured for that key.
     pub input: Option<&'static str>,
-    /// The constant fields of an input without such a key.
+    /// The constant fields of an input that has no key in `[listener]`.
     pub fields: &'f [(String, String)],
-    /// All of the batch's constant fields, in place of those that are configured now.
+    /// If set, the batch gets exactly these constant fields, in place of the currently configured ones.
     pub exact: Option<&'f [(String, String)]>,
 }
 
 impl Inlet<'static> {
-    /// That of the input with this key.
-    pub fn of(worker: usize, input: &'static str) -> Inlet<'static> {
+    /// The inlet for the input with this key in `[listener]`.
+    pub fn for_input(worker: usize, input: &'static str) -> Inlet<'static> {
         Inlet { input: Some(input), ..worker.into() }
     }
 }
@@ -45,28 +45,28 @@ impl From<usize> for Inlet<'_> {
     }
 }
 
-/// How a sender is known to be allowed.
+/// How the sender of a batch is authorised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trust {
     /// By a signature, if keys are configured.
     Signature,
-    /// Its intake has authorised it.
+    /// The input has already authorised the sender, so no signature is needed.
     Authorised,
 }
 
 /// The outcome for a datagram.
 #[derive(Debug)]
 pub enum Admitted {
-    /// It is journaled.
+    /// The datagram is journaled unchanged.
     AsItIs,
-    /// This is journaled instead.
+    /// Rules have changed the datagram, and the result is journaled.
     Rewritten(Rewritten),
-    /// Nothing is journaled: reason and message count.
+    /// Nothing is journaled. Holds each reason with its number of messages.
     Refused(Vec<(&'static str, u64)>),
 }
 
 impl Admission {
-    /// With the keys and privacy rules of the configuration.
+    /// Starts with the signing keys and privacy rules of the configuration.
     pub fn new(config: &Config) -> Admission {
         Admission { current: RwLock::new(Checks::new(config, &Settings::default())) }
     }
@@ -87,13 +87,14 @@ impl Checks {
         Arc::new(Checks { keys: config.keys.clone(), rules: Rules::new(&config.privacy, settings) })
     }
 
-    /// The rejected bytes that are safe to show: none from a message that privacy rules were not applied to.
+    /// The part of rejected input that is safe to show to users. With privacy rules that is nothing, since the rules
+    /// were not applied to the input.
     pub fn shown<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         if self.rules.privacy.is_empty() { bytes } else { b"" }
     }
 
-    /// Decides on a datagram. `is_tight`: the journal is low on space, so anything that would be rejected later is
-    /// refused now.
+    /// Verifies a datagram's signature and applies the rules. `is_tight` means that the journal is low on space, so a
+    /// datagram that decoding would reject later is refused now.
     pub fn admit(
         &self,
         code: u8,

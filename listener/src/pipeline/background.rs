@@ -22,12 +22,13 @@ const AGAIN: Duration = Duration::from_secs(1);
 const CONFIRM_AGAIN: Duration = Duration::from_millis(50);
 /// How long an idle thread waits unless it is woken.
 const REST: Duration = Duration::from_secs(1);
-/// If the journal uses more than this fraction of its budget, the states of intermediate segments are not kept, since
-/// they can be rebuilt from an earlier one. Every nth is still kept, so that rebuilding is quick.
+/// If the journal uses more than one nth of its budget, the state files of intermediate segments are deleted, since
+/// they can be rebuilt from an earlier state.
 const STATES_PART: u64 = 4;
+/// The state file of every nth segment is always kept, so that rebuilding is quick.
 const STATES_KEPT_EVERY: u64 = 16;
 
-/// Pending work, oldest first, and what it needs.
+/// The queues of the two background threads, and the parts of the pipeline that their work needs.
 #[derive(Debug)]
 pub struct Background {
     items: Queue<Item>,
@@ -43,23 +44,23 @@ pub struct Background {
     outbox: Arc<Outbox>,
 }
 
-/// CPU work, in the order of windows and cuts.
+/// CPU work, which must be done in the order in which windows closed and segments were sealed.
 #[derive(Debug)]
 enum Item {
-    /// Rows of a window that closed in a segment.
+    /// Build the rows of a window that closed in the segment with this number.
     Close(u64, Closing),
-    /// A segment's start state.
+    /// Build the start state of the segment with this number.
     State(u64, Box<(Cut, Senders)>),
 }
 
 /// Disk work.
 #[derive(Debug)]
 enum File {
-    /// Write a state.
+    /// Write the start state of the segment with this number.
     State(u64, Box<StateAt>),
-    /// A state of this size has been written; its segment's first record must be on disk too.
+    /// Sync the first record of a segment whose state file is written. Holds the segment's number and the state's size.
     Confirm(u64, u64),
-    /// Create a segment's file.
+    /// Create the file of the segment with this number.
     Prepare(u64),
 }
 
@@ -96,7 +97,7 @@ impl<T> Queue<T> {
 }
 
 impl Background {
-    /// Starts with the next segment's file queued.
+    /// Creates the queues, and queues creating the next segment's file.
     pub(super) fn new(
         config: Arc<Config>,
         closer: Closer,
@@ -135,7 +136,7 @@ impl Background {
         self.files.push(File::Prepare(segment));
     }
 
-    /// Ends the waits of both threads.
+    /// Wakes both background threads.
     pub fn wake(&self) {
         self.items.wake();
         self.files.wake();
@@ -193,7 +194,7 @@ impl Background {
                 }
                 match reserve.with(|| state_file::write(folder, segment, &state)) {
                     Ok(bytes) => {
-                        // So that the next one can be written even on a full disk.
+                        // Reserve enough space to write the next state file even on a full disk.
                         reserve.want(2 * bytes);
                         self.confirm(segment, bytes);
                     }
@@ -210,6 +211,7 @@ impl Background {
         Ok(true)
     }
 
+    /// Queues failed disk work for another attempt, and returns the error.
     fn again(&self, file: File, error: io::Error) -> io::Result<bool> {
         self.files.list.lock().push_back(file);
         Err(error)
@@ -234,8 +236,8 @@ impl Background {
         self.outbox.notify();
     }
 
-    /// Confirms a written state once its segment's first record is on disk too: until then, a power cut would leave the
-    /// previous segment as the only source of that state.
+    /// Marks a segment as having its state file, once the segment's first record is on disk too. Until then, a power
+    /// cut would leave the previous segment as the only source of that state.
     fn confirm(&self, number: u64, bytes: u64) {
         if !self.syncer.sync() {
             self.files.list.lock().push_back(File::Confirm(number, bytes));

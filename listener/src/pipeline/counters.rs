@@ -1,4 +1,4 @@
-//! What was received, rejected and dropped, by us or by the kernel.
+//! Counts the input that was received, rejected, or dropped by the listener or by the kernel.
 use super::activity::Activity;
 use super::lock::{Rank, Ranked};
 use super::rejects::{Rejected, Rejects};
@@ -7,7 +7,7 @@ use crate::ledger::Totals;
 use crate::lock;
 use std::sync::{Arc, Mutex};
 
-/// How long a loss counts as recent.
+/// How long a loss counts as recent, in µs.
 const RECENT_MICROS: i64 = 10_000_000;
 
 /// The pipeline's counts. They change under the gate, so that the ledger finds them consistent.
@@ -26,9 +26,11 @@ pub struct Counters {
 #[derive(Debug, Default)]
 struct KernelDrops {
     total: u64,
-    /// The latest run of drops: their number, the socket where it started, and its end in monotonic µs.
+    /// The number of datagrams in the latest run of drops.
     recent: u64,
+    /// The socket at which the latest run of drops started.
     socket: String,
+    /// The time of the latest drop, in monotonic µs.
     last_at: Option<i64>,
 }
 
@@ -50,7 +52,8 @@ impl Counters {
         }
     }
 
-    /// Adds both counts, and `refused` to `counted`; those in `refused` are not journaled yet.
+    /// Adds `refused` to `counted`, and the sum to the totals. `refused` counts input that reached no record, so it is
+    /// also remembered as not yet journaled.
     pub(super) fn add(&self, counted: &mut Totals, refused: &Totals) {
         if !refused.is_empty() {
             self.activity.note();

@@ -10,12 +10,12 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// `problem` describes it to an operator.
+    /// `problem` is the description that `/health` shows while the failure lasts.
     pub fn new(problem: &'static str) -> Failure {
         Failure { is_failing: AtomicBool::new(false), problem }
     }
 
-    /// Notes the failure, and logs it if it is new.
+    /// Marks the operation as failing. Logs `what`, unless the operation was failing already.
     pub fn began(&self, what: impl Display) {
         if !self.is_failing.swap(true, Ordering::Relaxed) {
             tracing::error!("{what}");
@@ -30,7 +30,7 @@ impl Failure {
         self.is_failing.load(Ordering::Relaxed)
     }
 
-    /// Its description, while it lasts.
+    /// The description of the problem, while the failure lasts.
     pub fn problem(&self) -> Option<String> {
         self.is().then(|| self.problem.to_owned())
     }

@@ -1,4 +1,9 @@
-//! A batch of datagrams: admitted, journaled, applied.
+//! Takes a batch of datagrams through the pipeline: admits it, appends it to the journal, and applies it to the rows
+//! and the open window.
+mod outcome;
+
+pub use outcome::{Contents, IngestOutcome};
+
 use super::active::{Active, Slot};
 use super::admission::{Admission, Admitted, Checks, Inlet, Trust};
 use super::counters::Counters;
@@ -27,59 +32,31 @@ const TIGHT_FROM_NTH: u64 = 2;
 /// Log files leave one nth of the journal's budget to senders that cannot wait.
 const FILES_LEAVE_NTH: u64 = 4;
 
-/// What became of a batch.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum IngestOutcome {
-    /// At least a part of it is in the journal, and all of it is counted.
-    Journaled {
-        /// Where it ends: see [`Syncer::synced`].
-        position: u64,
-        contents: Contents,
-    },
-    /// It was rejected for its content and counted, or it has only fragments of datagrams.
-    NothingToJournal(Contents),
-    /// The journal refused it, and it is counted as dropped. Unless from [`Ingest::take`], it took an earlier part.
-    Dropped,
-    /// The journal refused it, and nothing is counted: the sender has to offer it again.
-    TryAgain,
-}
-
-/// What a batch had.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Contents {
-    /// The serial number of the window that may have values of it.
-    pub window: Option<u64>,
-    pub counts: Totals,
-    /// From [`Ingest::offer_items`] only: the index and reason of each rejected item.
-    pub rejected: Vec<(usize, &'static str)>,
-}
-
-/// What became of the records of a batch.
+/// The result of appending the records of a batch.
 enum Appended {
-    /// The last one that the journal took ends here.
+    /// The last record that the journal accepted ends at this position.
     UpTo(u64),
-    /// There were none.
+    /// The batch had no records.
     Nothing,
-    /// The journal took none.
+    /// The journal accepted none of the records.
     Refused,
 }
 
-/// What a batch's sender does if it is not acknowledged.
+/// Whether the sender of a batch retries if the batch is not acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Retry {
-    /// Nothing, so what the journal refuses is counted as dropped.
+    /// The sender does not retry, so input that the journal refuses is counted as dropped.
     Never,
-    /// It sends the batch again, so what the journal refuses is not counted.
+    /// The sender retries, so input that the journal refuses is not counted.
     Unrecognised,
-    /// It sends the batch again, and an identical batch can only be such a retry.
+    /// The sender retries, and an identical batch can only be a retry, so it is not stored twice.
     Recognised {
-        /// Of the request as it arrived.
+        /// The digest of the request as it arrived.
         request: Digest,
     },
 }
 
-/// What applies to all datagrams of one batch: the checks that they must pass, the constant fields that their rows get,
-/// and what is known about their sender.
+/// The settings that apply to all datagrams of one batch.
 #[derive(Clone, Copy)]
 struct BatchContext<'t> {
     checks: &'t Checks,
@@ -89,7 +66,7 @@ struct BatchContext<'t> {
     retry: Retry,
 }
 
-/// The way into the pipeline.
+/// The entry point through which all inputs feed the pipeline.
 #[derive(Debug)]
 pub struct Ingest {
     pub admission: Admission,
@@ -118,12 +95,12 @@ impl Ingest {
         Ingest { admission, writer, active, counters, memory, syncer, fragments, undated }
     }
 
-    /// The memory budget, for what intake holds before it gets here.
+    /// The memory budget, which inputs charge for data that they buffer before passing it on.
     pub fn budget(&self) -> &Budget {
         self.memory.budget()
     }
 
-    /// What is applied to all input before it is journaled.
+    /// The privacy rules, which are applied to all input before it is journaled.
     pub fn privacy_rules(&self) -> Arc<crate::privacy::Rules> {
         self.admission.current().rules.privacy.clone()
     }
@@ -149,8 +126,8 @@ impl Ingest {
         self.ingest(inlet.into(), code, datagrams, trust, Retry::Unrecognised, None)
     }
 
-    /// Like [`Ingest::offer`], for a request that differs from all others by its ids or times. If a recent one was
-    /// identical, its items are counted as [`DUPLICATE`], and the position is that of the first.
+    /// Like [`Ingest::offer`], for a request that differs from all others by its ids or times. If a recent request was
+    /// identical, the items count as [`DUPLICATE`], and the outcome has the earlier request's position.
     pub fn offer_unique<'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
@@ -158,7 +135,7 @@ impl Ingest {
         request: &[u8],
         source: Source,
     ) -> IngestOutcome {
-        let retry = Retry::Recognised { request: Digest::of_request(code, request) };
+        let retry = Retry::Recognised { request: Digest::from_request(code, request) };
         self.ingest(inlet.into(), code, std::iter::once((request, source)), Trust::Signature, retry, None)
     }
 
@@ -180,7 +157,8 @@ impl Ingest {
         total <= budget - budget / FILES_LEAVE_NTH && total + bytes as u64 <= budget
     }
 
-    /// Like [`Ingest::offer`], for messages of log files and the positions after them, which become one record.
+    /// Like [`Ingest::offer`], for messages from logs and the read positions after them, which become one record.
+    /// Returns false if the caller must try again.
     pub fn offer_files<'i>(&self, inlet: impl Into<Inlet<'i>>, positions: &[u8], datagrams: &[Vec<u8>]) -> bool {
         let all = std::iter::once(positions).chain(datagrams.iter().map(Vec::as_slice));
         self.has_room_for_files(all.clone().map(<[u8]>::len).sum())
@@ -228,7 +206,7 @@ impl Ingest {
         let context = BatchContext { checks: &checks, constants: &constants, input: inlet.input, trust, retry };
         let _gate = self.active.gate.shared();
         let mut slot = slot.lock();
-        // The counts of what reaches no record.
+        // Counts the input that reaches no record.
         let mut unrecorded = Totals::default();
         slot.items = items;
         self.fill(&mut slot, code, datagrams, context, &mut unrecorded);
@@ -240,7 +218,7 @@ impl Ingest {
         let window = slot.window.take();
         let rejected = slot.items.take().map(Items::rejected).unwrap_or_default();
         if matches!(appended, Appended::Refused) && retry != Retry::Never {
-            // What was rejected will be rejected again on retry; once is enough.
+            // Count nothing: the retry will bring the rejected items again, and they must be counted only once.
             return IngestOutcome::TryAgain;
         }
         let mut counts = Totals::default();
@@ -254,7 +232,7 @@ impl Ingest {
         counts.accept_filtered();
         let contents = Contents { window, counts, rejected };
         match appended {
-            // Its sender must not be told that all of it is on disk.
+            // The sender must not be told that the whole batch is on disk.
             Appended::UpTo(_) if unrecorded.dropped > 0 && retry != Retry::Never => IngestOutcome::Dropped,
             Appended::UpTo(position) => IngestOutcome::Journaled { position, contents },
             Appended::Nothing => IngestOutcome::NothingToJournal(contents),
@@ -272,12 +250,15 @@ impl Ingest {
         unrecorded: &mut Totals,
     ) {
         slot.begin(code, constants);
-        // Only gauges need it, to find the series that they had with former constants.
+        // Only statsd gauges need the input number, to find the series that they had before the constant fields
+        // changed.
         if let Some(input) = input.filter(|_| metlog_formats::name(code) == Some("statsd")) {
             slot.builder.set_input(input);
         }
         let code = if code == code::LOGS {
-            datagrams.next().into_iter().for_each(|(positions, _)| slot.builder.datagram(positions));
+            if let Some((positions, _)) = datagrams.next() {
+                slot.builder.datagram(positions);
+            }
             metlog_formats::streams::CODE
         } else {
             code
@@ -297,30 +278,43 @@ impl Ingest {
                 Admitted::AsItIs => {
                     slot.builder.datagram(datagram);
                     slot.sources.push(source);
-                    slot.items.iter_mut().for_each(Items::journaled);
+                    if let Some(items) = &mut slot.items {
+                        items.journaled();
+                    }
                 }
                 Admitted::Rewritten(Rewritten { kept, moved, rejected, is_taken }) => {
                     slot.moved.extend(moved);
                     self.count_rejected(&rejected, source, checks.shown(datagram), unrecorded);
-                    kept.iter().for_each(|left| slot.builder.datagram(left));
-                    slot.sources.extend(kept.iter().map(|_| source));
-                    slot.items.iter_mut().for_each(|items| items.rewritten(kept.len(), is_taken || kept.is_empty()));
+                    for rewritten in &kept {
+                        slot.builder.datagram(rewritten);
+                        slot.sources.push(source);
+                    }
+                    if let Some(items) = &mut slot.items {
+                        items.rewritten(kept.len(), is_taken || kept.is_empty());
+                    }
                 }
                 Admitted::Refused(rejected) => {
                     self.count_rejected(&rejected, source, checks.shown(datagram), unrecorded);
-                    slot.items.iter_mut().for_each(|items| items.refused(&rejected));
+                    if let Some(items) = &mut slot.items {
+                        items.refused(&rejected);
+                    }
                 }
             }
         }
         let Rewritten { kept, rejected, .. } = rewriter.finish();
         self.count_rejected(&rejected, None, b"", unrecorded);
-        let positions = (!kept.is_empty()).then(|| Positions::encode(&[]));
-        slot.moved.extend(positions.into_iter().chain(kept).map(|datagram| (code::LOGS, datagram)));
-        rewriter.filtered.iter().for_each(|(rule, count)| unrecorded.filter(&rule.name, *count));
+        if !kept.is_empty() {
+            // A record of logs begins with its read positions, and these messages have none.
+            slot.moved.push((code::LOGS, Positions::encode(&[])));
+            slot.moved.extend(kept.into_iter().map(|datagram| (code::LOGS, datagram)));
+        }
+        for (rule, count) in rewriter.filtered.iter() {
+            unrecorded.filter(&rule.name, *count);
+        }
         slot.buffers = buffers;
     }
 
-    /// `shown` must be [safe to show](Checks::shown).
+    /// Counts rejected messages, and adds them to the sample. `shown` must be [safe to show](Checks::shown).
     fn count_rejected(&self, rejected: &[(&'static str, u64)], source: Source, shown: &[u8], unrecorded: &mut Totals) {
         for (reason, messages) in rejected {
             unrecorded.reject(reason, *messages);
@@ -328,7 +322,7 @@ impl Ingest {
         }
     }
 
-    /// Appends the slot's record, and any records its messages were moved to.
+    /// Appends the slot's record, and further records for the messages that rules moved to another format.
     fn append_all(&self, slot: &mut Slot, context: BatchContext<'_>, unrecorded: &mut Totals) -> Appended {
         let retry = context.retry;
         let mut moved = std::mem::take(&mut slot.moved).into_iter().peekable();
@@ -344,13 +338,16 @@ impl Ingest {
             }
             let Some((code, message)) = moved.next() else { break };
             slot.begin(code, context.constants);
-            slot.items.iter_mut().for_each(Items::end_record);
-            // Spans and logs that rules have rewritten. Other messages have no time to tell them apart.
+            if let Some(items) = &mut slot.items {
+                items.end_record();
+            }
+            // Only rewritten spans and logs are marked. Other messages have no time that tells a retry from a new
+            // message.
             if matches!(retry, Retry::Recognised { .. }) && (metlog_formats::is_whole(code) || code == code::LOGS) {
                 slot.builder.mark_unique();
             }
             slot.builder.datagram(&message);
-            while let Some((_, message)) = moved.next_if(|(of, _)| *of == code) {
+            while let Some((_, message)) = moved.next_if(|(next_code, _)| *next_code == code) {
                 slot.builder.datagram(&message);
             }
         }
@@ -361,8 +358,8 @@ impl Ingest {
         }
     }
 
-    /// Remembers a request that went through rules by what arrived, once all its records are journaled up to `end`.
-    /// Returns where it ends with its [`Note`].
+    /// Remembers the original digest of a request that went through rules, once its records are journaled up to `end`.
+    /// Returns the position at which the request ends, including its [`Note`].
     fn remember_request(
         &self,
         slot: &Slot,
@@ -371,7 +368,8 @@ impl Ingest {
         unrecorded: &Totals,
     ) -> u64 {
         let Retry::Recognised { request } = retry else { return end };
-        // If a part was dropped, the retry must bring it. If nothing was accepted, it must get the same response.
+        // If a part was dropped, a retry must be able to deliver that part. If nothing was accepted, a retry must get
+        // the same response.
         if checks.rules.is_empty() || unrecorded.dropped > 0 || slot.decoded.counts.facts == 0 {
             return end;
         }
@@ -382,7 +380,7 @@ impl Ingest {
         }
         let mut note = Builder::of(code::COUNTS, &serde_json::to_vec(&Note { request }).unwrap_or_default());
         let mut journal = self.writer.journal.lock();
-        // Without the note, the request is still known by its records after a kill.
+        // If the note cannot be written, the digests of the records still identify the request after a kill.
         let end = journal.append(&mut note, now).map_or(end, |()| journal.position());
         self.active.ordered.lock().senders.requests.insert(request, None, now, end);
         end
@@ -407,7 +405,7 @@ impl Ingest {
         let digest = if checks.rules.is_empty() { request } else { slot.builder.digest() };
         let received_at = self.active.clock.now().wall;
         let mut journal = self.writer.journal.lock();
-        // Under the journal's lock, so that of two identical requests at once, the second finds the first.
+        // Look up under the journal's lock, so that the second of two concurrent identical requests finds the first.
         let find = |digest| self.active.ordered.lock().senders.requests.find(digest, original, received_at);
         let first = request.and_then(find).or_else(|| digest.and_then(find));
         let may_be_lost = |position| self.syncer.has_failed(position) || self.active.outbox.may_have_refused(position);
@@ -437,7 +435,11 @@ impl Ingest {
             ordered.senders.requests.insert(digest, original, received_at, position);
         }
         let facts_before = decoded.counts.facts;
-        let mut observe = |index, decoded: &Decoded| items.iter_mut().for_each(|items| items.observe(index, decoded));
+        let mut observe = |index, decoded: &Decoded| {
+            if let Some(items) = items.as_mut() {
+                items.observe(index, decoded);
+            }
+        };
         let values_before = ordered.aggregator.open_values();
         ordered::enter_observed(&record, builder.input(), &mut ordered, scratch, decoded, &mut observe);
         *window = window.or(ordered.aggregator.window_beyond(values_before));
@@ -458,7 +460,7 @@ impl Ingest {
         Some(position)
     }
 
-    /// Checks whether the journal accepts records again, and notes it if so.
+    /// Checks whether the journal accepts records again, and clears the failure if so.
     pub(super) fn probe(&self) -> bool {
         if self.writer.reserve.is_given_up() {
             self.writer.reserve.restore_at_times();
@@ -476,7 +478,7 @@ impl Ingest {
 
     /// Journals counts of input that never reached a record, so that they survive a kill.
     pub fn journal_counts(&self) {
-        // Take them under the gate: a segment starting in between would count them twice.
+        // Take the counts under the gate: a segment that started before the append would count them twice.
         let _gate = self.active.gate.shared();
         let counts = std::mem::take(&mut *self.counters.unjournaled.lock());
         if !counts.is_empty() && self.append_counts(&counts).is_err() {
@@ -484,7 +486,7 @@ impl Ingest {
         }
     }
 
-    /// The gate must be held.
+    /// Appends a record of counts. The caller must hold the gate.
     fn append_counts(&self, counts: &Totals) -> Result<(), Refused> {
         let payload = serde_json::to_vec(counts).map_err(|error| Refused::Io(error.into()))?;
         let mut builder = Builder::of(code::COUNTS, &payload);

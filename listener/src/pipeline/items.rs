@@ -1,7 +1,10 @@
-//! The outcome of each item of a request, found by watching the one decode that makes its rows.
+//! Finds out which items of a request were rejected, without decoding the request a second time.
+//!
+//! The decoders keep only running counts. [`Items`] looks at the counts after each datagram, and attributes any change
+//! to the item that the datagram came from.
 use metlog_formats::Decoded;
 
-/// What became of an item so far.
+/// The outcome of an item so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ItemOutcome {
     /// Neither accepted nor rejected, like a heartbeat.
@@ -14,33 +17,34 @@ enum ItemOutcome {
 #[derive(Debug, Default)]
 pub(super) struct Items {
     outcomes: Vec<ItemOutcome>,
-    /// For each datagram of the record, its index in `outcomes`.
+    /// For each datagram of the record, the index of its item in `outcomes`.
     in_record: Vec<usize>,
-    /// The counts at the last observation.
+    /// The accepted and rejected counts at the last call of [`Items::observe`].
     accepted: u64,
     rejected: Vec<(&'static str, u64)>,
 }
 
 impl Items {
-    /// The next item became a datagram of the record.
+    /// Notes that the next item became one datagram of the record.
     pub fn journaled(&mut self) {
         self.in_record.push(self.outcomes.len());
         self.outcomes.push(ItemOutcome::Undecided);
     }
 
-    /// The next item became this many datagrams of the record. `is_accepted`: a part of it went elsewhere.
+    /// Notes that rules turned the next item into this many datagrams of the record. `is_accepted` is true if a part of
+    /// the item went into another record.
     pub fn rewritten(&mut self, datagrams: usize, is_accepted: bool) {
         self.in_record.extend(std::iter::repeat_n(self.outcomes.len(), datagrams));
         self.outcomes.push(if is_accepted { ItemOutcome::Accepted } else { ItemOutcome::Undecided });
     }
 
-    /// The next item was not admitted.
+    /// Notes that admission refused the next item.
     pub fn refused(&mut self, reasons: &[(&'static str, u64)]) {
         self.outcomes.push(ItemOutcome::Rejected(reasons.first().map_or("empty", |(reason, _)| reason)));
     }
 
-    /// Attributes what changed since the last call to the datagram at `index`. An item is rejected only if no part of
-    /// it is accepted.
+    /// Attributes the change in the counts since the last call to the datagram at `index`. An item counts as rejected
+    /// only if no part of it is accepted.
     pub fn observe(&mut self, index: usize, decoded: &Decoded) {
         let Some(outcome) = self.in_record.get(index).map(|item| &mut self.outcomes[*item]) else { return };
         let accepted = decoded.counts.facts + decoded.samples.len() as u64;
@@ -55,7 +59,7 @@ impl Items {
         }
     }
 
-    /// The request's own record is done: later ones hold moved messages.
+    /// Stops observing, because the request's own record is done. Later records hold messages that rules have moved.
     pub fn end_record(&mut self) {
         self.in_record = Vec::new();
     }

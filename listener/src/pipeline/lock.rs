@@ -3,7 +3,7 @@ use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 
-/// All pipeline locks, in acquisition order: the holder of one may take only later ones.
+/// All pipeline locks, in acquisition order: a thread that holds one lock may take only later ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
     /// Held while building the rows of closed windows and segment states.
@@ -17,13 +17,13 @@ pub enum Rank {
     Segments,
     /// The next segment's file.
     Spare,
-    /// What a worker owns; no worker takes another's while it holds its own.
+    /// A worker's slot. No worker locks another slot while it holds its own.
     Slot,
     /// The journal.
     Journal,
     /// Senders and the open window.
     Ordered,
-    /// Counts.
+    /// The counts of all input.
     Totals,
     /// Counts not yet journaled.
     Unjournaled,
@@ -60,7 +60,8 @@ impl Drop for Held {
     }
 }
 
-/// A ranked mutex. It stays usable if its holder panicked: every change under it is either complete or counted.
+/// A ranked mutex. It stays usable after a panic, because every change under the lock is either complete or
+/// counted.
 #[derive(Debug)]
 pub struct Ranked<T> {
     rank: Rank,
@@ -80,7 +81,7 @@ impl<T> Ranked<T> {
         Ranked { rank, inner: Mutex::new(value) }
     }
 
-    /// The lock, if it is free. This never waits, so it is safe in any order.
+    /// Takes the lock if it is free. This never waits, so it is safe in any order.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         match self.inner.try_lock() {
             Ok(guard) => Some(guard),
@@ -110,19 +111,19 @@ impl<T> DerefMut for Guard<'_, T> {
     }
 }
 
-/// The gate; see [`Rank::Gate`].
+/// The read-write lock that separates appends from closing a window or sealing a segment; see [`Rank::Gate`].
 #[derive(Debug, Default)]
 pub struct Gate(RwLock<()>);
 
 impl Gate {
-    /// Shared access.
+    /// Takes the gate shared, to append and apply a batch.
     #[track_caller]
     pub fn shared(&self) -> (Held, RwLockReadGuard<'_, ()>) {
         let held = Held::take(Rank::Gate);
         (held, self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Exclusive access: everything appended has been applied.
+    /// Takes the gate exclusively. While it is held, every appended record has been applied.
     #[track_caller]
     pub fn exclusive(&self) -> (Held, RwLockWriteGuard<'_, ()>) {
         let held = Held::take(Rank::Gate);

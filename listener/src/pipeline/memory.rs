@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The active segment is sealed when its rows take `roll_bytes`, or this much if that is more. The memory for writing a
-/// segment and for merging its trace index grows with it.
+/// The active segment is sealed when its rows take `roll_bytes` of memory, or this much if that is more. The memory for
+/// writing a segment, and for merging its trace index, grows with the size of the segment.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 /// If the segment cannot be sealed, messages are dropped at this multiple of the limit.
 const OVER_FACTOR: u64 = 12;
@@ -18,15 +18,16 @@ const OVER_FACTOR: u64 = 12;
 const GUARANTEED_BYTES: usize = 48 << 20;
 /// The active segment is sealed when it takes this fraction of the memory that is left for rows.
 const SEAL_FRACTION: u64 = 4;
-/// In a small budget, intake waits for a seal once the rows take this multiple of their limit, for at most this many ms.
+/// With a small budget, intake waits for a seal once the rows take this multiple of their limit.
 const BEHIND_FACTOR: u64 = 2;
+/// The longest that intake waits for a seal.
 const BEHIND_MILLISECONDS_MAX: u32 = 1_000;
 /// Approximate memory per sender.
 const SENDER_BYTES: u64 = 512;
 /// How long a refusal is reported as a problem, in µs.
 const RECENT: i64 = 10_000_000;
 
-/// State kept between measurements.
+/// Measures the pipeline's memory, and decides when intake must wait or drop messages.
 #[derive(Debug)]
 pub struct Memory {
     config: Arc<Config>,
@@ -35,8 +36,9 @@ pub struct Memory {
     pub(super) failure: Failure,
     /// Set while intake should wait for a seal.
     is_behind: AtomicBool,
-    /// Refusals as of the last check, and the time of the latest, in monotonic µs.
+    /// The number of refused reservations at the last measurement.
     refused: AtomicU64,
+    /// When the number of refusals last changed, in monotonic µs.
     refused_at: AtomicI64,
 }
 
@@ -50,7 +52,7 @@ impl Memory {
         &self.config.budget
     }
 
-    /// Whether there is memory for more rows; if not, that counts as a refusal.
+    /// Whether there is memory for more rows. If not, this also counts a refusal in the budget.
     pub(super) fn admits_rows(&self) -> bool {
         let is_over = self.failure.is();
         if is_over {
@@ -59,20 +61,24 @@ impl Memory {
         !is_over
     }
 
-    /// A small budget has no room for the rows that a flood adds while the disk prepares the next segment. The caller must
-    /// not hold the gate.
+    /// Blocks while sealing is behind. A small budget has no room for the rows that a burst of input adds while the
+    /// disk prepares the next segment. The caller must not hold the gate.
     pub(super) fn wait_for_seal(&self) {
-        for _ in (0..BEHIND_MILLISECONDS_MAX).take_while(|_| self.is_behind.load(Ordering::Relaxed)) {
+        for _ in 0..BEHIND_MILLISECONDS_MAX {
+            if !self.is_behind.load(Ordering::Relaxed) {
+                break;
+            }
             std::thread::sleep(Duration::from_millis(1));
         }
     }
 
-    /// Ends that wait.
+    /// Releases the threads that are in [`Memory::wait_for_seal`].
     pub(super) fn sealed(&self) {
         self.is_behind.store(false, Ordering::Relaxed);
     }
 
-    /// Measures the pipeline's memory. It is given that of the active segment's rows, and returns true if it must be sealed.
+    /// Reports the pipeline's memory use to the budget, given the size of the active segment's rows. Returns true if
+    /// the segment must be sealed.
     pub(super) fn measure(&self, RowBytes { held: rows, expanded }: RowBytes) -> bool {
         let budget = self.budget();
         let (series, senders) = self.active.with_ordered(|ordered| {
@@ -98,16 +104,17 @@ impl Memory {
         budget.measured(Use::Waiting, waiting);
         let is_over = rows >= usual * OVER_FACTOR || rows > for_rows.max(guaranteed);
         self.is_behind.store(is_small(budget) && !is_over && rows >= BEHIND_FACTOR * limit, Ordering::Relaxed);
-        match is_over {
-            true => self.failure.began("dropping messages: the memory budget is exhausted"),
-            false => self.failure.ended(),
+        if is_over {
+            self.failure.began("dropping messages: the memory budget is exhausted")
+        } else {
+            self.failure.ended()
         }
         self.note_refusals();
         expanded >= limit
     }
 
     fn note_refusals(&self) {
-        let refused = Use::ALL.iter().map(|of| self.budget().refused(*of)).sum();
+        let refused = Use::ALL.iter().map(|usage| self.budget().refused(*usage)).sum();
         if self.refused.swap(refused, Ordering::Relaxed) != refused {
             self.refused_at.store(self.active.clock.now().steady, Ordering::Relaxed);
         }
@@ -120,7 +127,7 @@ impl Memory {
             return None;
         }
         let budget = self.budget();
-        let uses = Use::ALL.iter().map(|of| format!("{} {} MiB", of.name(), budget.used_by(*of) >> 20));
+        let uses = Use::ALL.iter().map(|usage| format!("{} {} MiB", usage.name(), budget.used_by(*usage) >> 20));
         let uses = uses.collect::<Vec<_>>().join(", ");
         Some(format!(
             "the memory budget ({} MiB) was exhausted in the last few seconds: {uses}",

@@ -1,16 +1,16 @@
-//! The pipeline: from a socket's batch through the journal into rows and windows, in the one order that matters.
+//! The pipeline: takes batches from the inputs through the journal into rows and windows, in journal order.
 //!
-//! A worker holds the **gate** shared from before its append until it is fully applied; closing a window or sealing a
-//! segment holds it exclusively, and so finds everything applied. Nothing slow happens under the gate: window rows,
-//! segment states and the next segment's file are built in the background, and only callers that request a disk sync
-//! wait for one.
+//! The **gate** is a read-write lock. A worker holds the gate shared from before its append until the record is fully
+//! applied. Closing a window or sealing a segment holds the gate exclusively, and so finds every record applied.
+//! Nothing slow happens under the gate: window rows, segment states and the next segment's file are built in the
+//! background, and only callers that request a disk sync wait for one.
 //!
-//! Each part uses only those above it in this table. `lock` has the order of their locks.
+//! Each part uses only the parts above it in this table. The module `lock` defines the order of their locks.
 //!
 //! | part | owns |
 //! |---|---|
 //! | [`Writer`] | the journal's files and their space |
-//! | [`Syncer`] | what is on disk for sure |
+//! | [`Syncer`] | syncs, and how much of the journal is durable |
 //! | [`Counters`] | what was received, rejected and dropped |
 //! | [`SetAsideQuota`](quota::SetAsideQuota) | the share of the budget for what is set aside |
 //! | [`Outbox`] | segments until every sink has them |
@@ -59,7 +59,7 @@ use writer::Writer;
 
 /// Without input, memory is measured and a failed journal is tried again this often.
 const REST_MAX: Duration = Duration::from_millis(500);
-/// Less input than this fraction of a segment waits for the end of such a rest.
+/// Input smaller than this fraction of a segment, and than `LIGHT_BYTES_MAX`, does not wake the resting clock thread.
 const LIGHT_FRACTION: u64 = 64;
 const LIGHT_BYTES_MAX: u64 = 512 << 10;
 
@@ -109,10 +109,11 @@ impl Pipeline {
         }
     }
 
-    /// If little has arrived since the last call, waits until more does or a tick has work to do.
+    /// Rests the clock thread: if little input has arrived since the last call, sleeps until more arrives or a tick has
+    /// work to do.
     pub fn rest(&self) {
         let roll = &self.config.journal;
-        // Neither a small budget nor a short life of segments leaves room for a late seal.
+        // Ignoring light input can delay a seal, which is not acceptable with a small budget or short-lived segments.
         if !is_small(&self.config.budget) && roll.roll_after >= 10 * REST_MAX {
             let position = self.writer.journal.lock().position();
             self.counters.activity.set_light_until(position + LIGHT_BYTES_MAX.min(roll.roll_bytes / LIGHT_FRACTION));

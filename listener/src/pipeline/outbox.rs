@@ -1,5 +1,5 @@
-//! What the pipeline gives the sinks (whole sealed segments, and windows as they close), and what happens to a
-//! delivered segment.
+//! The outbox: hands sealed segments and closed windows to the sinks, records the sinks' receipts, and deletes the
+//! segments that every sink has.
 use super::lock::{Rank, Ranked};
 use super::quota::SetAsideQuota;
 use super::writer::Writer;
@@ -26,13 +26,13 @@ use tokio::sync::watch;
 /// The next delivery for a window sink.
 #[derive(Debug)]
 pub struct ClosedWindows {
-    /// The segment that they closed in.
+    /// The number of the segment that the windows closed in.
     pub segment: u64,
-    /// The windows it has not received.
+    /// The windows that the sink has not received.
     pub windows: Vec<Arc<Window>>,
-    /// With the last windows, the segment's statsd values that have their own timestamp, as rows of `metrics`.
+    /// The segment's statsd values that have their own timestamp, as rows of `metrics`. Empty unless `last` is true.
     pub metrics: Vec<RecordBatch>,
-    /// The segment is sealed, and these are its last.
+    /// True if the segment is sealed, and these are its last windows.
     pub last: bool,
 }
 
@@ -41,21 +41,21 @@ pub struct ClosedWindows {
 pub struct SinkBacklog {
     /// The sink's name.
     pub sink: String,
-    /// How many there are.
+    /// The number of sealed segments that the sink lacks.
     pub segments: u64,
-    /// An upper bound on when the oldest was sealed, in µs since 1970.
+    /// An upper bound on when the oldest of the segments was sealed, in µs since 1970.
     pub oldest_sealed_at: Option<i64>,
 }
 
 /// The queues of the sinks that have one, by name. Such a sink's receipt only says that a segment is in its queue.
 pub type Queues = BTreeMap<&'static str, Arc<Queue>>;
 
-/// Segments until every sink has them.
+/// Holds each segment until every sink has it.
 #[derive(Debug)]
 pub struct Outbox {
     config: Arc<Config>,
     writer: Arc<Writer>,
-    /// See [`Outbox::stored_name`].
+    /// The listener's name in the warehouse; see [`Outbox::stored_name`].
     name: watch::Sender<Arc<str>>,
     pub checkpoints: Checkpoints,
     pub(super) segments: Ranked<Segments>,
@@ -63,11 +63,12 @@ pub struct Outbox {
     queues: OnceLock<Queues>,
     acknowledging: Ranked<()>,
     progress: watch::Sender<()>,
-    /// Requests wait until the store has the segments below this number; 0 if none ever has.
+    /// Requests are waiting for the store to have the segments below this number; 0 if no request has ever waited.
     awaited_below: AtomicU64,
     /// The journal's position when a segment that requests may have waited for was last set aside.
     refused_up_to: AtomicU64,
-    /// Shared by the disk work of deliveries, which outlives an aborted task; a stop takes it to wait for that work.
+    /// Held shared by the disk work of deliveries, which outlives an aborted task. A stop takes the lock exclusively to
+    /// wait for that work.
     pub delivering: Arc<tokio::sync::RwLock<()>>,
 }
 
@@ -89,17 +90,17 @@ impl Outbox {
         }
     }
 
-    /// The configuration.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// The listener's name in the warehouse. Other sinks keep the one that the process started with.
+    /// The listener's name in the warehouse. Other sinks keep using the name that the process started with.
     pub fn stored_name(&self) -> Arc<str> {
         self.name.borrow().clone()
     }
 
-    /// Changes that name. Nothing may be stored under the new one yet, or queries would see its rows twice.
+    /// Changes the listener's name in the warehouse. Nothing may be stored under the new name yet, or queries would see
+    /// those rows twice.
     pub fn rename(&self, name: &str) {
         self.name.send_replace(name.into());
         self.checkpoints.note_twin();
@@ -133,7 +134,7 @@ impl Outbox {
         self.refused_up_to.load(Ordering::SeqCst) >= position.max(1)
     }
 
-    /// Changes whenever a sink may have something to do.
+    /// A channel that signals whenever a sink may have work to do.
     pub fn watch(&self) -> watch::Receiver<()> {
         self.progress.subscribe()
     }
@@ -142,7 +143,7 @@ impl Outbox {
         self.progress.send_replace(());
     }
 
-    /// Segments in the journal, including the active one.
+    /// The number of segments in the journal, including the active one.
     pub fn segment_count(&self) -> u64 {
         self.segments.lock().list.len() as u64
     }
@@ -155,11 +156,11 @@ impl Outbox {
         next.is_whole().then_some(next.number)
     }
 
-    /// The next windows for a sink that takes windows as they close; `cursor` is the segment and how many of
-    /// its windows were taken.
+    /// The next windows for a sink that takes windows as they close. `cursor` holds a segment's number, and how many of
+    /// that segment's windows the sink has taken.
     ///
     /// # Errors
-    /// If a segment must be read back and cannot be: `cursor` says which.
+    /// If a segment must be read back from the journal and cannot be. `cursor` then holds that segment's number.
     pub fn next_windows(&self, sink: &str, cursor: &mut (u64, usize)) -> io::Result<Option<ClosedWindows>> {
         let (number, is_whole, windows) = {
             let segments = self.segments.lock();
@@ -185,21 +186,23 @@ impl Outbox {
         Ok((!closed.windows.is_empty() || closed.last).then_some(closed))
     }
 
-    /// A sealed segment's content, from memory or read back from the journal. `in_order`: always read it back, so that
-    /// rows are in journal order, the same every time. In memory they are in worker order.
+    /// A sealed segment's content, from memory or read back from the journal. With `in_order` the segment is always
+    /// read back, so that the rows are in journal order, which is the same every time. In memory, rows are grouped by
+    /// worker.
     ///
     /// # Errors
-    /// If it must be read back and cannot be.
+    /// If the segment must be read back and cannot be.
     pub fn batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
         let mut batch = self.compact_batch(number, in_order)?;
         batch.rows.expand().map_err(io::Error::other)?;
         Ok(batch)
     }
 
-    /// A segment's rows, in batches that may be [compact](metlog_model::streams). Only the warehouse takes those.
+    /// Like [`Outbox::batch`], but the batches may be [compact](metlog_model::streams). Only the warehouse accepts
+    /// compact batches.
     ///
     /// # Errors
-    /// If it must be read back and cannot be.
+    /// If the segment must be read back and cannot be.
     pub fn compact_batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
         let Collected { rows, windows } = self.content_of(number, in_order)?;
         Ok(Batch { listener: self.config.name.as_str().into(), segment: number, rows, windows })
@@ -208,7 +211,7 @@ impl Outbox {
     /// Rows and windows of a sealed segment, as for [`Outbox::batch`].
     ///
     /// # Errors
-    /// If it must be read back and cannot be.
+    /// If the segment must be read back and cannot be.
     pub(super) fn content_of(&self, number: u64, in_order: bool) -> io::Result<Collected> {
         let missing = || io::Error::new(io::ErrorKind::NotFound, format!("segment {number} no longer exists"));
         let (sealed, content) = {
@@ -226,19 +229,19 @@ impl Outbox {
         }
     }
 
-    /// A sealed segment's files.
+    /// Opens the files of a sealed segment.
     ///
     /// # Errors
-    /// If it no longer exists.
+    /// If the segment no longer exists.
     pub fn cold(&self, number: u64) -> io::Result<Cold> {
         let sealed = self.sealed(number).ok_or(io::ErrorKind::NotFound)?;
         Ok(Cold::in_folder(&self.writer.folder, number, Some(sealed)))
     }
 
-    /// The facts that can be read back from a sealed segment.
+    /// Replays a sealed segment to count the facts that can still be read from it.
     ///
     /// # Errors
-    /// If it cannot be read at all.
+    /// If the segment cannot be read at all.
     pub fn recount(&self, number: u64) -> io::Result<u64> {
         Ok(replay::segment(&self.writer.folder, number, self.sealed(number), &mut replay::Discard)?.facts)
     }
@@ -257,14 +260,14 @@ impl Outbox {
         segments.first_without(segments.store).checked_sub(1)
     }
 
-    /// Records that a sink has a segment, or that it was `set_aside`; `unreadable` of its messages could not be read
-    /// back.
+    /// Records that a sink is done with a segment, which was either delivered or `set_aside`. `unreadable` is the
+    /// number of the segment's messages that could not be read back.
     ///
     /// # Errors
     /// If the receipt cannot be written; the sink will then get the segment again.
     pub fn acknowledge(&self, sink: &str, number: u64, set_aside: bool, unreadable: u64) -> io::Result<()> {
         if set_aside || unreadable > 0 {
-            // So that health reports it no later than the ledger does.
+            // Measure now, so that `/health` reports the set-aside data no later than the ledger does.
             self.quota.measure();
             if self.awaited_below.load(Ordering::SeqCst) > 0 && self.is_store(sink) {
                 self.refused_up_to.store(self.writer.journal.lock().position(), Ordering::SeqCst);
@@ -311,7 +314,7 @@ impl Outbox {
         }
     }
 
-    /// Where a sealed segment ends.
+    /// The state of the windows when a segment was sealed; `None` for an active or unknown segment.
     pub fn sealed(&self, number: u64) -> Option<Sealed> {
         self.segments.lock().get(number)?.sealed
     }
@@ -326,12 +329,12 @@ impl Outbox {
         self.segments.lock().store == sink
     }
 
-    /// Facts that a segment is known to hold.
+    /// The number of facts that were counted in a segment.
     pub fn expected(&self, number: u64) -> u64 {
         self.segments.lock().get(number).map_or(0, |segment| segment.content.facts)
     }
 
-    /// Takes effect once, before deliveries begin.
+    /// Registers the sinks' queues, before deliveries begin. Only the first call has an effect.
     pub fn set_queues(&self, queues: Queues) {
         self.queues.get_or_init(|| queues);
     }
@@ -344,9 +347,11 @@ impl Outbox {
         self.queues.get().into_iter().flatten()
     }
 
-    /// Has the queues send no windows of later segments.
+    /// Tells the queues not to send the windows of segments after this one.
     pub fn end_queues_with(&self, number: u64) {
-        self.all_queues().for_each(|(_, queue)| queue.end_with(number));
+        for (_, queue) in self.all_queues() {
+            queue.end_with(number);
+        }
     }
 
     /// True if a queue has yet to deliver a window of this segment, or of an earlier one.
@@ -354,12 +359,12 @@ impl Outbox {
         self.all_queues().filter_map(|(_, queue)| queue.oldest()).any(|(oldest, _)| oldest <= number)
     }
 
-    /// The windows that an outage holds up, or that were given up.
+    /// Describes the queued windows that an outage delays, or that were given up.
     pub fn queue_problems(&self) -> Vec<String> {
         self.describe_queues(Queue::problems)
     }
 
-    /// The windows that count as delivered, but are in doubt.
+    /// Describes the windows that count as delivered, but whose delivery is in doubt.
     pub fn queue_warnings(&self) -> Vec<String> {
         self.describe_queues(Queue::warnings)
     }
@@ -388,20 +393,22 @@ impl Outbox {
         self.waiting().is_empty()
     }
 
-    /// What each sink has yet to receive.
+    /// The backlog of each sink.
     pub fn backlog(&self) -> Vec<SinkBacklog> {
         let segments = self.segments.lock();
-        let backlog = |(sink, &receipt): (&String, &u64)| {
-            let in_journal = segments.list.iter().filter(|segment| segment.number > receipt);
-            let sealed: Vec<i64> = in_journal.filter_map(|segment| Some(segment.sealed?.until)).collect();
-            let queued = self.queue(sink).and_then(|queue| queue.oldest()).filter(|(oldest, _)| *oldest <= receipt);
-            let queued_at = queued.and_then(|(_, at)| Some(at.duration_since(UNIX_EPOCH).ok()?.as_micros() as i64));
-            SinkBacklog {
-                sink: sink.clone(),
-                segments: sealed.len() as u64 + queued.map_or(0, |(oldest, _)| receipt - oldest + 1),
-                oldest_sealed_at: queued_at.or(sealed.first().copied()),
-            }
-        };
-        segments.receipts.sinks.iter().map(backlog).collect()
+        segments.receipts.sinks.iter().map(|(sink, receipt)| self.sink_backlog(&segments, sink, *receipt)).collect()
+    }
+
+    /// The backlog of one sink, in the journal and in its queue. `receipt` is the last segment that the sink has taken.
+    fn sink_backlog(&self, segments: &Segments, sink: &str, receipt: u64) -> SinkBacklog {
+        let in_journal = segments.list.iter().filter(|segment| segment.number > receipt);
+        let sealed: Vec<i64> = in_journal.filter_map(|segment| Some(segment.sealed?.until)).collect();
+        let queued = self.queue(sink).and_then(|queue| queue.oldest()).filter(|(oldest, _)| *oldest <= receipt);
+        let queued_at = queued.and_then(|(_, at)| Some(at.duration_since(UNIX_EPOCH).ok()?.as_micros() as i64));
+        SinkBacklog {
+            sink: sink.to_owned(),
+            segments: sealed.len() as u64 + queued.map_or(0, |(oldest, _)| receipt - oldest + 1),
+            oldest_sealed_at: queued_at.or(sealed.first().copied()),
+        }
     }
 }

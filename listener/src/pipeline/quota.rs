@@ -1,7 +1,7 @@
 //! The share of the journal's budget that the `set_aside` directory uses.
 //!
-//! It may use half. Beyond that, what a sink rejects waits in the journal instead. The journal always keeps the other
-//! half, so a directory that is already too large does not stop intake while the sinks work.
+//! The directory may use half of the budget. Beyond that, segments that a sink rejects wait in the journal instead. The
+//! journal always keeps the other half, so an oversized directory does not stop intake as long as the sinks work.
 use super::writer::Writer;
 use crate::config::Config;
 use crate::journal::set_aside::Usage;
@@ -15,7 +15,8 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// With many files, the interval is this multiple of the time that measuring takes.
 const REST_FACTOR: u32 = 20;
 
-/// Measures the directory, which sinks add to and operators delete from, and charges it to the journal.
+/// Measures the `set_aside` directory, which sinks add to and operators delete from, and deducts its size from the
+/// journal's budget.
 #[derive(Debug)]
 pub struct SetAsideQuota {
     folder: PathBuf,
@@ -61,15 +62,16 @@ impl SetAsideQuota {
         usage.files == 0 || usage.bytes + bytes <= self.bytes_max()
     }
 
-    /// Describes the directory, unless it is empty.
+    /// Describes the contents of the directory for `/health`; `None` if the directory is empty.
     pub(super) fn problem(&self) -> Option<String> {
         let (Usage { files, bytes }, _) = *lock(&self.measured);
-        (files > 0).then(|| {
-            format!(
-                "set_aside holds data that was not delivered or cannot be read (files: {files}, bytes: {bytes} of at \
-                 most {}, counted against journal.budget): stop metlog, run `metlog recover`, and delete what it leaves",
-                self.bytes_max()
-            )
-        })
+        if files == 0 {
+            return None;
+        }
+        Some(format!(
+            "set_aside holds data that was not delivered or cannot be read (files: {files}, bytes: {bytes} of at \
+             most {}, counted against journal.budget): stop metlog, run `metlog recover`, and delete what it leaves",
+            self.bytes_max()
+        ))
     }
 }

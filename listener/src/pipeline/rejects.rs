@@ -18,17 +18,17 @@ pub type Source = Option<SocketAddr>;
 /// One rejected datagram, line or message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Rejected {
-    /// When, µs since 1970 UTC.
+    /// When the input was received, in µs since 1970 UTC.
     pub received_at: i64,
-    /// Why, as in the ledger.
+    /// The reason for the rejection, as the ledger names it.
     pub reason: &'static str,
-    /// Who sent it; null for a Unix socket.
+    /// The sender's address; null for a Unix socket.
     pub source: Source,
     /// The first bytes as text, with invalid UTF-8 replaced. Empty if privacy rules are configured.
     pub text: String,
 }
 
-/// The sample.
+/// The sample of rejected input.
 #[derive(Debug, Default)]
 pub(super) struct Rejects {
     kept: Mutex<VecDeque<Rejected>>,

@@ -1,4 +1,5 @@
-//! When to seal a segment, and the switch to the next: prepared in advance, done in microseconds.
+//! Decides when to seal the active segment, and switches to the next. The next segment's file is prepared in advance,
+//! so the switch takes microseconds.
 use super::active::{Active, Fill};
 use super::counters::Counters;
 use super::memory::Memory;
@@ -12,18 +13,20 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// Delay before retrying a failed seal.
-const SEAL_AGAIN: i64 = 1_000_000;
+/// Delay before retrying a failed seal, in µs.
+const SEAL_RETRY_MICROS: i64 = 1_000_000;
 
-/// To save memory, a segment is sealed once its rows take this much and it is this many µs old. So memory follows the
-/// load, and a flood still gets segments of the full size.
+/// With `saves_memory`, a segment is sealed once its rows take this much and it has reached `SMALL_AGE_MIN`. Memory use
+/// then follows the load, while a burst of input still gets segments of the full size.
 const SMALL_ROWS_BYTES: u64 = 8 << 20;
+/// The age in µs before which a segment is not sealed just to save memory.
 const SMALL_AGE_MIN: i64 = 5_000_000;
 
-/// A segment that a request waits for is sealed at this age in µs, which limits what the store charges.
+/// A segment that a request waits for is sealed at this age in µs. Sealing sooner would make more objects, which the
+/// store charges for.
 const AWAITED_AGE_MIN: i64 = 1_000_000;
 
-/// Ends the active segment.
+/// Seals the active segment.
 #[derive(Debug)]
 pub struct Sealer {
     config: Arc<Config>,
@@ -74,7 +77,8 @@ impl Sealer {
         (age >= roll.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && saves_memory)
     }
 
-    /// When the segment gets old, in monotonic µs; never if it is old already, and so waits for content.
+    /// When the active segment is due to be sealed by age, in monotonic µs. `i64::MAX` if the segment is old enough but
+    /// empty, since it then waits for content.
     pub(super) fn due_at(&self, now: Now) -> i64 {
         if self.active.outbox.is_active_awaited() {
             return now.steady;
@@ -94,7 +98,7 @@ impl Sealer {
             Ok(()) => failure.ended(),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => (),
             Err(error) => {
-                self.after.store(self.active.clock.now().steady + SEAL_AGAIN, Ordering::Relaxed);
+                self.after.store(self.active.clock.now().steady + SEAL_RETRY_MICROS, Ordering::Relaxed);
                 failure.began(format_args!("the journal segment cannot be sealed: {error}"));
             }
         }
@@ -132,7 +136,7 @@ impl Sealer {
         let senders = ordered.senders.clone();
         let number = journal.segment();
         drop((ordered, journal));
-        // They are included in the totals in the first record.
+        // The counts that were not journaled yet are included in the totals of the new segment's first record.
         *self.counters.unjournaled.lock() = Totals::default();
         if let Some(active) = segments.active() {
             active.sealed = Some(begin.sealed());

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Pipeline {
-    /// [`Pipeline::compact_hot`] with the tables' schemas.
+    /// Like [`Pipeline::compact_hot`], with the batches expanded to the tables' full schemas.
     pub fn hot(&self) -> HotRows {
         let mut hot = self.compact_hot();
         if let Err(error) = hot.batches.expand() {
@@ -19,8 +19,8 @@ impl Pipeline {
         hot
     }
 
-    /// A snapshot of all tables' rows that are not in the store, with their first segment and the segments whose rows
-    /// must be read back.
+    /// A snapshot of the rows that are not in the store yet. Includes the number of the first unstored segment, and the
+    /// segments whose rows must be read back from the journal.
     pub fn compact_hot(&self) -> HotRows {
         let mut segments = self.outbox.segments.lock();
         self.active.cut(&mut segments);
@@ -28,7 +28,11 @@ impl Pipeline {
         let mut cold = Vec::new();
         for segment in segments.unstored() {
             match &segment.content.rows {
-                Some(rows) => rows.iter().for_each(|(table, rows)| batches[table].extend(rows.iter().cloned())),
+                Some(rows) => {
+                    for (table, rows) in rows.iter() {
+                        batches[table].extend(rows.iter().cloned());
+                    }
+                }
                 None => cold.push(Arc::new(Cold::open(&self.writer.folder, segment)) as Arc<dyn ColdSegment>),
             }
         }
@@ -39,7 +43,7 @@ impl Pipeline {
     /// A sender's accepted sequence numbers from `from` on, once they are on disk; `None` if the sync fails.
     pub async fn synced_sequences(&self, sender: u64, from: u64) -> Option<Vec<u64>> {
         let accepted = self.active.with_ordered(|ordered| ordered.senders.accepted(sender, from));
-        // A datagram is appended before it is accepted, so this position is beyond all of them.
+        // A datagram is appended before it is accepted, so the current position is beyond all accepted datagrams.
         let position = if accepted.is_empty() { 0 } else { self.writer.journal.lock().position() };
         self.syncer.synced(position).wait().await.then_some(accepted)
     }
@@ -81,7 +85,8 @@ impl Pipeline {
         failures.chain(others.into_iter().flatten()).collect()
     }
 
-    /// The warning for a restored data directory that follows logs, if no checkpoint says how far its twin has read them.
+    /// The warning for a restored or cloned data directory that follows logs, if no checkpoint says how far the other
+    /// copy of the directory has read them.
     pub fn restore_warning(&self) -> Option<String> {
         let may_repeat = self.outbox.checkpoints.may_repeat_lines.load(Ordering::Relaxed);
         (may_repeat && self.active.with_ordered(|ordered| !ordered.senders.positions.is_empty())).then(|| {

@@ -1,4 +1,4 @@
-//! Durability. One sync serves all waiters: they are woken together once their appends are on disk.
+//! Syncs the journal to disk. One sync serves all waiting requests, which are woken together (group commit).
 use super::failure::Failure;
 use super::writer::Writer;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,9 +11,9 @@ use tokio::sync::watch;
 pub struct Syncer {
     writer: Arc<Writer>,
     pub(super) failure: Failure,
-    /// Nothing has to outlast a power failure.
+    /// Set to skip syncs, if no data has to survive a power failure.
     pub is_off: AtomicBool,
-    /// Someone is waiting.
+    /// True while a caller is waiting for a sync.
     wanted: (Mutex<bool>, Condvar),
     /// Held during a sync; intake never waits for it.
     one: Mutex<()>,
@@ -23,9 +23,9 @@ pub struct Syncer {
 /// The positions that syncs have reached.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Reached {
-    /// Everything up to here is on disk, except what precedes `failed`.
+    /// Everything up to this position is on disk, except what precedes `failed`.
     synced: u64,
-    /// Appends up to here may be lost: their sync failed.
+    /// Appends up to this position may be lost, because their sync failed.
     failed: u64,
 }
 
@@ -37,14 +37,14 @@ pub struct Synced {
 }
 
 impl Synced {
-    /// True once it is on disk; false if its sync failed or the pipeline is gone.
+    /// Returns true once the appends are on disk; false if their sync failed or the pipeline is gone.
     pub async fn wait(mut self) -> bool {
         let position = self.position;
         let reached = self.reached.wait_for(|reached| reached.synced >= position || reached.failed >= position).await;
         reached.is_ok_and(|reached| position == 0 || reached.failed < position)
     }
 
-    /// True if it is already on disk.
+    /// True if the appends are already on disk.
     pub fn is_done(&self) -> bool {
         let reached = self.reached.borrow();
         self.position == 0 || (reached.synced >= self.position && reached.failed < self.position)
@@ -63,7 +63,7 @@ impl Syncer {
         }
     }
 
-    /// For callers that must not respond until their appends up to `position` are durable. Triggers an immediate sync.
+    /// Requests an immediate sync, for callers that must not respond until their appends up to `position` are durable.
     pub fn synced(&self, position: u64) -> Synced {
         let synced = Synced { position, reached: self.reached.subscribe() };
         if !synced.is_done() {
@@ -72,7 +72,7 @@ impl Syncer {
         synced
     }
 
-    /// Ends the wait of [`Syncer::wait_for_request`].
+    /// Wakes the thread in [`Syncer::wait_for_request`].
     pub fn wake(&self) {
         *self.wanted.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.wanted.1.notify_one();
@@ -98,8 +98,9 @@ impl Syncer {
         self.sync_alone(self.one.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Syncs on the calling thread, unless `position` is on disk or another sync is running. For a small request, handing
-    /// over to the sync thread and back costs more than decoding. [`Syncer::synced`] tells the outcome either way.
+    /// Syncs on the calling thread, unless `position` is on disk or another sync is running. For a small request,
+    /// switching to the sync thread and back costs more than decoding. [`Syncer::synced`] reports the outcome either
+    /// way.
     pub fn sync_if_idle(&self, position: u64) {
         let is_synced = self.reached.borrow().synced >= position;
         if !is_synced && let Ok(one) = self.one.try_lock() {
@@ -107,7 +108,8 @@ impl Syncer {
         }
     }
 
-    /// Needs the lock: a concurrent sync may have taken files with bytes before our position.
+    /// Performs the sync. Requires the lock, because a concurrent sync may have taken files that have unsynced bytes
+    /// before this sync's position.
     fn sync_alone(&self, _one: MutexGuard<'_, ()>) -> bool {
         let (files, position) = self.writer.journal.lock().take_unsynced();
         let mut all = true;
@@ -123,9 +125,10 @@ impl Syncer {
         }
         self.reached.send_if_modified(|reached| {
             let before = *reached;
-            match all {
-                true => reached.synced = reached.synced.max(position),
-                false => reached.failed = reached.failed.max(position),
+            if all {
+                reached.synced = reached.synced.max(position)
+            } else {
+                reached.failed = reached.failed.max(position)
             }
             *reached != before
         });

@@ -1,16 +1,22 @@
-//! Ends windows by the monotonic clock, so that setting the wall clock neither stalls nor multiplies them. The wall
-//! clock only labels them.
+//! Decides when windows end. Windows end by the monotonic clock, so that setting the wall clock neither stalls nor
+//! multiplies them. The wall clock only gives windows their timestamps.
 //!
-//! While the process is paused, datagrams wait in the kernel. If they all went into one window, its rates would be many
-//! times too high. So after a pause, windows end by the arrival times that the sockets' readers have reached.
+//! While the process is paused, datagrams wait in the kernel. If they all went into one window, the window's rates
+//! would be many times too high. So after a pause, windows end by the arrival times that the sockets' readers have
+//! reached. For example, with windows of 10 s and a pause of 30 s:
+//!
+//! ```text
+//! arrival time     0..10 s    10..20 s   20..30 s
+//! goes into        window 1   window 2   window 3     although all are read at 30 s
+//! ```
 use crate::aggregate::Aggregator;
 use crate::clock::Now;
 use crate::lock;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// A wall clock that lags a window's end by less than this fraction of its length is considered to have drifted rather
-/// than been set.
+/// A wall clock that lags a window's end by less than one nth of the window's length is considered to have drifted, and
+/// not to have been set back.
 const DRIFT_PART: i64 = 2;
 
 /// A window that is this many µs overdue shows that the process was paused.
@@ -22,14 +28,14 @@ const CATCH_UP_MAX: i64 = 5_000_000;
 #[derive(Debug, Default)]
 struct Pause {
     ended_at: Option<i64>,
-    /// For each reader, the time before which it has taken all that arrived.
+    /// For each reader, the time up to which the reader has taken all datagrams that arrived.
     reached: Vec<i64>,
 }
 
-/// When the open window ends.
+/// Tracks when the open window ends.
 #[derive(Debug)]
 pub(super) struct WindowClock {
-    /// Monotonic µs.
+    /// The end of the open window, in monotonic µs.
     due: AtomicI64,
     /// No other lock is taken while this one is held.
     pause: Mutex<Pause>,
@@ -42,25 +48,27 @@ impl WindowClock {
         clock
     }
 
-    /// Schedules a new window's end: it follows the wall clock unless that is set, and comes after two window lengths
-    /// at most.
+    /// Schedules the end of a new window. The end follows the wall clock as it is now, and comes after two window
+    /// lengths at most.
     pub fn began(&self, aggregator: &Aggregator, now: Now) {
         let left = (aggregator.window_end() - now.wall).clamp(0, 2 * aggregator.window_length());
         self.due.store(now.steady + left, Ordering::Relaxed);
     }
 
-    /// In monotonic µs.
+    /// The end of the open window, in monotonic µs.
     pub fn due_at(&self) -> i64 {
         self.due.load(Ordering::Relaxed)
     }
 
-    /// The time at which the next window begins, if the open one is to end. It is `now`, except after a pause.
+    /// The time at which the next window begins; `None` if the open window is not due yet. The time is `now`, except
+    /// after a pause, when it is the time that the slowest reader has reached.
     pub fn next_begins(&self, now: Now) -> Option<Now> {
         let lag = self.slowest_reader(now).map_or(0, |reached| (now.steady - reached).max(0));
         Some(Now { wall: now.wall - lag, steady: now.steady - lag }).filter(|then| then.steady >= self.due_at())
     }
 
-    /// How far all readers have come, if the open window should have ended during a pause.
+    /// The arrival time that the slowest reader has reached; `None` unless the open window should have ended during a
+    /// recent pause.
     pub fn slowest_reader(&self, now: Now) -> Option<i64> {
         let due = self.due_at();
         if now.steady < due {
@@ -82,7 +90,7 @@ impl WindowClock {
         pause.reached.len() - 1
     }
 
-    /// Notes that a reader has taken all that arrived before this monotonic time.
+    /// Notes that a reader has taken all datagrams that arrived before this monotonic time.
     pub fn reach(&self, reader: usize, steady: i64) {
         lock(&self.pause).reached[reader] = steady;
     }

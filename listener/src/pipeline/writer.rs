@@ -25,11 +25,11 @@ pub struct Writer {
     pub(super) failure: Failure,
     /// The `journal` directory.
     pub(super) folder: PathBuf,
-    /// That directory as it was opened, to notice if its path comes to lead elsewhere.
+    /// A handle to the `journal` directory as it was at start-up, to notice if the directory is moved or deleted.
     opened: Option<File>,
-    /// Set while it does.
+    /// Set while `folder` does not lead to the directory that was opened.
     pub(super) gone: Failure,
-    /// The directory has no path at all. Appends to its open files would succeed, and be lost.
+    /// True if the directory was deleted, and not just moved. Appends to its open files would succeed, and be lost.
     is_deleted: AtomicBool,
 }
 
@@ -49,7 +49,7 @@ impl Writer {
         }
     }
 
-    /// Looks whether the directory is still in its place.
+    /// Checks whether the `journal` directory has been moved or deleted.
     pub(super) fn check_directory(&self) {
         let opened = self.opened.as_ref().and_then(|directory| directory.metadata().ok());
         let identity = |directory: &Metadata| (directory.dev(), directory.ino());
@@ -58,22 +58,20 @@ impl Writer {
             Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
         };
         self.is_deleted.store(is_gone && opened.is_none_or(|opened| opened.nlink() == 0), Ordering::Relaxed);
-        match is_gone {
-            true => self.gone.began(format_args!("{}: {GONE}", self.folder.display())),
-            false => self.gone.ended(),
-        }
+        if is_gone { self.gone.began(format_args!("{}: {GONE}", self.folder.display())) } else { self.gone.ended() }
     }
 
-    /// True if the directory was not in its place at the last look.
+    /// True if the last check found the `journal` directory moved or deleted.
     pub fn is_gone(&self) -> bool {
         self.gone.is()
     }
 
     /// Why nothing may be appended, even if the write would succeed.
     pub(super) fn refusal(&self) -> Option<&'static str> {
-        match self.is_deleted.load(Ordering::Relaxed) {
-            true => Some("the journal was deleted"),
-            false => self.reserve.is_given_up().then_some("the disk is full"),
+        if self.is_deleted.load(Ordering::Relaxed) {
+            Some("the journal was deleted")
+        } else {
+            self.reserve.is_given_up().then_some("the disk is full")
         }
     }
 
@@ -82,7 +80,7 @@ impl Writer {
         self.journal.lock().total_bytes()
     }
 
-    /// The journal's budget, less what is set aside.
+    /// The journal's budget, less the space that `set_aside` takes.
     pub fn budget_bytes(&self) -> u64 {
         self.journal.lock().budget_bytes()
     }
