@@ -1,4 +1,5 @@
-//! Turns an envelope into rows, within its room. No setting of the gateway takes part: the segment carries its own.
+//! Decodes a forwarded segment into rows, within the request's memory reservation. The segment carries its own decoding
+//! settings, so the gateway's configuration does not affect the result.
 use super::memory::Room;
 use super::refusal::Refusal;
 use crate::journal::envelope::{Label, Opened};
@@ -14,23 +15,23 @@ use std::cell::Cell;
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use std::sync::Arc;
 
-/// Rows take their own memory, and up to as much again for their order and their encoded object.
+/// The memory to reserve for rows, as a multiple of their size: sorting and encoding them takes up to as much again.
 const ROW_COPIES: u64 = 2;
-/// What a segment usually needs in all, as a multiple of its size.
+/// The total memory that a segment usually needs, as a multiple of its size.
 const USUAL_COPIES: u64 = 5;
-/// A decoded state's size, as a multiple of its file's.
+/// The memory of a decoded start state, as a multiple of the size of its file.
 const STATE_COPIES: u64 = 8;
 /// Approximate memory of a series while its segment is replayed.
 const SERIES_BYTES: u64 = 512;
 
-/// What an envelope holds.
+/// The decoded content of an envelope.
 pub struct Decoded {
     pub batch: Batch,
     pub origin: Origin,
     pub messages: u64,
 }
 
-/// `allow` judges the label before anything else is read.
+/// Decodes an envelope, growing `room` as needed. `allow` checks the label before anything else is read.
 pub fn decode(
     envelope: Vec<u8>,
     room: &mut Room,
@@ -41,7 +42,8 @@ pub fn decode(
     allow(&label)?;
     let input = label.bytes.saturating_add(label.state_bytes.saturating_mul(STATE_COPIES));
     room.reach(input.saturating_add(envelope.capacity() as u64))?;
-    // Otherwise many would begin at once, and take from each other the memory to finish.
+    // Reserve the likely total now. Otherwise many requests would start at once, and none would have the memory to
+    // finish.
     room.anticipate(label.bytes.saturating_mul(USUAL_COPIES))?;
     let content = opened.content().map_err(Refusal::damaged)?;
     drop(envelope);
@@ -50,8 +52,12 @@ pub fn decode(
     let state = state.ok_or_else(|| Refusal::Unreadable("its start state is invalid".to_owned()))?;
     let is_full = Cell::new(false);
     let mut rows = Rows { rows: TableMap::default(), room, bytes: input, series: 0, refusal: None, is_full: &is_full };
-    let replayed =
-        replay::replay(Until { source: Cursor::new(segment), is_full: &is_full }, state, label.sealed, &mut rows);
+    let replayed = replay::replay(
+        AbortableReader { source: Cursor::new(segment), is_full: &is_full },
+        state,
+        label.sealed,
+        &mut rows,
+    );
     if let Some(refusal) = rows.refusal {
         return Err(refusal);
     }
@@ -66,12 +72,12 @@ pub fn decode(
     Ok(Decoded { batch, origin, messages })
 }
 
-/// Keeps rows for as long as the room grows with them.
+/// Collects rows for as long as the memory reservation can grow with them.
 struct Rows<'r> {
     rows: TableMap<Vec<RecordBatch>>,
     room: &'r mut Room,
     bytes: u64,
-    /// The most that any window has had.
+    /// The largest number of series in any window so far.
     series: u64,
     refusal: Option<Refusal>,
     is_full: &'r Cell<bool>,
@@ -83,7 +89,7 @@ impl Collector for Rows<'_> {
             return;
         }
         if batch.num_rows() > 0 {
-            // The store copies streams into their rows if it has to compare them with stored ones.
+            // Count the shared bytes too: the store expands compact rows if it has to compare them with stored rows.
             self.bytes += ROW_COPIES * batch.get_array_memory_size() as u64 + shared_bytes(&batch) as u64;
             self.rows[table].push(batch);
         }
@@ -97,19 +103,19 @@ impl Collector for Rows<'_> {
     }
 }
 
-/// Ends a replay early, which its collector cannot do.
-struct Until<'r> {
+/// A reader that fails once memory is exhausted. This ends a replay early, which a collector cannot do.
+struct AbortableReader<'r> {
     source: Cursor<&'r [u8]>,
     is_full: &'r Cell<bool>,
 }
 
-impl Read for Until<'_> {
+impl Read for AbortableReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.is_full.get() { Err(io::ErrorKind::OutOfMemory.into()) } else { self.source.read(buffer) }
     }
 }
 
-impl Seek for Until<'_> {
+impl Seek for AbortableReader<'_> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.source.seek(to)
     }

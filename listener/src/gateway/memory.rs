@@ -1,15 +1,15 @@
-//! The memory of forwarded segments: at most half of the budget, so that they cannot stop the gateway's own intake.
+//! Limits the memory for forwarded segments to half of the budget, so that they cannot stop the gateway's own intake.
 use super::refusal::Refusal;
 use metlog_runtime::budget::{Budget, Reservation, Use};
 
-/// Shared by all requests.
+/// The gateway's share of the memory budget, which all requests draw on.
 #[derive(Debug)]
 pub struct Memory {
     share: Budget,
     whole: Budget,
 }
 
-/// One request's part, until it is dropped.
+/// One request's memory reservation, in both the gateway's share and the whole budget. Released on drop.
 #[derive(Debug)]
 pub struct Room {
     reservations: [Reservation; 2],
@@ -21,7 +21,7 @@ impl Memory {
         Memory { share: Budget::new(whole.bytes_max() / 2), whole: whole.clone() }
     }
 
-    /// An empty room.
+    /// An empty reservation for a new request.
     pub fn room(&self) -> Room {
         let reservations = [&self.share, &self.whole].map(|budget| budget.charge(Use::Requests, 0));
         Room { reservations, bytes_max: self.share.bytes_max() }
@@ -29,18 +29,19 @@ impl Memory {
 }
 
 impl Room {
-    /// Fails if this much can never be had.
+    /// Fails if `bytes` exceeds the gateway's whole share, so that waiting cannot help.
     pub fn check(&self, bytes: u64) -> Result<(), Refusal> {
         if bytes <= self.bytes_max { Ok(()) } else { Err(Refusal::TooLarge(self.bytes_max)) }
     }
 
-    /// Grows to a size that is only an estimate, and so no reason to call a segment too large. Some is left for the
-    /// bodies that are arriving, or a large estimate would never be met.
+    /// Grows the reservation to an estimated size. An estimate is no reason to refuse a segment as too large, so it is
+    /// capped. The cap leaves a quarter of the share for bodies that are still arriving, or a large estimate would
+    /// never fit.
     pub fn anticipate(&mut self, bytes: u64) -> Result<(), Refusal> {
         self.reach(bytes.min(self.bytes_max / 4 * 3))
     }
 
-    /// Grows to at least this size.
+    /// Grows the reservation to at least this size.
     pub fn reach(&mut self, bytes: u64) -> Result<(), Refusal> {
         self.check(bytes)?;
         if self.reservations.iter_mut().all(|reservation| reservation.grow(bytes)) {

@@ -1,7 +1,7 @@
-//! A listener as a gateway: it stores the segments of forwarding hosts under their names, and only then responds.
+//! The gateway: stores the segments of forwarding hosts under those hosts' names, and responds only afterwards.
 //!
-//! Their messages pass neither its journal nor its ledger. Until it responds they are held in the host's, so a gateway
-//! has nothing to lose, and any other can take over.
+//! Forwarded messages pass through neither the gateway's journal nor its ledger. They stay in the host's journal until
+//! the gateway responds, so a gateway has nothing to lose, and any other gateway can take over.
 mod decode;
 mod memory;
 mod refusal;
@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// Segments that are decoded or stored at a time. Most of them wait for the store.
+/// The maximum number of segments that are decoded or stored at a time. Most of them are waiting for the store.
 const SEGMENTS_MAX: usize = 16;
 /// Each kind of refusal is logged at most this often.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,19 +32,19 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Gateway {
     relay: Relay,
-    /// Its tokens are for hosts' names instead of loggers.
+    /// The hosts' tokens. Their `loggers` patterns match the names of hosts.
     tokens: Mutex<SubmitConfig>,
     memory: Memory,
     turns: Arc<Semaphore>,
     counts: Mutex<Counts>,
 }
 
-/// Since the process started. A retry counts again.
+/// The gateway's counts since the process started. A retried segment counts again.
 #[derive(Debug, Default)]
 struct Counts {
     segments: u64,
     messages: u64,
-    /// How many, and when one was last logged.
+    /// For each kind of refusal, the count and when one was last logged.
     refused: BTreeMap<Kind, (u64, Option<Instant>)>,
 }
 
@@ -59,12 +59,12 @@ impl Gateway {
         lock(&self.tokens).tokens = tokens;
     }
 
-    /// True if it has tokens.
+    /// True if any token is configured; otherwise the gateway is not served.
     pub fn is_on(&self) -> bool {
         lock(&self.tokens).is_on()
     }
 
-    /// Memory for a request, which grows with it.
+    /// An empty memory reservation for a request.
     pub(crate) fn room(&self) -> Room {
         self.memory.room()
     }
@@ -74,14 +74,15 @@ impl Gateway {
         let turn = self.turns.clone().acquire_owned().await.map_err(|_| Refusal::Busy)?;
         let work = async move {
             let _turn = turn;
-            let of = host.clone();
+            let sender = host.clone();
             let decoding = tokio::task::spawn_blocking(move || {
-                let decoded = decode::decode(envelope, &mut room, |label| needs_claim(&of, &label.listener).map(drop));
+                let decoded =
+                    decode::decode(envelope, &mut room, |label| needs_claim(&sender, &label.listener).map(drop));
                 (decoded, room)
             });
             let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
             let Decoded { batch, mut origin, messages } = decoded?;
-            // A token allows no entries in the register of another host's name.
+            // A host's token must not let it write entries into the register of another host's name.
             if let History::Inherited(former) = &mut origin.history
                 && !host.may_have_had(former)
             {
@@ -94,7 +95,8 @@ impl Gateway {
             counts.messages += messages;
             Ok(messages)
         };
-        // Its threads would go on after the host has hung up, so its memory must stay reserved too.
+        // Use a separate task: the blocking threads keep running if the host disconnects, so their memory must stay
+        // reserved.
         tokio::spawn(work).await.map_err(|error| Refusal::Store(metlog_sink::SinkError::retry(error)))?
     }
 
@@ -106,6 +108,7 @@ impl Gateway {
         Ok(())
     }
 
+    /// Counts a refusal of a request from the host `name`, and logs it at a limited rate.
     fn note(&self, name: &str, refusal: &Refusal) {
         let mut counts = lock(&self.counts);
         let (count, logged) = counts.refused.entry(refusal.kind()).or_default();
@@ -117,7 +120,7 @@ impl Gateway {
         }
     }
 
-    /// Prometheus text.
+    /// The gateway's metrics in Prometheus's text format; empty if the gateway is off.
     pub fn metrics_text(&self) -> String {
         if !self.is_on() {
             return String::new();

@@ -7,7 +7,7 @@ use metlog_sink::parquet::{ClaimError, Unstored};
 use metlog_sink::{Next, SinkError};
 use serde_json::json;
 
-/// Each kind that a gateway responds with, its status, and its name in metrics.
+/// Each kind of refusal, with its HTTP status and its name in metrics.
 pub const KINDS: [(Kind, StatusCode, &str); 9] = [
     (Kind::Token, StatusCode::FORBIDDEN, "token"),
     (Kind::Name, StatusCode::CONFLICT, "name"),
@@ -20,7 +20,7 @@ pub const KINDS: [(Kind, StatusCode, &str); 9] = [
     (Kind::Unstorable, StatusCode::UNPROCESSABLE_ENTITY, "unstorable"),
 ];
 
-/// The host shows the message to its operator.
+/// Why a gateway refuses a request. The host shows the message to its operator.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
     #[error("{}", .0.message())]
@@ -93,7 +93,8 @@ impl From<Unstored> for Refusal {
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let kind = self.kind();
-        let status = KINDS.iter().find(|(of, ..)| *of == kind).map_or(StatusCode::INTERNAL_SERVER_ERROR, |it| it.1);
+        let known = KINDS.iter().find(|(known, ..)| *known == kind);
+        let status = known.map_or(StatusCode::INTERNAL_SERVER_ERROR, |(_, status, _)| *status);
         (status, axum::Json(json!({"error": {"kind": kind, "message": self.to_string()}}))).into_response()
     }
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The description of a gateway's routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
-/// Of the bodies that are JSON. Servers do not read a much larger announcement.
+/// The maximum size of a JSON body. Servers would not read a much larger announcement.
 const JSON_BYTES_MAX: usize = 8 << 10;
 /// How long a check waits for the store. Hosts wait three seconds for the response.
 const STORE_WAIT: Duration = Duration::from_secs(2);
@@ -47,53 +47,60 @@ async fn act(
     Path((name, id, action)): Path<(String, String, String)>,
     request: Request,
 ) -> Result<Json<Done>, Refusal> {
-    let acted = async {
-        allow(&gateway, &name, request.headers())?;
-        let host = Host::new(&name, &id).ok_or_else(|| Refusal::damaged("the name or the ID is invalid"))?;
-        // A host would send the same segment again for ever, and no faster.
-        if let Some(limit) = request.extensions().get::<BodyLimit>() {
-            limit.only_stalling();
+    let done = perform(&gateway, &name, &id, &action, request).await;
+    done.inspect_err(|refusal| gateway.note(&name, refusal)).map(Json)
+}
+
+/// Checks the token, and performs one action for the host with this name and ID.
+async fn perform(
+    gateway: &Arc<Gateway>,
+    name: &str,
+    id: &str,
+    action: &str,
+    request: Request,
+) -> Result<Done, Refusal> {
+    allow(gateway, name, request.headers())?;
+    let host = Host::new(name, id).ok_or_else(|| Refusal::damaged("the name or the ID is invalid"))?;
+    // Do not time out a slow upload: the host would resend the same segment for ever, and no faster.
+    if let Some(limit) = request.extensions().get::<BodyLimit>() {
+        limit.only_stalling();
+    }
+    let (head, body) = request.into_parts();
+    match action {
+        "segment" => {
+            let mut room = gateway.room();
+            let envelope = read(body, &mut room).await?;
+            // An upload may take any time, and the token may have been removed meanwhile.
+            allow(gateway, name, &head.headers)?;
+            let stored = Arc::clone(gateway).store(host, envelope, room).await?;
+            return Ok(Done { stored, ..Done::default() });
         }
-        let (head, body) = request.into_parts();
-        match action.as_str() {
-            "segment" => {
-                let mut room = gateway.room();
-                let envelope = read(body, &mut room).await?;
-                // An upload may take any time, and the token may have been removed meanwhile.
-                allow(&gateway, &name, &head.headers)?;
-                let stored = Arc::clone(&gateway).store(host, envelope, room).await?;
-                return Ok(Done { stored, ..Done::default() });
-            }
-            "checkpoint" => {
-                let Checkpoint { checkpoint } = json_up_to(body, Checkpoint::BYTES_MAX).await?;
-                gateway.relay.save_checkpoint(&host, &checkpoint).await?;
-            }
-            "checkpoints" => {
-                return Ok(Done { checkpoints: gateway.relay.checkpoints(&host).await?, ..Done::default() });
-            }
-            "claim" => gateway.relay.claim(&host, json::<Claim>(body).await?.stored).await?,
-            "report" => {
-                let presence: Presence = json(body).await?;
-                gateway.admit(&host, &presence.listener).await?;
-                gateway.relay.announce(&host, &presence).await?;
-            }
-            "withdraw" => match json(body).await? {
-                Withdraw { listener } if is_listener_name(&listener) => {
-                    gateway.relay.withdraw(&host, &listener).await?
-                }
-                Withdraw { .. } => return Err(Refusal::damaged("the name is invalid")),
-            },
-            _ => return Err(Refusal::damaged("this gateway does not know the action")),
+        "checkpoint" => {
+            let Checkpoint { checkpoint } = json_up_to(body, Checkpoint::BYTES_MAX).await?;
+            gateway.relay.save_checkpoint(&host, &checkpoint).await?;
         }
-        Ok(Done::default())
-    };
-    acted.await.inspect_err(|refusal| gateway.note(&name, refusal)).map(Json)
+        "checkpoints" => {
+            return Ok(Done { checkpoints: gateway.relay.checkpoints(&host).await?, ..Done::default() });
+        }
+        "claim" => gateway.relay.claim(&host, json::<Claim>(body).await?.stored).await?,
+        "report" => {
+            let presence: Presence = json(body).await?;
+            gateway.admit(&host, &presence.listener).await?;
+            gateway.relay.announce(&host, &presence).await?;
+        }
+        "withdraw" => match json(body).await? {
+            Withdraw { listener } if is_listener_name(&listener) => gateway.relay.withdraw(&host, &listener).await?,
+            Withdraw { .. } => return Err(Refusal::damaged("the name is invalid")),
+        },
+        _ => return Err(Refusal::damaged("this gateway does not know the action")),
+    }
+    Ok(Done::default())
 }
 
 fn allow(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refusal> {
     crate::lock(&gateway.tokens).allow(name, headers, crate::clock::wall() / SECOND).map_err(|denied| match denied {
         Denied::WrongToken => Refusal::OtherName(name.to_owned()),
-        // Without a token, nobody learns which names have one.
+        // Do not reveal to a client without a token which names have one.
         Denied::UnknownLogger => Refusal::Token(Denied::NoToken),
         denied => Refusal::Token(denied),
     })
@@ -108,7 +115,8 @@ async fn json_up_to<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result
     serde_json::from_slice(&bytes).map_err(Refusal::damaged)
 }
 
-/// Takes memory as the body arrives, not as it is announced: a host that stalls must not lock out the others.
+/// Reads an envelope. Memory is reserved as the body arrives, and not by its announced length, so that a host that
+/// stalls cannot lock out the others.
 async fn read(body: Body, room: &mut Room) -> Result<Vec<u8>, Refusal> {
     let announced = body.size_hint().exact();
     room.check(announced.unwrap_or_default())?;

@@ -6,13 +6,13 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A batch of messages, each after its [`Arrival`].
+/// A batch of messages, each prefixed with its [`Arrival`].
 #[derive(Debug, Clone)]
 pub struct Arrivals {
     zone: Arc<str>,
-    /// Stands for senders on this host.
+    /// The name used for senders on this host.
     hostname: Arc<str>,
-    /// The last other sender, and its address as text.
+    /// The most recent remote sender, with its address cached as text.
     peer: Option<(IpAddr, String)>,
     bytes: Vec<u8>,
     datagrams: Vec<(Range<usize>, Source)>,
@@ -23,7 +23,8 @@ impl Arrivals {
         Arrivals { zone: zone.into(), hostname: hostname.into(), peer: None, bytes: Vec::new(), datagrams: Vec::new() }
     }
 
-    /// Adds a message that arrived at `time`, in µs since 1970 UTC, and counts it if it states no time itself.
+    /// Adds a message that arrived at `time`, in µs since 1970 UTC. A message without a time of its own counts as
+    /// undated.
     pub fn push(&mut self, message: &[u8], source: Source, time: i64, undated: &UndatedSenders) {
         undated.add(
             Protocol::Syslog,

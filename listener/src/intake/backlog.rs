@@ -1,7 +1,7 @@
-//! How many datagrams the kernel queues for a Unix socket, regardless of size: 10 by default.
+//! Raises the kernel's limit on queued datagrams for Unix sockets, which is 10 by default, whatever their size.
 //!
-//! Beyond that, a sender blocks or gets `EAGAIN`. The kernel does not notify the receiver, so only senders can count
-//! these refusals. A socket keeps the limit in effect when it was created.
+//! Beyond the limit, a sender blocks or gets `EAGAIN`. The kernel does not notify the receiver, so only senders can
+//! count these refusals. A socket keeps the limit that was in effect when it was created.
 use std::path::Path;
 
 /// The kernel's limit for this network namespace.
@@ -22,7 +22,8 @@ impl Backlog {
             match raise(Path::new(LIMIT_FILE)) {
                 LimitOutcome::Enough => (),
                 LimitOutcome::Raised(before) => tracing::info!(
-                    "net.unix.max_dgram_qlen raised from {before} to {WANTED_DATAGRAMS}: this is the queue length of Unix datagram sockets"
+                    "net.unix.max_dgram_qlen raised from {before} to {WANTED_DATAGRAMS}: this is the queue length of \
+                     Unix datagram sockets"
                 ),
                 LimitOutcome::Small(limit) => tracing::warn!(
                     "Unix datagram sockets queue only {limit} datagrams (net.unix.max_dgram_qlen): larger bursts \
@@ -38,9 +39,9 @@ impl Backlog {
 enum LimitOutcome {
     /// The limit is high enough, or unreadable and so unknown.
     Enough,
-    /// Raised from this value.
+    /// The limit was raised from this value.
     Raised(u64),
-    /// Stuck at this value.
+    /// The limit could not be raised from this value.
     Small(u64),
 }
 
@@ -48,7 +49,7 @@ fn raise(file: &Path) -> LimitOutcome {
     let read = || std::fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
     match read() {
         Some(limit) if limit < WANTED_DATAGRAMS => {
-            // Do not create it if absent: it is a kernel setting, not our file.
+            // Do not create the file if it is absent, since it is a kernel setting.
             let written = std::fs::OpenOptions::new().write(true).truncate(true).open(file);
             let _ = written
                 .and_then(|mut file| std::io::Write::write_all(&mut file, WANTED_DATAGRAMS.to_string().as_bytes()));

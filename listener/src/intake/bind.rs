@@ -1,4 +1,4 @@
-//! Sockets: creation, options, binding; and what the kernel granted.
+//! Creates and binds sockets, sets their options, and reads back the buffer size and drop count from the kernel.
 pub mod inherited;
 
 use super::permissions;
@@ -21,17 +21,17 @@ const PATIENT_FROM_BYTES: usize = 4 << 20;
 pub struct Bound {
     /// The socket, blocking, with [`RECEIVE_TIMEOUT`].
     pub socket: Socket,
-    /// Where it is bound, as text.
+    /// The bound address, as text.
     pub address: String,
     /// Bytes of receive buffer that the kernel granted.
     pub receive_buffer: usize,
-    /// It buffers a few ms of traffic, so nothing is lost while the receiver pauses.
+    /// True if the buffer holds a few ms of traffic, so nothing is lost while the receiver pauses.
     pub is_patient: bool,
-    /// How far earlier processes have counted the kernel's drops: see [`note_counted`].
+    /// The kernel's drop count that earlier processes have already reported: see [`note_counted`].
     pub counted_drops: u32,
 }
 
-/// The sockets of a UDP address: those that were inherited, or else one for each worker.
+/// The sockets for a UDP address: the inherited sockets, or else a new one for each worker.
 ///
 /// # Errors
 /// Kernel errors, with the address.
@@ -45,7 +45,7 @@ pub fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io
         }
         return Ok(sockets);
     }
-    // The packages' socket unit has the default addresses, and must not stand in the way of a wider one.
+    // The packaged socket unit listens on the default addresses, and must not prevent binding a wildcard address.
     let narrower: Vec<Bound> = inherited::within(address).map(take_over).collect::<io::Result<_>>()?;
     for Bound { address: held, .. } in &narrower {
         tracing::warn!("UDP {address}: systemd holds only {held}, so other datagrams are lost during a restart");
@@ -61,7 +61,8 @@ pub fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io
     Ok(sockets)
 }
 
-/// If `shared`, several may share the address. If it `overlaps`, another socket has the port on one interface.
+/// Binds a new UDP socket. `shared` lets several sockets share the address. `overlaps` means that another socket
+/// already has the port on one interface.
 fn new_udp(address: SocketAddr, shared: bool, overlaps: bool, receive_buffer: usize) -> io::Result<Bound> {
     let bind = || {
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
@@ -69,7 +70,7 @@ fn new_udp(address: SocketAddr, shared: bool, overlaps: bool, receive_buffer: us
             socket.set_only_v6(true)?;
         }
         socket.set_reuse_address(overlaps)?;
-        // With the option already set, port 0 may yield a port that other sockets share.
+        // With `SO_REUSEPORT` already set, port 0 may yield a port that other sockets share.
         socket.set_reuse_port(shared && address.port() != 0)?;
         socket.bind(&address.into())?;
         socket.set_reuse_port(shared)?;
@@ -106,7 +107,8 @@ pub fn tcp(address: SocketAddr) -> io::Result<Socket> {
     listen_tcp(address).map(Socket::from).map_err(|error| named(&format!("TCP {address}"), &error))
 }
 
-/// A non-blocking socket that listens at an address: the [inherited](inherited::inherit_sockets) one, or else a new one.
+/// A non-blocking socket that listens at an address: the [inherited](inherited::inherit_sockets) socket if there is
+/// one, or else a new socket.
 ///
 /// # Errors
 /// Kernel errors.
@@ -160,7 +162,7 @@ fn request_buffer(socket: &Socket, bytes: usize) -> io::Result<usize> {
 }
 
 fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<Bound> {
-    // systemd may have exceeded the system limit for us, and asking again would give that up.
+    // systemd may have set a buffer beyond the system limit, and requesting a size again would shrink that buffer.
     let fresh = Socket::new(socket.domain()?, Type::DGRAM, None)?;
     let size = socket.recv_buffer_size()?;
     if size == fresh.recv_buffer_size()? || size < request_buffer(&fresh, receive_buffer)? {
@@ -176,21 +178,24 @@ fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<
     Ok(Bound { socket, address, receive_buffer, is_patient, counted_drops })
 }
 
-/// Has the kernel note when each datagram arrives, and pass that on while it `is_wanted`, which takes time.
+/// Makes the kernel record when each datagram arrives. Passing the timestamps on takes time, so that happens only while
+/// `is_wanted`.
 pub fn report_arrivals(bound: &Bound, is_wanted: bool) {
     let flags = kernel::TimestampingFlag::SOF_TIMESTAMPING_RX_SOFTWARE;
-    // A Unix socket notes only the times that it is to pass on.
+    // A Unix socket records arrival times only while it passes them on, so there they are always passed on.
     let is_noted =
         !bound.address.starts_with("unix:") && kernel::setsockopt(&bound.socket, sockopt::Timestamping, &flags).is_ok();
-    // Without them, a datagram counts as having arrived when it is read.
+    // If this fails, a datagram counts as having arrived when it is read.
     let _ = kernel::setsockopt(&bound.socket, sockopt::ReceiveTimestamp, &(is_wanted || !is_noted));
 }
 
-/// Leaves with a socket how far its drops have been counted, so that a process which inherits it counts each of the others
-/// once. The kernel's counter cannot be reset. This is kept as the seconds of the send timeout: nothing is sent here, and
-/// unlike a file it lasts exactly as long as the counter.
+/// Stores in the socket how many of its drops have been counted, so that a process which inherits the socket counts
+/// only later drops. The kernel's counter cannot be reset.
+///
+/// The number is kept as the seconds of the send timeout. These sockets never send, and unlike a file the timeout lasts
+/// exactly as long as the counter.
 pub fn note_counted(socket: &Socket, drops: u32) {
-    // Without it, the next process only counts them again.
+    // If this fails, the only harm is that the next process counts the same drops again.
     let _ = socket.set_write_timeout(Some(Duration::from_secs(drops.into())));
 }
 

@@ -14,12 +14,12 @@ use std::net::SocketAddr;
 pub(super) const BODY_BYTES_MAX: usize = 20 << 20;
 /// Maximum messages per request at `/api/messages`.
 pub(super) const ITEMS_MAX: usize = 1_000_000;
-/// Copies of a body in memory: itself, its journal record and its rows.
+/// The number of copies of a body in memory: the body itself, its journal record and its rows.
 const COPIES: usize = 3;
-/// Memory per message beside its text: its place in the body, its source and its outcome.
+/// Memory per message besides its text: its position in the body, its source and its outcome.
 const ITEM_BYTES: usize = 80;
-/// Memory taken before any of the body has arrived. `Content-Length` is only a claim: a few clients that announce large
-/// bodies and send nothing must not lock out the others.
+/// Memory reserved before any of the body has arrived. `Content-Length` is not trusted: a few clients that announce
+/// large bodies and send nothing must not lock out the others.
 const FIRST_BYTES: usize = 1 << 10;
 
 /// A request's body, as it was sent.
@@ -39,7 +39,7 @@ impl Body {
     }
 
     /// A body that is compressed with Snappy, although no header says so.
-    pub(super) fn of_snappy(bytes: Vec<u8>, bytes_max: usize) -> Body {
+    pub(super) fn from_snappy(bytes: Vec<u8>, bytes_max: usize) -> Body {
         Body { bytes, encoding: Encoding::Snappy, bytes_max }
     }
 
@@ -48,14 +48,14 @@ impl Body {
         self.encoding == Encoding::Snappy
     }
 
-    /// Decompresses it, and reserves the memory to journal it.
+    /// Decompresses the body, and reserves the memory to journal it.
     pub(super) fn into_bytes(self, room: &mut Room) -> Result<Vec<u8>, Failure> {
         let body = inflate(self.encoding, self.bytes, self.bytes_max, room)?;
         room.grow(COPIES * body.len())?;
         Ok(body)
     }
 
-    /// Decompresses it, reserves the memory to journal it, and converts it to UTF-8.
+    /// Like [`Body::into_bytes`], and also converts UTF-16 to UTF-8.
     pub(super) fn into_text(self, room: &mut Room) -> Result<Vec<u8>, Failure> {
         self.into_bytes(room).map(split::to_utf8)
     }
@@ -68,10 +68,10 @@ pub(super) fn split_within<'t>(text: &'t [u8], items_max: usize, room: &mut Room
     Ok(items)
 }
 
-/// Reads a body of at most `bytes_max`. It takes memory for requests as it arrives.
+/// Reads a body of at most `bytes_max`, and reserves memory as the bytes arrive.
 ///
 /// # Errors
-/// [`Failure`].
+/// If the body is too long or incomplete, or there is no memory for it.
 pub async fn read(submit: &Submit, head: &Parts, body: Incoming, bytes_max: usize) -> Result<(Vec<u8>, Room), Failure> {
     let length =
         head.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
@@ -96,11 +96,11 @@ pub async fn read(submit: &Submit, head: &Parts, body: Incoming, bytes_max: usiz
     Ok((bytes, room))
 }
 
-/// Collects a body. `reserve` is called with the buffer's new capacity before it grows, which exceeds `expected` only
-/// by bytes that have arrived.
+/// Collects a body into a buffer. Before the buffer grows, `reserve` is called with the new capacity. The capacity
+/// exceeds `expected` only by bytes that have arrived.
 ///
 /// # Errors
-/// That of `reserve`, or what `broken` makes of a body that does not arrive whole.
+/// The error from `reserve`, or the result of `broken` if the body does not arrive whole.
 pub async fn collect<E>(
     body: Incoming,
     expected: usize,

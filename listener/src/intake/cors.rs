@@ -1,4 +1,4 @@
-//! CORS: which web pages may send data, and the headers that tell their browser so.
+//! CORS: decides which web pages may send data, and sets the headers that tell the browser.
 use crate::config::is_listed_origin;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -16,14 +16,14 @@ pub type Origins = Arc<[String]>;
 pub fn allow(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
     if let Some(origin) = origin {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-        // Cookies are ignored here, but browsers require this for `sendBeacon`, which sends them.
+        // Cookies are ignored here, but browsers require this header for `sendBeacon`, which sends cookies.
         headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
     headers.append(header::VARY, HeaderValue::from_static("Origin"));
 }
 
-/// Middleware that opens POST to pages from the listed origins. Other methods stay closed to them: Zipkin's read API
-/// shares its paths with intake.
+/// Middleware that allows POST from pages of the listed origins. Other methods stay closed to those pages, because
+/// Zipkin's read API shares its paths with intake.
 pub async fn open_posts(State(origins): State<Origins>, request: Request, next: Next) -> Response {
     if origins.is_empty() {
         return next.run(request).await;

@@ -1,14 +1,15 @@
-//! What a stop and the threads that read sockets tell each other.
+//! The signals between a stopping listener and the threads that read sockets.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Lets a stop wait until all that has reached the sockets is in the journal, without closing them. Each reader holds
-/// the flag until it has caught up.
+/// Lets a stop wait until all input that has reached the sockets is in the journal, without closing the sockets.
+///
+/// Each reader holds a reference to the flag until it has caught up, so the reference count shows when all have.
 #[derive(Debug, Default)]
 pub struct Barrier(Arc<AtomicBool>);
 
 impl Barrier {
-    /// The part of a reader that runs until `end` is set.
+    /// Registers a reader that runs until `end` is set, and returns the reader's handle.
     pub fn add_reader(&self, end: Arc<AtomicBool>) -> Ending {
         Ending { end, barrier: Some(Arc::clone(&self.0)) }
     }
@@ -28,7 +29,8 @@ impl Barrier {
     }
 }
 
-/// One reader's part in a stop. A clone is another reader, which is waited for unless this one has caught up.
+/// One reader's handle for a stop. A clone stands for another reader, which the stop also waits for, unless the
+/// original had already caught up.
 #[derive(Debug, Clone)]
 pub struct Ending {
     end: Arc<AtomicBool>,
@@ -36,17 +38,17 @@ pub struct Ending {
 }
 
 impl Ending {
-    /// True if it is to read what is left, and close its socket.
+    /// True if the reader must read the remaining input, and close its socket.
     pub fn is_due(&self) -> bool {
         self.end.load(Ordering::Relaxed)
     }
 
-    /// True if a stop waits for it to catch up.
+    /// True if a stop is waiting for this reader to catch up.
     pub fn is_awaited(&self) -> bool {
         self.barrier.as_ref().is_some_and(|is_raised| is_raised.load(Ordering::Relaxed))
     }
 
-    /// Says that a read which began while it was awaited has found the socket empty.
+    /// Reports that the reader has caught up: a read that began after the barrier was raised found the socket empty.
     pub fn caught_up(&mut self) {
         self.barrier = None;
     }

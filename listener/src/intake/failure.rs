@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Retry delay while the listener is stopping, or cannot store.
 const OUTAGE_WAIT: Duration = Duration::from_secs(5);
 
-/// Why no part of a request was accepted. It can be retried.
+/// Why no part of a request was accepted for now. The request can be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unavailable {
     /// Too many concurrent requests. If the wait is [`Duration::MAX`], the request is too large for the memory budget.
@@ -17,28 +17,28 @@ pub enum Unavailable {
     Stopping,
 }
 
-/// Only a request with a [`Failure::retry_after`] can succeed if it is sent again.
+/// Why a request failed. Only a request whose failure has a [`Failure::retry_after`] can succeed if it is sent again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The body has more than this many bytes, as it was sent or once it is decompressed.
+    /// The body has more than this many bytes, before or after decompression.
     #[error("the body exceeds {0} bytes")]
     TooLong(usize),
-    /// What it contains is past a limit.
+    /// The content of the body exceeds a limit, such as the number of messages.
     #[error("{0}")]
     TooMany(String),
     #[error("the request needs more memory than `limits.memory` allows: send less at a time")]
     OverBudget,
-    /// It cannot be read, or did not arrive whole.
+    /// The body cannot be parsed, or did not arrive whole.
     #[error("{0}")]
     Invalid(String),
-    /// Its content type or encoding.
+    /// The content type or encoding is not supported.
     #[error("{0}")]
     Unsupported(&'static str),
     #[error("{0}")]
     Forbidden(&'static str),
     #[error("{}: nothing was accepted, retry later", cause(.0))]
     Unavailable(Unavailable),
-    /// Requests wait for the store, and it fails.
+    /// Requests are acknowledged only once they are stored, and the store is failing.
     #[error("the warehouse cannot be written: retry later")]
     NotStoring,
 }
@@ -78,7 +78,8 @@ impl Failure {
         }
     }
 
-    /// Which of a protocol's two reasons the ledger counts it under; `None` if the request will come again.
+    /// The reason under which the ledger counts this failure, out of a protocol's two reasons; `None` if the sender
+    /// will retry.
     pub fn reason(&self, too_long: &'static str, unreadable: &'static str) -> Option<&'static str> {
         let reason = if self.status() == StatusCode::PAYLOAD_TOO_LARGE { too_long } else { unreadable };
         self.retry_after().is_none().then_some(reason)

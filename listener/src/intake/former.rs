@@ -1,8 +1,15 @@
-//! Ends the series that OTLP gauges had before a reload changed the constant fields.
+//! Ends the old series of OTLP gauges after a reload has changed the constant fields.
 //!
-//! PromQL would go on seeing them beside their successors, and a sum would be double. The listener does not remember
-//! these series, so it finds them in the next requests. Each gets a point without a value, which is how OTLP ends a
-//! series.
+//! Constant fields are labels, so changing them starts new series. PromQL would keep seeing each old series beside its
+//! successor for five minutes, and a sum would be double. The listener does not remember the old series, so it derives
+//! them from the next requests. Each gets a point without a value, which is how OTLP ends a series:
+//!
+//! ```text
+//! 10:00:00.000  memory{env="old"}  5
+//!               a reload sets env="new"
+//! 10:00:14.999  memory{env="old"}  no value    added here
+//! 10:00:15.000  memory{env="new"}  6
+//! ```
 use crate::lock;
 use crate::pipeline::{Ingest, Inlet, Trust};
 use metlog_formats::otlp::Signal;
@@ -14,27 +21,28 @@ use std::time::{Duration, Instant};
 
 /// After this time, PromQL has ended a series by itself.
 const LOOKBACK: Duration = Duration::from_secs(300);
-/// Further series are ended with each of their points, instead of once.
+/// The maximum number of ended series that are remembered. Further series are ended again with each of their points.
 const REMEMBERED_MAX: usize = 100_000;
-/// The most lists of fields for each input whose series are still being ended.
+/// For each input, the maximum number of former sets of fields whose series are still being ended.
 const LISTS_MAX: usize = 4;
-/// A series ends this long before its successor's point, which wins if both have the same labels.
+/// An old series ends this long before the new point, so that the new point wins if both have the same labels.
 const EARLIER_NANOS: u64 = 1_000_000;
 
-// The numbers of fields in OTLP's messages.
+// Field numbers in OTLP's protobuf messages.
 const METRIC_GAUGE: u32 = 5;
 const METRIC_SUM: u32 = 7;
 const SUM_IS_MONOTONIC: u32 = 3;
 const POINT_TIME: u32 = 3;
 const POINT_ATTRIBUTES: u32 = 7;
 const POINT_FLAGS: u32 = 8;
-/// The fields that lead from a request to its resources, scopes, metrics, their data, and points.
+/// The field numbers that lead from a request down to its resources, scopes, metrics, their data, and the data points.
 const PATH: [&[u32]; 5] = [&[1], &[2], &[2], &[METRIC_GAUGE, METRIC_SUM], &[1]];
+/// The flag of a data point that ends its series.
 const NO_RECORDED_VALUE: u64 = 1;
 
 type Fields = Arc<[(String, String)]>;
 
-/// The constant fields that the metrics of each input have had.
+/// The current and former constant fields of each input's metrics.
 #[derive(Debug, Default)]
 pub struct FormerFields(Mutex<HashMap<Option<&'static str>, History>>);
 
@@ -44,6 +52,7 @@ struct History {
     former: Vec<Former>,
 }
 
+/// A set of constant fields that a reload has replaced.
 #[derive(Debug)]
 struct Former {
     fields: Fields,
@@ -53,17 +62,19 @@ struct Former {
 }
 
 impl FormerFields {
-    /// Journals the ends of the former series of the gauges in a protobuf request, before the request itself.
+    /// Journals an end marker for the old series of each gauge in a protobuf `request`. Call this before journaling the
+    /// request itself.
     pub fn end_series(&self, ingest: &Ingest, inlet: Inlet<'_>, request: &[u8]) {
         let checks = ingest.admission.current();
         for (fields, ends) in self.ends(inlet.input, &checks.rules.constants(inlet.input, &[]), request) {
-            // If the journal refuses them, the series end as they do after a restart.
+            // If the journal refuses the markers, PromQL ends the series after `LOOKBACK`, as it does after a restart.
             let inlet = Inlet { exact: Some(&fields), ..inlet };
             ingest.offer(inlet, Signal::Metrics.code(), std::iter::once((&ends[..], None)), Trust::Signature);
         }
     }
 
-    /// The requests that end series, each with the fields that those had.
+    /// Builds a request of end markers for each former set of constant fields, and returns each with its fields. Also
+    /// notices if the `current` fields have changed.
     fn ends(
         &self,
         input: Option<&'static str>,
@@ -78,16 +89,21 @@ impl FormerFields {
             history.former.insert(0, Former { fields, replaced_at: Instant::now(), ended: HashSet::new() });
             history.former.truncate(LISTS_MAX);
         }
-        let ends = history.former.iter_mut().filter_map(|former| {
-            let ends = with_ends(request, &PATH, DefaultHasher::new(), &mut former.ended).ok()??;
-            Some((Arc::clone(&former.fields), ends))
-        });
-        ends.collect()
+        let mut requests = Vec::new();
+        for former in &mut history.former {
+            if let Ok(Some(ends)) = with_ends(request, &PATH, DefaultHasher::new(), &mut former.ended) {
+                requests.push((Arc::clone(&former.fields), ends));
+            }
+        }
+        requests
     }
 }
 
-/// A copy of a message with an end in place of each gauge's point; `None` if it would have none. `series` has been
-/// given what the messages around it say about its series.
+/// Copies a protobuf `message`, and replaces each gauge's data point by an end marker. Returns `None` if the copy would
+/// have no marker.
+///
+/// The function recurses along `path`, the remaining part of [`PATH`]; with an empty path, `message` is a data point.
+/// `series` has already hashed the enclosing resource, scope and metric. A series whose hash is in `ended` is skipped.
 fn with_ends(
     message: &[u8],
     path: &[&[u32]],
@@ -104,7 +120,7 @@ fn with_ends(
             ([], field) if number == POINT_TIME => time = field.fixed64()?,
             ([], _) => (),
             ([next, ..], Value::Bytes(child)) if next.contains(&number) => children.push((number, child)),
-            // The series of a counter may overlap, since their increases add up.
+            // Counters need no marker: their old and new series may overlap, since the increases add up.
             ([_], Value::Varint(1..)) if number == SUM_IS_MONOTONIC => return Ok(None),
             (_, Value::Bytes(bytes)) => put_bytes(number, bytes, &mut copy),
             (_, Value::Varint(value)) => put_number(number, value, &mut copy),
@@ -113,13 +129,7 @@ fn with_ends(
     }
     copy.hash(&mut series);
     let Some((_, rest)) = path.split_first() else {
-        if ended.contains(&series.finish()) {
-            return Ok(None);
-        }
-        ended.extend((ended.len() < REMEMBERED_MAX).then(|| series.finish()));
-        put_fixed64(POINT_TIME, time.saturating_sub(EARLIER_NANOS), &mut copy);
-        put_number(POINT_FLAGS, NO_RECORDED_VALUE, &mut copy);
-        return Ok(Some(copy));
+        return Ok(end_marker(copy, time, series.finish(), ended));
     };
     let own_bytes = copy.len();
     for (number, child) in children {
@@ -128,4 +138,18 @@ fn with_ends(
         }
     }
     Ok((copy.len() > own_bytes).then_some(copy))
+}
+
+/// Completes `point`, which has only the attributes of a data point at `time`, as the end marker of its series. Returns
+/// `None` if the series has been ended already.
+fn end_marker(mut point: Vec<u8>, time: u64, series: u64, ended: &mut HashSet<u64>) -> Option<Vec<u8>> {
+    if ended.contains(&series) {
+        return None;
+    }
+    if ended.len() < REMEMBERED_MAX {
+        ended.insert(series);
+    }
+    put_fixed64(POINT_TIME, time.saturating_sub(EARLIER_NANOS), &mut point);
+    put_number(POINT_FLAGS, NO_RECORDED_VALUE, &mut point);
+    Some(point)
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// The message prefix: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
-/// What is percent-encoded in a status message, besides everything outside ASCII.
+/// The ASCII characters that are percent-encoded in a status message. Non-ASCII bytes always are.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The gRPC status codes used here.
@@ -30,7 +30,7 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 pub enum Code {
     /// The request is invalid.
     InvalidArgument = 3,
-    /// Nothing has this name.
+    /// The requested path does not exist.
     NotFound = 5,
     /// Overloaded, or the message is too long.
     ResourceExhausted = 8,
@@ -57,7 +57,7 @@ impl Status {
         Status { code, message: message.into(), retry: None }
     }
 
-    /// Encodes it as `google.rpc.Status`, with `RetryInfo` if it is retryable.
+    /// Encodes the status as `google.rpc.Status`, with `RetryInfo` if the call can be retried.
     pub fn to_protobuf(&self) -> Vec<u8> {
         let mut status = Vec::new();
         put_number(1, self.code as u64, &mut status);
@@ -108,11 +108,11 @@ const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 /// The message of a call, still compressed.
 #[derive(Debug)]
 pub struct Call {
-    /// Its bytes.
+    /// The bytes of the message, without the prefix.
     pub message: Vec<u8>,
-    /// How they are compressed.
+    /// How the message is compressed.
     pub encoding: Encoding,
-    /// The memory reserved for them.
+    /// The memory reserved for the message.
     pub room: Room,
 }
 
@@ -132,7 +132,7 @@ pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Res
     let named = head.headers.get(ENCODING).and_then(|name| name.to_str().ok()).unwrap_or_default();
     let encoding = match compressed {
         0 => Some(Encoding::Identity),
-        1 => Encoding::of_name(named).filter(|encoding| *encoding != Encoding::Identity),
+        1 => Encoding::from_name(named).filter(|encoding| *encoding != Encoding::Identity),
         _ => return Err(cut()),
     };
     let unknown =
@@ -163,11 +163,14 @@ impl IntoResponse for Status {
 
 /// The response for a path that no service handles.
 pub async fn unimplemented(request: Request) -> Response {
-    let is_grpc =
-        request.headers().get(header::CONTENT_TYPE).is_some_and(|of| of.as_bytes().starts_with(b"application/grpc"));
-    match is_grpc {
-        true => Status::new(Code::Unimplemented, format!("no such method: {}", request.uri().path())).into_response(),
-        false => (StatusCode::UNSUPPORTED_MEDIA_TYPE, "this address only serves gRPC\n").into_response(),
+    let is_grpc = request
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    if is_grpc {
+        Status::new(Code::Unimplemented, format!("no such method: {}", request.uri().path())).into_response()
+    } else {
+        (StatusCode::UNSUPPORTED_MEDIA_TYPE, "this address only serves gRPC\n").into_response()
     }
 }
 

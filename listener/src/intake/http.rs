@@ -2,7 +2,7 @@
 //! With the parameter `format`, the body is any other kind of log.
 //!
 //! 200 means that the accepted messages are journaled and synced: they survive a kill and a power cut, and are stored
-//! once. The body says how many were accepted, and which were not and why.
+//! once. The response says how many messages were accepted, and lists the rejected ones with their reasons.
 use super::bagheera::{self, Repeats};
 use super::body::{BODY_BYTES_MAX, Body, ITEMS_MAX, split_within};
 use super::failure::Failure;
@@ -21,9 +21,9 @@ use axum::routing::post;
 use metlog_formats::metlog_json;
 use std::sync::Arc;
 
-/// The response to what Fluent Bit sends by default.
+/// The error for MessagePack, which Fluent Bit sends by default.
 const NO_MESSAGEPACK: &str = "MessagePack is not supported: send JSON or lines of text";
-/// The response to any other path.
+/// The error for an unknown path.
 const NOT_FOUND: &str = "not found: send messages to /api/messages; /api at the web UI's address lists all paths";
 
 /// This intake's routes.

@@ -12,7 +12,7 @@ const COPIES: usize = 2;
 /// The first bytes of Snappy's framing format. No valid block starts like this.
 const SNAPPY_FRAMED: &[u8] = b"\xff\x06\0\0sNaPpY";
 
-/// The response to any other content encoding.
+/// The error for an unknown content encoding.
 pub const UNSUPPORTED: &str = "the content encoding must be gzip, deflate, zstd, snappy or identity";
 
 /// How a body is compressed.
@@ -32,7 +32,7 @@ pub enum Encoding {
 
 impl Encoding {
     /// Parses the name in a header; `None` if it is unknown.
-    pub fn of_name(name: &str) -> Option<Encoding> {
+    pub fn from_name(name: &str) -> Option<Encoding> {
         match name.trim().to_ascii_lowercase().as_str() {
             "" | "identity" => Some(Encoding::Identity),
             "gzip" | "x-gzip" => Some(Encoding::Gzip),
@@ -45,14 +45,14 @@ impl Encoding {
 
     /// The encoding of an HTTP body; `None` if it is unknown.
     pub fn from_headers(headers: &HeaderMap) -> Option<Encoding> {
-        Encoding::of_name(headers.get(header::CONTENT_ENCODING).map_or(Ok(""), |name| name.to_str()).ok()?)
+        Encoding::from_name(headers.get(header::CONTENT_ENCODING).map_or(Ok(""), |name| name.to_str()).ok()?)
     }
 }
 
-/// Decompresses a body. Its size is added to the reservation in `room`.
+/// Decompresses a body, and grows the reservation in `room` to hold the result.
 ///
 /// # Errors
-/// [`Failure`].
+/// If the body is invalid or exceeds `bytes_max`, or there is no memory for it.
 pub fn inflate(encoding: Encoding, body: Vec<u8>, bytes_max: usize, room: &mut Room) -> Result<Vec<u8>, Failure> {
     match encoding {
         Encoding::Identity if body.len() > bytes_max => Err(Failure::TooLong(bytes_max)),
@@ -63,7 +63,7 @@ pub fn inflate(encoding: Encoding, body: Vec<u8>, bytes_max: usize, room: &mut R
         Encoding::Zstd | Encoding::Snappy if body.is_empty() => Ok(body),
         Encoding::Zstd => {
             let decoder = zstd::Decoder::with_buffer(&body[..]).map_err(invalid)?;
-            // Its window holds up to another copy of the output.
+            // The decoder's window holds up to another copy of the output.
             read(decoder, body.len(), COPIES + 1, bytes_max, room)
         }
         Encoding::Snappy if body.starts_with(SNAPPY_FRAMED) => {

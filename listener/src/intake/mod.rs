@@ -47,12 +47,12 @@ use tls::PortTls;
 /// A bound socket.
 #[derive(Debug)]
 pub struct Source {
-    /// Which socket it is.
+    /// The socket's entry in the format registry.
     pub socket: Socket,
-    /// Where it is bound, as text.
+    /// The bound address, as text.
     pub address: String,
     kind: SourceKind,
-    /// Set if its format needs them.
+    /// Set if the format needs each message prefixed with its time of arrival and its sender.
     arrivals: Option<Arrivals>,
 }
 
@@ -70,11 +70,11 @@ enum SourceKind {
 pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
     let mut sources = Vec::new();
     let mut backlog = Backlog::default();
-    let (yielding, firm): (Vec<_>, Vec<_>) = config.sockets.iter().partition(|listen| listen.is_default);
-    for listen in firm {
+    let (defaults, configured): (Vec<_>, Vec<_>) = config.sockets.iter().partition(|listen| listen.is_default);
+    for listen in configured {
         bind_one(listen, config, options, &mut backlog, &mut sources)?;
     }
-    for listen in yielding {
+    for listen in defaults {
         match bind_one(listen, config, options, &mut backlog, &mut sources) {
             Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
                 let At::Addresses(addresses) = &listen.at else { return Err(error) };
@@ -128,7 +128,7 @@ fn bind_one(
 }
 
 impl Source {
-    /// Its state while receiving; `None` for streams.
+    /// Creates the statistics of a datagram socket; `None` for a stream socket.
     pub fn state(&self) -> Option<Arc<SocketState>> {
         match &self.kind {
             SourceKind::Datagrams(bound) => {
@@ -156,11 +156,19 @@ impl Source {
         let thread = std::thread::Builder::new().name(format!("{}-{worker}", socket.name));
         match (kind, state) {
             (SourceKind::Datagrams(bound), Some(state)) => thread.spawn(move || {
-                receive::receive(&ingest, Inlet::of(worker, socket.key), socket.code, &bound, &state, end, arrivals)
+                receive::receive(
+                    &ingest,
+                    Inlet::for_input(worker, socket.key),
+                    socket.code,
+                    &bound,
+                    &state,
+                    end,
+                    arrivals,
+                )
             }),
             (SourceKind::Datagrams(_), None) => Err(std::io::ErrorKind::InvalidInput.into()),
             (SourceKind::Lines(listener), _) => {
-                let tls = tls.of(socket.key).filter(|_| socket.transport == Transport::TcpLines);
+                let tls = tls.for_input(socket.key).filter(|_| socket.transport == Transport::TcpLines);
                 thread.spawn(move || {
                     if let Err(error) = stream::accept(&ingest, worker, &socket, listener, end, tls.as_ref(), arrivals)
                     {

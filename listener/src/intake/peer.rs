@@ -1,4 +1,4 @@
-//! Who sent an HTTP request.
+//! Finds the address of an HTTP request's client.
 use crate::pipeline::Source;
 use axum::extract::{ConnectInfo, Request};
 use std::net::SocketAddr;

@@ -10,7 +10,7 @@ use std::path::Path;
 
 /// The mode if only a group is configured.
 const GROUP_MODE: u32 = 0o660;
-/// Room for a group's entry, which lists its members.
+/// The buffer size for a group's entry, which lists all its members.
 const GROUP_BYTES_MAX: usize = 1 << 20;
 
 /// Binds a socket to a path and gives the file its group and mode.

@@ -29,34 +29,36 @@ const STRIDE_BYTES: usize = DATAGRAM_BYTES + 33 * 64;
 /// than all its other processing.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// How long a socket is drained at shutdown.
+/// The longest that a socket is drained at shutdown.
 const LAST_TAKES: Duration = Duration::from_millis(500);
-/// The read timeout during a stop. It is short, or an idle socket would keep the process after the others are closed.
+/// The read timeout during a stop. With a long timeout, an idle socket would keep the process running after the other
+/// sockets are closed.
 const STOPPING_TIMEOUT: Duration = Duration::from_millis(2);
 
-/// After a pause, the datagrams that arrived within this many µs share a record, and so a window.
+/// After a pause of the process, the datagrams that arrived within this many µs share a record, and so a window.
 const ARRIVAL_STEP: i64 = 10_000;
 
 /// The state of a receiving socket.
 #[derive(Debug)]
 pub struct SocketState {
-    /// Where it is bound.
+    /// The bound address, as text.
     pub address: String,
     /// Bytes of receive buffer that the kernel granted.
     pub receive_buffer: usize,
-    /// Datagrams that the kernel dropped there.
+    /// The number of datagrams that the kernel dropped at this socket.
     pub kernel_dropped: AtomicU64,
 }
 
-/// A received datagram: its location, and the segment size if the kernel coalesced several.
+/// A received datagram: its slot in the buffer, its size, and the segment size if the kernel coalesced several
+/// datagrams.
 struct Part {
     slot: usize,
     bytes: usize,
     segment: usize,
     source: Source,
-    /// The kernel truncated it, so this is not what was sent.
+    /// True if the kernel truncated the datagram.
     is_cut: bool,
-    /// In µs since 1970, if the kernel has told.
+    /// The arrival time in µs since 1970, if the kernel reported it.
     arrived_at: Option<i64>,
 }
 
@@ -72,7 +74,8 @@ impl CatchUp {
         CatchUp { reader: ingest.active.add_timed_reader(), is_on: false }
     }
 
-    /// The reader's number, if the next batch is to be taken by its arrival times.
+    /// Switches arrival timestamps on or off as needed. Returns the reader's number if the next batch must be assigned
+    /// to windows by arrival time.
     fn check(&mut self, ingest: &Ingest, bound: &Bound) -> Option<usize> {
         if self.is_on != ingest.active.is_catching_up() {
             self.is_on = !self.is_on;
@@ -82,7 +85,7 @@ impl CatchUp {
     }
 }
 
-/// Receives until asked to stop.
+/// Receives datagrams from one socket into the pipeline, until asked to stop.
 pub fn receive(
     ingest: &Ingest,
     inlet: crate::pipeline::Inlet<'static>,
@@ -160,7 +163,9 @@ pub fn receive(
             };
             let now = crate::clock::wall();
             arrivals.clear();
-            datagrams.for_each(|(message, source)| arrivals.push(message, source, now, &ingest.undated));
+            for (message, source) in datagrams {
+                arrivals.push(message, source, now, &ingest.undated);
+            }
             ingest.take(inlet, code, arrivals.datagrams());
         }
         if parts.len() < BATCH_AT_REST && bound.is_patient && !at_once {
@@ -169,7 +174,8 @@ pub fn receive(
     }
 }
 
-/// Makes one system call; returns the number of datagrams the kernel dropped since the previous one.
+/// Receives one batch with one system call. Returns the number of datagrams that the kernel dropped since the last
+/// call.
 fn fill(
     bound: &Bound,
     memory: &mut [u8],
@@ -204,7 +210,7 @@ fn fill(
 
 fn socket_address(address: &SockaddrStorage) -> Source {
     let v4 = address.as_sockaddr_in().map(|address| SocketAddr::V4((*address).into()));
-    // An inherited socket may take both families.
+    // An inherited IPv6 socket may receive IPv4 datagrams too.
     v4.or_else(|| address.as_sockaddr_in6().map(|address| SocketAddr::new(address.ip().to_canonical(), address.port())))
 }
 
@@ -223,11 +229,13 @@ fn records(mut parts: &[Part]) -> impl Iterator<Item = &[Part]> {
     })
 }
 
-/// The kernel's counter is 32 bits wide and counts from the socket's creation, which may be before this process.
+/// The number of drops that are new in the kernel's counter `total`. The counter is 32 bits wide and counts from the
+/// socket's creation, which may be before this process started.
 fn newly_dropped(bound: &Bound, state: &SocketState, total: u32) -> u64 {
     let before = state.kernel_dropped.load(Ordering::Relaxed);
     let new = total.wrapping_sub(bound.counted_drops).wrapping_sub(before as u32);
-    // Reported with a datagram queued before the last check: the count is behind, not four billion ahead.
+    // A datagram that was queued before the last check carries an old count, which is behind and not four billion
+    // ahead.
     if new == 0 || new > u32::MAX / 2 {
         return 0;
     }

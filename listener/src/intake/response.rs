@@ -25,8 +25,8 @@ pub(super) fn answer(submitted: &Submitted) -> Response {
     report(submitted.accepted, submitted.rejected.len() as u64, &submitted.rejected, &[])
 }
 
-/// 200 if anything was accepted, or the body had no messages; 400 if all of them were refused. `errors` has the index
-/// and reason of rejected ones.
+/// Builds a response: 200 if anything was accepted or the body had no messages, and 400 if all messages were rejected.
+/// `errors` has the index and reason of rejected messages.
 pub(super) fn report(accepted: u64, rejected: u64, errors: &[(usize, &str)], warnings: &[String]) -> Response {
     let listed: Vec<_> =
         errors.iter().take(LISTED_MAX).map(|(at, reason)| json!({"index": at, "reason": reason})).collect();

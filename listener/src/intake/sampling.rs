@@ -1,4 +1,5 @@
-//! Serves strategies to clients: over HTTP like Jaeger's agent and collector, and over gRPC like its sampling manager.
+//! Serves sampling strategies to tracing clients: over HTTP like Jaeger's agent and collector, and over gRPC like
+//! Jaeger's sampling manager.
 use crate::intake::connections::service::{Server, Service};
 use crate::intake::grpc::{Call, Status, receive, respond, unimplemented};
 use crate::intake::submit::Submit;
@@ -32,7 +33,7 @@ fn router(submit: Submit) -> Router {
     ];
     super::openapi::SAMPLING
         .register(Router::new(), Router::route, routes)
-        // Not described: on the server's own address, this path is the web UI.
+        // Not in the OpenAPI description, because at the server's own address this path is the web UI.
         .route("/", get(legacy))
         .route(GRPC_PATH, post(grpc))
         .fallback(fallback)
@@ -47,12 +48,12 @@ async fn fallback(request: Request) -> Response {
     (StatusCode::NOT_FOUND, text).into_response()
 }
 
-/// `/sampling`.
+/// Handles `/sampling` and `/api/sampling`.
 pub async fn strategy(State(submit): State<Submit>, request: Request) -> Response {
     answer(&submit, &request, Strategy::json)
 }
 
-/// `/`, with numbers instead of names.
+/// Handles `/`, whose older format has numbers instead of names for the strategy types.
 async fn legacy(State(submit): State<Submit>, request: Request) -> Response {
     answer(&submit, &request, Strategy::legacy_json)
 }
@@ -71,7 +72,7 @@ fn service(query: &str) -> Option<String> {
     (service.len() <= NAME_BYTES_MAX).then(|| service.into_owned())
 }
 
-/// `GetSamplingStrategy`.
+/// Handles the gRPC method `GetSamplingStrategy`.
 pub async fn grpc(State(submit): State<Submit>, request: Request) -> Response {
     let Call { message, encoding, mut room } = match receive(&submit, request, NAME_BYTES_MAX).await {
         Ok(call) => call,
@@ -91,7 +92,7 @@ pub async fn grpc(State(submit): State<Submit>, request: Request) -> Response {
     respond(&to_protobuf(&submit.sampling().strategy(&service)))
 }
 
-/// `SamplingStrategyResponse`. Source: jaeger-idl, proto/api_v2/sampling.proto.
+/// Encodes a strategy as `SamplingStrategyResponse`. Source: jaeger-idl, proto/api_v2/sampling.proto.
 fn to_protobuf(strategy: &Strategy) -> Vec<u8> {
     let double = |field: u32, number: f64, to: &mut Vec<u8>| put_fixed64(field, number.to_bits(), to);
     let rate = |probability: f64| {

@@ -4,7 +4,7 @@ use metlog_formats::metlog_json;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Why a body has no messages to offer.
+/// Why a body cannot be split into messages.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsplit {
     #[error("the body is empty")]
@@ -35,7 +35,7 @@ pub fn to_utf8(body: Vec<u8>) -> Vec<u8> {
         Some([0xFE, 0xFF]) => u16::from_be_bytes,
         _ => return body,
     };
-    // Half a unit becomes a lone surrogate, and so U+FFFD.
+    // An odd last byte becomes a lone surrogate, and so U+FFFD.
     let units = body[2..].chunks(2).map(|pair| pair.try_into().map_or(0xD800, unit));
     char::decode_utf16(units).map(|found| found.unwrap_or(char::REPLACEMENT_CHARACTER)).collect::<String>().into_bytes()
 }
@@ -48,12 +48,12 @@ pub fn without_mark(text: &[u8]) -> &[u8] {
 /// Splits an array, one object or lines of objects into at most `items_max` messages.
 ///
 /// # Errors
-/// [`Unsplit`].
+/// If the body is empty, is not JSON, or has too many messages.
 pub fn messages(body: &[u8], items_max: usize) -> Result<Vec<&[u8]>, Unsplit> {
     let text = without_mark(body).trim_ascii();
     let items: Vec<_> = match text.first() {
         None => return Err(Unsplit::Empty),
-        // Concatenated files have a mark at the start of each.
+        // Concatenated files may each start with a byte order mark.
         Some(b'{') => metlog_json::objects(text).map(without_mark).take(items_max + 1).collect(),
         Some(b'[') => metlog_json::first_array_items(text, items_max + 1).map_err(Unsplit::InvalidArray)?,
         Some(_) => return Err(Unsplit::NotJson),

@@ -1,5 +1,5 @@
 //! Lines and syslog messages over TCP and Unix stream sockets, for senders that cannot afford loss: if the journal is
-//! full, we stop reading and they wait.
+//! full, reading pauses and the senders wait.
 use super::arrivals::Arrivals;
 use super::connections::{Limits, TurnedAway};
 use super::ending::Ending;
@@ -14,22 +14,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// A connection that sends nothing for this long is closed; sooner if there are many. Syslog senders are
-/// often quiet and some never reconnect, so theirs are closed only if there are many.
+/// A connection that sends nothing for this long is closed. Syslog connections are exempt, since syslog senders are
+/// often quiet and some never reconnect.
 const IDLE: Duration = Duration::from_secs(600);
+/// The idle timeout for all connections, including syslog, while more than half of the allowed number are open.
 const IDLE_WHEN_MANY: Duration = Duration::from_secs(30);
 /// A line longer than this is refused and ends its connection.
 const LINE_BYTES_MAX: usize = 64 * 1024;
-/// Initial read size, also used when traffic is light. It grows to twice the maximum line length.
+/// The initial size of the read buffer. Under heavy traffic, the buffer grows to twice the maximum line length.
 const BUFFER_BYTES_MIN: usize = 4 * 1024;
-/// Stack size of a connection's thread. Privacy rules recurse into JSON using at most half of it: see
+/// The stack size of a connection's thread. Privacy rules recurse into JSON using at most half of the stack: see
 /// `metlog_json::nested`.
 const STACK_BYTES: usize = 1 << 20;
 /// Memory per connection: its buffer and the used part of its stack.
 const CONNECTION_BYTES: u64 = 2 * LINE_BYTES_MAX as u64 + (64 << 10);
-/// Syslog messages are journaled in batches of about this size, which take more memory per connection.
+/// Syslog messages are journaled in batches of about this size. The batch adds to the memory of a connection.
 const BATCH_BYTES: usize = 64 * 1024;
-/// Connections outside the budget, so that a flood on the HTTP ports, which share it, does not lock senders out.
+/// This many connections are not charged to the memory budget, so that a flood on the HTTP ports, which share the
+/// budget, does not lock senders out.
 const GUARANTEED: usize = 64;
 const READ_TIMEOUT: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,7 +40,8 @@ const LAST_READS: Duration = Duration::from_millis(500);
 /// Failed TLS handshakes are logged at most this often.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-/// Accepts connections until asked to stop, then waits for the open ones. They share one worker.
+/// Accepts connections until asked to stop, then waits for the open connections to end. Each connection has its own
+/// thread, and all share one worker of the pipeline.
 pub fn accept(
     ingest: &Arc<Ingest>,
     worker: usize,
@@ -49,7 +52,7 @@ pub fn accept(
     arrivals: Option<Arrivals>,
 ) -> io::Result<()> {
     let connection_bytes = CONNECTION_BYTES + if arrivals.is_some() { 2 * BATCH_BYTES as u64 } else { 0 };
-    let inlet = Inlet::of(worker, socket.key);
+    let inlet = Inlet::for_input(worker, socket.key);
     let code = socket.code;
     let name = socket.name;
     listener.set_nonblocking(true)?;
@@ -103,7 +106,7 @@ pub fn accept(
     Ok(())
 }
 
-/// The state of a connection that is split into single messages, not at the last newline.
+/// The state of a syslog connection, whose input is split into single messages, and not just at the last newline.
 type Frames = (Framer, Arrivals);
 
 /// One connection.
@@ -141,7 +144,7 @@ impl Lines<'_> {
             && stream.conn.is_handshaking()
         {
             let why = format!("the port requires TLS, and the handshake failed: {error}");
-            // Syslog senders never read, so they do not notice.
+            // Count the failure for syslog, whose senders never read and so do not notice it.
             if is_syslog {
                 self.ingest.reject("tls_handshake_failed", 1, self.source, why.as_bytes());
             }
@@ -155,11 +158,11 @@ impl Lines<'_> {
         outcome
     }
 
-    /// Accepts complete lines, plus an unterminated last line if the sender closes the connection. If we or an error
-    /// end it, the remainder may be half a line and is refused, since it could parse as a different value. Lines the
-    /// journal does not accept are retried before anything more is read.
+    /// Journals complete lines, plus an unterminated last line if the sender closes the connection. If the listener or
+    /// an error ends the connection, the remainder may be half a line and is rejected, since it could parse as a
+    /// different value. Lines that the journal does not accept are retried before anything more is read.
     ///
-    /// `many`: whether there are so many connections that idle ones should make way.
+    /// `many` returns true if there are so many connections that idle ones should be closed.
     fn read(&mut self, mut stream: impl Read, mut frames: Option<Frames>, many: impl Fn() -> bool) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES_MIN];
         let mut held = 0;
@@ -187,7 +190,8 @@ impl Lines<'_> {
                     if ends || (idle >= IDLE && frames.is_none()) || (idle >= IDLE_WHEN_MANY && many()) {
                         return self.finish(&buffer[..held], frames.as_mut(), Flow::Paused);
                     }
-                    // In the middle of a line, more is sure to come.
+                    // A pause can end a syslog message only after a newline. In the middle of a line, more is sure to
+                    // come.
                     match &frames {
                         Some((framer, _)) if idle >= framer.pause() && buffer[..held].ends_with(b"\n") => Flow::Paused,
                         _ => continue,
@@ -200,7 +204,8 @@ impl Lines<'_> {
             };
             let whole = self.take_whole(&buffer[..held], frames.as_mut(), flow);
             if flow == Flow::Running {
-                // While the journal was full, it was not the sender who paused.
+                // Restart the idle timer after journaling, since waiting for a full journal is not the sender's
+                // idleness.
                 last_read = Instant::now();
             }
             buffer.copy_within(whole..held, 0);
@@ -210,7 +215,7 @@ impl Lines<'_> {
             if was_full && buffer.len() < 2 * LINE_BYTES_MAX {
                 buffer.resize(2 * buffer.len(), 0);
             }
-            // A framer skips what is too long.
+            // Syslog needs no check here, since its framer skips messages that are too long.
             if held > LINE_BYTES_MAX && frames.is_none() {
                 return self.refuse(&buffer[..held], "line_too_long");
             }
@@ -220,13 +225,13 @@ impl Lines<'_> {
         }
     }
 
-    /// Takes what is complete at the end of a connection, and refuses the rest.
+    /// At the end of a connection, journals the complete lines or messages, and rejects the rest.
     fn finish(&self, bytes: &[u8], frames: Option<&mut Frames>, flow: Flow) -> io::Result<()> {
         let whole = self.take_whole(bytes, frames, flow);
         self.refuse(&bytes[whole..], "line_cut_off")
     }
 
-    /// An incomplete line is counted and ends the connection.
+    /// Counts an incomplete line as rejected, and returns an error that ends the connection. An empty line is ignored.
     fn refuse(&self, line: &[u8], reason: &'static str) -> io::Result<()> {
         if line.is_empty() {
             return Ok(());
@@ -235,7 +240,7 @@ impl Lines<'_> {
         Err(io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
-    /// Takes the complete lines or messages; returns their length.
+    /// Journals the complete lines or messages at the start of `bytes`, and returns their length.
     fn take_whole(&self, bytes: &[u8], frames: Option<&mut Frames>, flow: Flow) -> usize {
         let Some((framer, batch)) = frames else {
             let is_end = flow == Flow::Closed;
@@ -265,7 +270,8 @@ impl Lines<'_> {
         }
     }
 
-    /// Retries datagrams until they are accepted; at shutdown they are either accepted or dropped, and counted.
+    /// Offers datagrams until the journal accepts them. At shutdown there is one last attempt, and a refusal counts as
+    /// dropped.
     fn take<'d>(&self, datagrams: impl Iterator<Item = (&'d [u8], Source)> + Clone) {
         while self.ingest.offer(self.inlet, self.code, datagrams.clone(), Trust::Signature) == IngestOutcome::TryAgain {
             if self.end.is_due() {

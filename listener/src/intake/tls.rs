@@ -18,7 +18,7 @@ use tokio_rustls::server::TlsStream;
 pub(super) const HTTP2_ALPN: &[u8] = b"h2";
 
 /// How often the files are checked.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a certificate cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -40,19 +40,20 @@ pub enum TlsError {
 #[derive(Clone)]
 pub struct Tls {
     config: Arc<ServerConfig>,
-    /// No session tickets: send-only clients never read them, and closing a connection with unread data resets it.
-    of_lines: Arc<ServerConfig>,
-    resolver: Arc<Renewed>,
+    /// The configuration for line protocols, which has no session tickets. Send-only clients never read the tickets,
+    /// and closing a connection with unread data resets the connection.
+    lines_config: Arc<ServerConfig>,
+    resolver: Arc<CertificateResolver>,
 }
 
 /// A certificate that has been read, and is not in use yet.
 pub struct Renewal {
-    resolver: Arc<Renewed>,
+    resolver: Arc<CertificateResolver>,
     next: Current,
 }
 
 impl Renewal {
-    /// Shows it to new connections.
+    /// Starts using the certificate for new connections.
     pub fn apply(self) {
         *crate::lock(&self.resolver.current) = self.next;
     }
@@ -75,7 +76,7 @@ pub struct PortTls {
 }
 
 impl PortTls {
-    /// Loads it from the configuration.
+    /// Loads the certificate that the configuration names, if any.
     ///
     /// # Errors
     /// Same as [`Tls::load`].
@@ -84,13 +85,13 @@ impl PortTls {
         Ok(PortTls { tls: Some(Tls::read(certificate, key)?), plain: plain.clone() })
     }
 
-    /// What the addresses with TLS share.
+    /// The TLS setup that all addresses with TLS share.
     pub fn shared(&self) -> Option<Tls> {
         self.tls.clone()
     }
 
-    /// The TLS setup for the addresses with this key.
-    pub fn of(&self, key: &str) -> Option<Tls> {
+    /// The TLS setup for the addresses with this key in `[listener]`; `None` if they are plain.
+    pub fn for_input(&self, key: &str) -> Option<Tls> {
         self.tls.clone().filter(|_| !self.plain.iter().any(|plain| plain == key))
     }
 }
@@ -102,8 +103,8 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Loads a certificate chain and its private key, both in PEM. They are reloaded when either file changes; if that
-    /// fails, the previous ones stay in use and the failure is logged.
+    /// Loads a certificate chain and its private key, both in PEM. The files are reloaded when either changes. If a
+    /// reload fails, the previous certificate stays in use and the failure is logged.
     ///
     /// # Errors
     /// Which file cannot be used, and why.
@@ -112,15 +113,15 @@ impl Tls {
     }
 
     fn read(certificate: &Path, key: &Path) -> Result<Tls, TlsError> {
-        let resolver = Arc::new(Renewed { current: Mutex::new(Current::read(certificate, key)?) });
+        let resolver = Arc::new(CertificateResolver { current: Mutex::new(Current::read(certificate, key)?) });
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(TlsError::Versions)?;
         let mut config = config.with_no_client_auth().with_cert_resolver(resolver.clone());
         config.alpn_protocols = vec![HTTP2_ALPN.to_vec(), b"http/1.1".to_vec()];
-        let mut of_lines = config.clone();
-        of_lines.send_tls13_tickets = 0;
-        Ok(Tls { config: Arc::new(config), of_lines: Arc::new(of_lines), resolver })
+        let mut lines_config = config.clone();
+        lines_config.send_tls13_tickets = 0;
+        Ok(Tls { config: Arc::new(config), lines_config: Arc::new(lines_config), resolver })
     }
 
     /// Reads the certificate that is to replace this one, from the same files or others.
@@ -132,7 +133,7 @@ impl Tls {
         Ok(Renewal { resolver: Arc::clone(&self.resolver), next })
     }
 
-    /// The certificates that a new connection is shown, in DER.
+    /// The certificate chain that a new connection gets, in DER.
     pub fn chain(&self) -> Vec<Vec<u8>> {
         self.resolver.key(Instant::now()).cert.iter().map(|certificate| certificate.to_vec()).collect()
     }
@@ -150,7 +151,7 @@ impl Tls {
     /// # Errors
     /// If the configuration is faulty.
     pub(super) fn blocking<S: io::Read + io::Write>(&self, stream: S) -> io::Result<Blocking<S>> {
-        let connection = ServerConnection::new(Arc::clone(&self.of_lines)).map_err(io::Error::other)?;
+        let connection = ServerConnection::new(Arc::clone(&self.lines_config)).map_err(io::Error::other)?;
         Ok(StreamOwned::new(connection, stream))
     }
 }
@@ -181,37 +182,39 @@ impl Files {
     }
 }
 
+/// The certificate in use, with its files' modification times and when those were last checked.
 struct Current {
     files: Files,
     changed: [Option<SystemTime>; 2],
-    looked: Instant,
+    checked_at: Instant,
     key: Arc<CertifiedKey>,
 }
 
 impl Current {
     fn read(certificate: &Path, key: &Path) -> Result<Current, TlsError> {
         let files = Files { certificate: certificate.to_owned(), key: key.to_owned() };
-        Ok(Current { changed: files.changed(), looked: Instant::now(), key: files.read()?, files })
+        Ok(Current { changed: files.changed(), checked_at: Instant::now(), key: files.read()?, files })
     }
 }
 
-struct Renewed {
+/// Provides the certificate for each handshake, and reloads it if its files have changed.
+struct CertificateResolver {
     current: Mutex<Current>,
 }
 
-impl std::fmt::Debug for Renewed {
+impl std::fmt::Debug for CertificateResolver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Renewed").finish_non_exhaustive()
+        f.debug_struct("CertificateResolver").finish_non_exhaustive()
     }
 }
 
-impl Renewed {
+impl CertificateResolver {
     fn key(&self, now: Instant) -> Arc<CertifiedKey> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if now.duration_since(current.looked) < LOOK_INTERVAL {
+        if now.duration_since(current.checked_at) < CHECK_INTERVAL {
             return Arc::clone(&current.key);
         }
-        current.looked = now;
+        current.checked_at = now;
         let changed = current.files.changed();
         if changed != current.changed {
             current.changed = changed;
@@ -227,7 +230,7 @@ impl Renewed {
     }
 }
 
-impl ResolvesServerCert for Renewed {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.key(Instant::now()))
     }

@@ -39,7 +39,7 @@ const ID_BYTES_MAX: usize = 64;
 /// Retry delay if the same document is already in flight.
 const UNDER_WAY_WAIT: Duration = Duration::from_secs(1);
 
-/// Permissions, and recent submissions.
+/// The state that the handlers share: permissions, and recent submissions.
 #[derive(Debug, Clone)]
 struct Intake {
     submit: Submit,
@@ -126,8 +126,10 @@ impl Intake {
         // A separate task keeps running if the client disconnects: the id of anything journaled must be remembered.
         let journaled = tokio::spawn(async move {
             let submitted = submit.submit_with(room, journal).await?;
-            if submitted.accepted > 0 {
-                under_way.into_iter().for_each(repeats::UnderWay::done);
+            if submitted.accepted > 0
+                && let Some(under_way) = under_way
+            {
+                under_way.done();
             }
             Ok(submitted)
         });
@@ -189,8 +191,8 @@ fn ending(logger: &str, id: Option<&str>) -> Vec<u8> {
     ending.into_bytes()
 }
 
-/// Appends these members to a message. A non-object is left unchanged and refused as such: the suffix cannot repair
-/// text with a missing bracket, since it starts with a comma and a quote.
+/// Appends the members in `ending` to a message. Text that is not a JSON object is left unchanged, and is rejected
+/// later. The suffix cannot repair text with a missing bracket, since it starts with a comma and a quote.
 fn with_ending(mut item: Vec<u8>, ending: &[u8]) -> Vec<u8> {
     let end = item.trim_ascii_end().len();
     let Some(inner) = item[..end].strip_suffix(b"}").filter(|_| metlog_json::is_json(&item)) else { return item };

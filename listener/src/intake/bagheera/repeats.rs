@@ -10,11 +10,11 @@ pub const REMEMBERED_MAX: usize = 65_536;
 #[derive(Debug, Clone, Default)]
 pub struct Repeats {
     hasher: RandomState,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<Documents>>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Documents {
     states: HashMap<u64, State>,
     /// Completed documents, oldest first.
     done: VecDeque<u64>,
@@ -29,11 +29,11 @@ enum State {
 /// What is known about an incoming document.
 #[derive(Debug)]
 pub enum Begun {
-    /// It is new, and now in flight.
+    /// The document is new, and is now marked as in flight.
     New(UnderWay),
-    /// It is already on disk.
+    /// The document is already on disk.
     Repeated,
-    /// An identical one is in flight, and may still fail.
+    /// An identical document is in flight, and may still fail.
     UnderWay,
 }
 
@@ -41,7 +41,7 @@ pub enum Begun {
 #[derive(Debug)]
 pub struct UnderWay {
     key: u64,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<Documents>>,
 }
 
 impl Repeats {
@@ -61,7 +61,7 @@ impl Repeats {
 }
 
 impl UnderWay {
-    /// Marks it as on disk.
+    /// Marks the document as being on disk.
     pub fn done(self) {
         let mut known = crate::lock(&self.known);
         known.states.insert(self.key, State::Done);

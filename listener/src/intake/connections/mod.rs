@@ -40,13 +40,14 @@ const HTTP2_WINDOW_BYTES: u32 = 1 << 20;
 /// Maximum header size of an HTTP/2 request.
 const HTTP2_HEADERS_BYTES_MAX: u32 = 16 << 10;
 
-/// One port may use this fraction of the descriptors. There are about a dozen ports, and the journal needs some too.
+/// One port may use this fraction of the file descriptors. There are about a dozen ports, and the journal needs
+/// descriptors too.
 const PORT_FRACTION: usize = 20;
 
 /// Limits on clients.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Connections at a time; beyond that, idle ones make way for new ones.
+    /// The maximum number of open connections. Beyond that, idle connections are closed to admit new ones.
     pub connections: usize,
     /// Timeout for a request head, and therefore for the next request on a connection.
     pub head: Duration,
@@ -82,16 +83,16 @@ pub fn raise_descriptor_limit() -> usize {
 #[derive(Debug, Default)]
 pub struct TurnedAway {
     count: AtomicU64,
-    said: std::sync::Mutex<Option<Instant>>,
+    logged_at: std::sync::Mutex<Option<Instant>>,
 }
 
 impl TurnedAway {
     /// Records a refused connection.
     pub fn note(&self, what: &str, peer: Option<SocketAddr>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut said = self.said.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        if said.is_none_or(|at| at.elapsed() > Duration::from_secs(10)) {
-            *said = Some(Instant::now());
+        let mut logged_at = self.logged_at.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if logged_at.is_none_or(|at| at.elapsed() > Duration::from_secs(10)) {
+            *logged_at = Some(Instant::now());
             self.count.store(0, Ordering::Relaxed);
             let peer = peer.map_or_else(String::new, |peer| format!(", most recently from {peer}"));
             tracing::warn!("{what}: too many connections, {count} closed{peer}");
@@ -115,9 +116,10 @@ pub async fn serve(
             // Without TLS, gRPC uses HTTP/2 from the first byte.
             let Some(tls) = tls else { return http1_or_2(stream, &peer, router, limits).await };
             let Some(stream) = handshake(&tls, stream, &peer, name, limits).await else { return };
-            match stream.get_ref().1.alpn_protocol() == Some(HTTP2_ALPN) {
-                true => http2_from_start(stream, &peer, router, limits).await,
-                false => http1(stream, &peer, router, limits).await,
+            if stream.get_ref().1.alpn_protocol() == Some(HTTP2_ALPN) {
+                http2_from_start(stream, &peer, router, limits).await
+            } else {
+                http1(stream, &peer, router, limits).await
             }
         }
     };
@@ -221,7 +223,7 @@ fn service(
         let limit = BodyLimit { time: limits.body, is_for_stalling: Arc::default() };
         request.extensions_mut().insert(limit.clone());
         let request = request
-            .map(|body| Body::new(Timely { body: Some(body), until, limit, is_read: false, is_http1, is_sending }));
+            .map(|body| Body::new(TimedBody { body: Some(body), until, limit, is_read: false, is_http1, is_sending }));
         // The request is in progress until the body of its response is dropped.
         let hold = move |error: axum::Error| {
             let _busy = &busy;
@@ -240,7 +242,10 @@ where
         .timer(TokioTimer::new())
         .header_read_timeout(limits.head)
         .max_buf_size(HTTP1_BUFFER_BYTES)
-        .serve_connection(TokioIo::new(Watched::new(stream, limits.unread)), service(Arc::clone(peer), router, limits))
+        .serve_connection(
+            TokioIo::new(TimedWriter::new(stream, limits.unread)),
+            service(Arc::clone(peer), router, limits),
+        )
         .with_upgrades();
     if let Err(error) = served.await {
         tracing::debug!("{}: {error}", peer.address);
@@ -267,8 +272,8 @@ async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits:
     }
 }
 
-/// Serves one connection that speaks HTTP/2 from its first byte. It must start in time; after that, a peer may idle as
-/// long as it answers pings, and is disconnected otherwise.
+/// Serves one connection that speaks HTTP/2 from its first byte. The preface must arrive in time. After that, a peer
+/// may idle as long as it answers pings, and is disconnected otherwise.
 async fn http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; HTTP2_PREFACE_BYTES];
     let begins = async {
@@ -300,13 +305,16 @@ where
         .initial_stream_window_size(HTTP2_WINDOW_BYTES)
         .initial_connection_window_size(2 * HTTP2_WINDOW_BYTES)
         .max_header_list_size(HTTP2_HEADERS_BYTES_MAX)
-        .serve_connection(TokioIo::new(Watched::new(stream, limits.unread)), service(Arc::clone(peer), router, limits));
+        .serve_connection(
+            TokioIo::new(TimedWriter::new(stream, limits.unread)),
+            service(Arc::clone(peer), router, limits),
+        );
     if let Err(error) = served.await {
         tracing::debug!("{}: {error}", peer.address);
     }
 }
 
-/// The time that a request's body may take; an extension of every request.
+/// The timeout for a request's body. Every request has one as an extension.
 #[derive(Debug, Clone)]
 pub(crate) struct BodyLimit {
     time: Duration,
@@ -314,32 +322,34 @@ pub(crate) struct BodyLimit {
 }
 
 impl BodyLimit {
-    /// Lets the body take any time, as long as it keeps arriving. Only for a client that has authenticated itself.
+    /// Applies the timeout only to stalls, so the body may take any time as long as it keeps arriving. Use this only
+    /// for an authenticated client.
     pub(crate) fn only_stalling(&self) {
         self.is_for_stalling.store(true, Ordering::Relaxed);
     }
 }
 
 /// A request body with a deadline.
-struct Timely {
-    /// `None` once it has ended or failed.
+struct TimedBody {
+    /// `None` once the body has ended or failed.
     body: Option<Incoming>,
     until: Pin<Box<Sleep>>,
     limit: BodyLimit,
-    /// False while the request waits for its turn, which is not the client's fault.
+    /// False until the handler first reads the body. The timeout restarts then, since waiting in a queue is not the
+    /// client's fault.
     is_read: bool,
     is_http1: bool,
-    /// False while the client waits for `100 Continue`, which reading the body sends.
+    /// False while the client waits for `100 Continue`, which is sent when the handler first reads the body.
     is_sending: bool,
 }
 
-impl Timely {
+impl TimedBody {
     fn restart(&mut self) {
         self.until.as_mut().reset(tokio::time::Instant::now() + self.limit.time);
     }
 }
 
-impl HttpBody for Timely {
+impl HttpBody for TimedBody {
     type Data = bytes::Bytes;
     type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -377,7 +387,7 @@ impl HttpBody for Timely {
 
 /// Discards the rest of a body that was answered early, until its deadline. Closing an HTTP/1 connection with unread
 /// data resets it, and a client that is still sending would see a broken pipe instead of the response.
-impl Drop for Timely {
+impl Drop for TimedBody {
     fn drop(&mut self) {
         if self.is_http1
             && self.is_sending
@@ -393,15 +403,15 @@ impl Drop for Timely {
 
 /// A stream whose writes fail when the peer reads nothing for too long.
 #[derive(Debug)]
-struct Watched<S> {
+struct TimedWriter<S> {
     stream: S,
     unread: Duration,
     waiting: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> Watched<S> {
-    fn new(stream: S, unread: Duration) -> Watched<S> {
-        Watched { stream, unread, waiting: None }
+impl<S> TimedWriter<S> {
+    fn new(stream: S, unread: Duration) -> TimedWriter<S> {
+        TimedWriter { stream, unread, waiting: None }
     }
 
     fn watch<T>(&mut self, context: &mut Context<'_>, polled: Poll<std::io::Result<T>>) -> Poll<std::io::Result<T>> {
@@ -421,7 +431,7 @@ impl<S> Watched<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for TimedWriter<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -431,7 +441,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for TimedWriter<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.watch(context, polled)

@@ -1,8 +1,8 @@
-//! The open connections of one port, and which of them makes way when the port is full.
+//! The open connections of one port, and the choice of which to close when the port is full.
 //!
-//! Refusing newcomers would let one client lock everybody out by holding connections. Instead, the address with the most
-//! connections loses the one that has been idle longest. A request in progress is cut off only for a newcomer whose
-//! address has fewer connections.
+//! Refusing new connections would let one client lock everybody out by holding connections. Instead, the address with
+//! the most connections loses the connection that has been idle longest. A request in progress is cut off only for a
+//! new client whose address has fewer connections.
 use metlog_runtime::budget::{Budget, Reservation, Use};
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -16,7 +16,7 @@ const CONNECTION_BYTES: u64 = 192 << 10;
 /// Connections that each port may have outside the budget, so that `/health` answers when memory is short.
 const GUARANTEED: usize = 16;
 
-/// The client of an open connection. The connection counts as open for as long as this lives.
+/// The client of an open connection. The connection counts as open until this value is dropped.
 #[derive(Debug)]
 pub struct Peer {
     pub address: SocketAddr,
@@ -31,7 +31,7 @@ struct Activity {
     idle_since: Instant,
 }
 
-/// Marks a request as in progress until it is dropped.
+/// A guard that marks a request as in progress until the guard is dropped.
 #[derive(Debug)]
 pub struct Busy(Arc<Peer>);
 
@@ -54,7 +54,7 @@ impl Drop for Busy {
     }
 }
 
-/// What became of a new connection.
+/// The decision about a new connection.
 #[derive(Debug)]
 pub enum Entry {
     Admitted(Arc<Peer>),
@@ -63,7 +63,7 @@ pub enum Entry {
     Refused,
 }
 
-/// The open connections of one port. It decides whether a new one is admitted, and in whose place.
+/// The open connections of one port. Decides whether a new connection is admitted, and which connection it replaces.
 #[derive(Debug)]
 pub struct Roster {
     open: Vec<Weak<Peer>>,
@@ -100,10 +100,13 @@ impl Roster {
         peer
     }
 
+    /// The connection to close for a new one from `newcomer`; `None` if the new connection must be refused.
     fn victim(&self, newcomer: IpAddr) -> Option<Arc<Peer>> {
         let open: Vec<Arc<Peer>> = self.open.iter().filter_map(Weak::upgrade).collect();
         let mut counts = HashMap::from([(newcomer, 1)]);
-        open.iter().for_each(|peer| *counts.entry(peer.address.ip()).or_default() += 1_usize);
+        for peer in &open {
+            *counts.entry(peer.address.ip()).or_default() += 1_usize;
+        }
         let candidates = open.into_iter().filter_map(|peer| {
             let count = counts[&peer.address.ip()];
             let activity = *crate::lock(&peer.activity);

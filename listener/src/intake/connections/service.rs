@@ -1,4 +1,4 @@
-//! What a protocol declares in order to be served, and how its connections reach it.
+//! The registry entry of a protocol's server, and the code that passes connections to the server.
 use super::roster::Peer;
 use super::{Limits, accept_each, http1};
 use crate::intake::submit::Submit;
@@ -14,17 +14,17 @@ use tokio::net::TcpListener;
 /// A server's registry entry.
 #[derive(Debug)]
 pub struct Server {
-    /// Its key in the configuration's `[listener]`.
+    /// The server's key in the configuration's `[listener]`.
     pub key: &'static str,
-    /// Its name in logs.
+    /// The server's name in logs.
     pub name: &'static str,
-    /// Its default loopback port, used unless another program has it.
+    /// The default loopback port, which is used unless another program has it.
     pub default_port: u16,
-    /// Builds its service.
+    /// Builds the service that handles connections.
     pub service: fn(Submit) -> Service,
 }
 
-/// What a server serves. Connections are counted and timed the same way for all kinds.
+/// The kind of service that a server provides. Connections are counted and timed the same way for all kinds.
 pub enum Service {
     /// Requests over HTTP/1.1.
     Http(Router),
@@ -88,7 +88,7 @@ impl Server {
                     let serve = Arc::clone(&serve);
                     let tls = tls.clone();
                     async move {
-                        // Calls are not visible from here, so the connection never counts as idle.
+                        // The protocol's calls are not visible from here, so the connection never counts as idle.
                         let _busy = peer.busy();
                         let Some(tls) = tls else { return serve(Box::new(stream), peer.address).await };
                         if let Some(stream) = super::handshake(&tls, stream, &peer, name, limits).await {

@@ -9,8 +9,8 @@ pub const ZIPKIN: Description = Description::new(include_str!("zipkin.json"));
 pub const SAMPLING: Description = Description::new(include_str!("sampling.json"));
 /// The description of Loki's and Elasticsearch's routes, which completes [`OPENAPI`].
 pub const SHIPPERS_OPENAPI: Description = Description::new(include_str!("shippers.json"));
-/// The tags and components that they have in common.
+/// The tags and components that all descriptions share.
 const SHARED: Description = Description::new(include_str!("shared.json"));
 
-/// The description of the other HTTP intakes, in parts.
+/// The parts of the description of all HTTP intakes, except Loki's and Elasticsearch's.
 pub const OPENAPI: [Description; 7] = [SHARED, MESSAGES, SUBMIT, OTLP, JAEGER, ZIPKIN, SAMPLING];

@@ -1,4 +1,4 @@
-//! OTLP over gRPC: the three services' `Export`.
+//! OTLP over gRPC: the `Export` method of the trace, logs and metrics services.
 use super::{Form, REQUEST_BYTES_MAX, Received, export, response};
 use crate::intake::connections::service::{Server, Service};
 use crate::intake::grpc::{Call, Status, receive, respond, unimplemented};
@@ -21,11 +21,11 @@ pub static GRPC: Server = Server {
 
 fn router(submit: Submit) -> Router {
     let service = |service: &str| format!("/opentelemetry.proto.collector.{service}/Export");
-    let of = |signal| post(move |state, peer, request| async move { answer(state, peer, request, signal).await });
+    let handler = |signal| post(move |state, peer, request| async move { answer(state, peer, request, signal).await });
     Router::new()
-        .route(&service("trace.v1.TraceService"), of(Signal::Traces))
-        .route(&service("logs.v1.LogsService"), of(Signal::Logs))
-        .route(&service("metrics.v1.MetricsService"), of(Signal::Metrics))
+        .route(&service("trace.v1.TraceService"), handler(Signal::Traces))
+        .route(&service("logs.v1.LogsService"), handler(Signal::Logs))
+        .route(&service("metrics.v1.MetricsService"), handler(Signal::Metrics))
         .fallback(unimplemented)
         .with_state(submit)
 }

@@ -14,7 +14,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
+use axum::routing::{MethodRouter, post};
 use axum::{Extension, Router};
 use metlog_formats::otlp::Signal;
 use serde_json::json;
@@ -31,19 +31,23 @@ pub static HTTP: Server = Server {
 const PROTOBUF: HeaderValue = HeaderValue::from_static("application/x-protobuf");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
+/// The handlers of one signal's path.
+fn methods(signal: Signal) -> MethodRouter<Submit> {
+    let answered = move |state, peer, request| async move { answer(state, peer, request, signal).await };
+    post(answered).fallback(|headers: HeaderMap| async move {
+        let form = form_of(&headers).unwrap_or(Form::Json);
+        let mut refused = refusal(form, StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, "POST an OTLP request");
+        refused.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
+        refused
+    })
+}
+
 fn router(submit: Submit) -> Router {
-    let of = |signal| {
-        let answered = move |state, peer, request| async move { answer(state, peer, request, signal).await };
-        post(answered).fallback(|headers: HeaderMap| async move {
-            let form = form_of(&headers).unwrap_or(Form::Json);
-            let mut refused =
-                refusal(form, StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, "POST an OTLP request");
-            refused.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
-            refused
-        })
-    };
-    let routes =
-        [("/v1/traces", of(Signal::Traces)), ("/v1/logs", of(Signal::Logs)), ("/v1/metrics", of(Signal::Metrics))];
+    let routes = [
+        ("/v1/traces", methods(Signal::Traces)),
+        ("/v1/logs", methods(Signal::Logs)),
+        ("/v1/metrics", methods(Signal::Metrics)),
+    ];
     crate::intake::openapi::OTLP
         .register(Router::new(), Router::route, routes)
         .fallback(|headers: HeaderMap| async move {
@@ -56,8 +60,8 @@ fn router(submit: Submit) -> Router {
 
 /// The body's declared format; `None` if unsupported.
 fn form_of(headers: &HeaderMap) -> Option<Form> {
-    let of = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
-    match of.split(';').next()?.trim().to_ascii_lowercase().as_str() {
+    let content_type = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
+    match content_type.split(';').next()?.trim().to_ascii_lowercase().as_str() {
         "application/x-protobuf" | "application/protobuf" => Some(Form::Protobuf),
         "application/json" => Some(Form::Json),
         _ => None,

@@ -38,14 +38,15 @@ struct Received {
     bytes: Vec<u8>,
 }
 
-/// Accepts a request and returns once it is on disk. A request that can never be accepted counts as one message.
+/// Journals a request, and returns once the request is on disk. The ledger counts an unreadable or oversized request as
+/// one rejected message.
 async fn export(submit: &Submit, received: Received, source: Source, room: Room) -> Result<Whole, Failure> {
     let signal = received.signal;
     let is_unique = move |request: &[u8]| unique::is_unique(signal, request);
-    let of_metrics = (signal == Signal::Metrics).then(|| submit.clone());
+    let metrics_submit = (signal == Signal::Metrics).then(|| submit.clone());
     let make = move |room: &mut Room| {
         let request = to_journal(received, room)?;
-        if let Some(submit) = &of_metrics {
+        if let Some(submit) = &metrics_submit {
             submit.former_fields.end_series(&submit.ingest, submit.inlet(), &request);
         }
         Ok(request)
@@ -73,7 +74,7 @@ fn to_journal(received: Received, room: &mut Room) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// What a response says about the items that were refused.
+/// The part of a response that reports rejected items.
 struct PartialSuccess {
     rejected: u64,
     message: String,

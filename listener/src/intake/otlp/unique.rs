@@ -1,16 +1,16 @@
-//! Whether an OTLP request can be told from every other by its content, so that an identical one must be a retry.
+//! Decides whether an OTLP request's content is unique, so that an identical request can only be a retry.
 use metlog_formats::otlp::Signal;
 use metlog_formats::otlp::proto::{Cursor, Value};
 
 /// `time_unix_nano` and `observed_time_unix_nano` of a log record.
 const LOG_TIMES: &[u32] = &[1, 11];
-/// The kinds of data that a metric may have.
+/// The field numbers of the kinds of data that a metric may have.
 const METRIC_DATA: &[u32] = &[5, 7, 9, 10, 11];
 /// `time_unix_nano` of every kind of data point.
 const POINT_TIME: &[u32] = &[3];
 
-/// True if a protobuf request has a span, or a record or point with a time. Without one, a sender may well report the
-/// same thing twice.
+/// True if a protobuf request has a span, or a log record or data point with a time. Without a span ID or a time, a
+/// sender may legitimately report the same thing twice.
 pub fn is_unique(signal: Signal, request: &[u8]) -> bool {
     let scopes = messages(request, &[1]).flat_map(|resource| messages(resource, &[2]));
     let mut items = scopes.flat_map(|scope| messages(scope, &[2]));

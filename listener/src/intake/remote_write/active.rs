@@ -1,7 +1,8 @@
-//! What remote write remembers between requests: the active series, for their limit and for privacy rules, and the
-//! metadata stored lately.
+//! The state that remote write keeps between requests: the active series, to enforce their limit and to notice when
+//! privacy rules merge two series, and the metadata that was stored recently.
 //!
-//! All are hashes, and only in memory. They decide what is journaled, so a replay does not need them.
+//! The state consists of hashes, and is kept only in memory. It only decides what is journaled, so a replay does not
+//! need it.
 use crate::privacy::Rules;
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
 use metlog_formats::Redactor;
@@ -11,52 +12,53 @@ use std::hash::BuildHasher;
 use std::sync::Mutex;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-/// The rejection reason for a series that privacy rules give the labels of another.
+/// The rejection reason for a series that has the same labels as another series after privacy rules.
 pub const MERGED_BY_PRIVACY: &str = "privacy_merges_series";
-/// The default of [`crate::config::Options::remote_write_series_max`]. That many take 35 MB.
+/// The default of [`crate::config::Options::remote_write_series_max`]. A million series take 35 MB.
 const SERIES_MAX: usize = 1_000_000;
-/// A series is active for this long after its last sample, unless that was a staleness marker.
+/// A series is active for this long after its last sample, unless that sample was a staleness marker.
 pub const ACTIVE_MINUTES: u32 = 20;
-/// Metadata is stored again this often, so that recent rows have all of it.
+/// Metadata is stored again this often, so that a query of recent rows finds all metadata.
 const METADATA_MINUTES: u32 = 60;
-/// Beyond this many, metadata is stored each time that it is sent.
+/// The maximum number of metadata entries remembered. Further entries are stored each time that they are sent.
 const METADATA_MAX: usize = 100_000;
 
-/// The state of one listener.
+/// The active series of one listener.
 #[derive(Debug)]
 pub struct ActiveSeries {
     pub series_max: usize,
     hasher: DefaultHashBuilder,
     started: Instant,
-    known: Mutex<Known>,
+    known: Mutex<Tracked>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Tracked {
     /// The minute of each series' last sample.
     series: HashMap<u64, u32>,
-    /// By its labels as privacy rules leave them, the series that is stored under those.
+    /// For each set of labels that privacy rules produced, the original series that is stored under those labels.
     rewritten: HashMap<u64, Holder>,
     metadata: HashSet<u64>,
     /// Minutes since the start, as of the last request.
     minute: u32,
 }
 
-/// The series that is stored under some rewritten labels. It need not be active, since history is rewritten too.
+/// The original series that is stored under a set of rewritten labels. The series need not be active, since old samples
+/// are rewritten too.
 #[derive(Debug)]
 struct Holder {
     series: u64,
-    /// When its last sample arrived.
+    /// The minute in which the series' last sample arrived.
     minute: u32,
 }
 
-/// One request's view of it.
+/// Admits the series of one request.
 #[derive(Debug)]
 pub struct Admission<'a> {
     active: &'a ActiveSeries,
     rules: &'a Rules,
     new_metadata: Vec<u64>,
-    /// A sample from before this time, in µs, is history, and does not make its series active.
+    /// A sample from before this time, in µs since 1970, is history, and does not make its series active.
     active_since: i64,
 }
 
@@ -74,7 +76,7 @@ impl ActiveSeries {
     fn begin_at<'a>(&'a self, minute: u32, rules: &'a Rules) -> Admission<'a> {
         let mut known = crate::lock(&self.known);
         if minute > known.minute {
-            let Known { series, rewritten, .. } = &mut *known;
+            let Tracked { series, rewritten, .. } = &mut *known;
             series.retain(|_, last| minute - *last <= ACTIVE_MINUTES);
             rewritten.retain(|_, holder| minute - holder.minute <= ACTIVE_MINUTES);
             if minute / METADATA_MINUTES > known.minute / METADATA_MINUTES {
@@ -89,7 +91,7 @@ impl ActiveSeries {
 }
 
 impl Admission<'_> {
-    /// Identifies what privacy rules leave of a series' labels, if they cover any.
+    /// A hash of a series' labels after privacy rules; `None` if the rules cover none of the labels.
     fn rewritten(&self, labels: &[(&str, &str)]) -> Option<u64> {
         let is_covered = |(name, _): &(&str, &str)| *name != "__name__" && self.rules.covers_tag(name);
         if self.rules.is_empty() || !labels.iter().any(is_covered) {
@@ -117,7 +119,7 @@ impl Receiver for Admission<'_> {
         let is_active = newest >= self.active_since;
         let id = self.active.hasher.hash_one(labels);
         let stored_as = self.rewritten(labels);
-        let Known { series, rewritten, minute, .. } = &mut *crate::lock(&self.active.known);
+        let Tracked { series, rewritten, minute, .. } = &mut *crate::lock(&self.active.known);
         // The samples of two counters in one series would look like a reset at every scrape.
         let holder = stored_as.and_then(|stored_as| rewritten.get(&stored_as));
         if holder.is_some_and(|holder| holder.series != id) {
@@ -138,9 +140,10 @@ impl Receiver for Admission<'_> {
         }
         // An old staleness marker does not end a series that has newer samples.
         if let Some(stored_as) = stored_as {
-            match ends && !series.contains_key(&id) {
-                true => rewritten.remove(&stored_as),
-                false => rewritten.insert(stored_as, Holder { series: id, minute: *minute }),
+            if ends && !series.contains_key(&id) {
+                rewritten.remove(&stored_as)
+            } else {
+                rewritten.insert(stored_as, Holder { series: id, minute: *minute })
             };
         }
         Ok(())
@@ -149,7 +152,9 @@ impl Receiver for Admission<'_> {
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool {
         let id = self.active.hasher.hash_one(metadata);
         let is_new = !crate::lock(&self.active.known).metadata.contains(&id);
-        self.new_metadata.extend(is_new.then_some(id));
+        if is_new {
+            self.new_metadata.push(id);
+        }
         is_new
     }
 }

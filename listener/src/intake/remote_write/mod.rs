@@ -1,7 +1,7 @@
 //! `POST /api/v1/write`: Prometheus's remote write 1.0 and 2.0.
 //!
-//! 204 means that every sample is on disk. After 400 the valid samples are, and the `…-Written` headers count them.
-//! Senders must retry 5xx, but Prometheus by default drops a request after 429, so all back-pressure is 503.
+//! 204 means that every sample is on disk. After 400 the valid samples are on disk, and the `…-Written` headers count
+//! them. Senders must retry 5xx, but Prometheus by default drops a request after 429, so all back-pressure uses 503.
 mod active;
 
 pub use active::{ActiveSeries, Admission};
@@ -29,30 +29,33 @@ const BODY_BYTES_MAX: usize = 20 << 20;
 const CONTENT_TYPES: &str = "the content type must be application/x-protobuf, \
     optionally with proto=prometheus.WriteRequest or proto=io.prometheus.write.v2.Request";
 
-/// The handlers of the path.
+/// The handlers for `/api/v1/write`.
 pub fn methods<S>(submit: Submit, config: Arc<SubmitConfig>, active: Arc<ActiveSeries>) -> MethodRouter<S>
 where
     S: Clone + Send + Sync + 'static,
 {
-    let handle = move |request: Request| async move {
-        if let Err(failure) = allow(&submit, &config, &request) {
-            return failure.into_response();
-        }
-        let (samples, mut response) =
-            write(&submit, active, request).await.unwrap_or_else(|failure| (0, failure.into_response()));
-        if response.status() == StatusCode::TOO_MANY_REQUESTS {
-            *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-        }
-        let written = [
-            ("x-prometheus-remote-write-samples-written", samples),
-            ("x-prometheus-remote-write-histograms-written", 0),
-            ("x-prometheus-remote-write-exemplars-written", 0),
-        ];
-        (written.map(|(name, count)| (name, HeaderValue::from(count))), response).into_response()
-    };
+    let handle = move |request: Request| async move { respond(&submit, &config, active, request).await };
     post(handle).fallback(|| async {
         ([(header::ALLOW, "POST")], refusal(StatusCode::METHOD_NOT_ALLOWED, "POST a remote write request"))
     })
+}
+
+/// Handles one request, and adds the headers that count the written samples.
+async fn respond(submit: &Submit, config: &SubmitConfig, active: Arc<ActiveSeries>, request: Request) -> Response {
+    if let Err(failure) = allow(submit, config, &request) {
+        return failure.into_response();
+    }
+    let (samples, mut response) =
+        write(submit, active, request).await.unwrap_or_else(|failure| (0, failure.into_response()));
+    if response.status() == StatusCode::TOO_MANY_REQUESTS {
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    }
+    let written = [
+        ("x-prometheus-remote-write-samples-written", samples),
+        ("x-prometheus-remote-write-histograms-written", 0),
+        ("x-prometheus-remote-write-exemplars-written", 0),
+    ];
+    (written.map(|(name, count)| (name, HeaderValue::from(count))), response).into_response()
 }
 
 /// The declared version. Senders of 1.0 may leave out the content type.
@@ -68,7 +71,7 @@ fn version(headers: &HeaderMap) -> Option<Version> {
     }
 }
 
-/// Returns the number of samples on disk, and the response.
+/// Journals a request. Returns the number of samples on disk, and the response.
 async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request) -> Result<(u64, Response), Failure> {
     if metlog_formats::name(CODE).is_none() {
         let why = "this program was built without the feature `samples` of metlog-schemas";
@@ -119,7 +122,8 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
     Ok((whole.accepted, response))
 }
 
-/// Returns the record to journal, and what was left out of it. Metadata is journaled first, in a record of its own.
+/// Decodes a request. Returns the record of samples to journal, and the counts of rejected samples. Metadata is
+/// journaled here already, in a record of its own.
 fn prepare(
     submit: &Submit,
     active: &ActiveSeries,
@@ -159,7 +163,7 @@ pub(super) fn journal_metadata(
     Ok(())
 }
 
-/// What to do about samples that are rejected for a reason.
+/// Advice for the operator on samples that were rejected for `reason`.
 pub(super) fn explain(reason: &str, series_max: usize) -> String {
     match reason {
         TOO_MANY_SERIES => format!(

@@ -1,4 +1,4 @@
-//! Gets the page of a target, within its time, its size and the memory for requests.
+//! Fetches the page of a scrape target, within the job's timeout and size limit, and within the memory for requests.
 use super::names::Names;
 use super::tls;
 use crate::config::ScrapeJob;
@@ -9,18 +9,19 @@ use flate2::write::MultiGzDecoder;
 use metlog_formats::prometheus::scrape::{self, Syntax};
 use metlog_runtime::error::with_causes;
 use reqwest::redirect::{Attempt, Policy};
-use reqwest::{Client, ClientBuilder, Response, StatusCode, Url, header};
+use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url, header};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use tokio::sync::Mutex;
 
-/// The formats in Prometheus's order, so that an exporter gives both the same series.
+/// The accepted formats in Prometheus's order of preference, so that an exporter gives metlog and Prometheus the same
+/// series.
 const ACCEPT: &str = "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6,\
     application/openmetrics-text;version=0.0.1;q=0.5,text/plain;version=1.0.0;escaping=allow-utf-8;q=0.4,\
     text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
 const REDIRECTS_MAX: usize = 5;
 
-/// Why a scrape failed. A cause gives the same text each time, so that it is logged once.
+/// Why a scrape failed. The same cause always gives the same text, so that a lasting failure is logged only once.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{}: {source}", path.display())]
@@ -52,7 +53,7 @@ fn explain(failure: &Failure) -> &'static str {
 }
 
 impl From<reqwest::Error> for Error {
-    /// The URL's query may hold a secret.
+    /// Leaves out the URL, whose query may hold a secret.
     fn from(error: reqwest::Error) -> Error {
         Error::Request(with_causes(&error.without_url()))
     }
@@ -63,14 +64,14 @@ impl From<reqwest::Error> for Error {
 pub struct Fetcher {
     pub job: ScrapeJob,
     pub names: Names,
-    /// With the files that they were built for.
+    /// The HTTP clients, with the contents of the TLS files that they were built from.
     clients: Mutex<Option<(tls::Files, Clients)>>,
 }
 
 #[derive(Debug, Clone)]
 struct Clients {
     usual: Client,
-    /// For a second attempt, which must not get another idle connection.
+    /// A client without a connection pool, for a second attempt, which must not get another idle connection.
     without_pool: Client,
 }
 
@@ -81,10 +82,10 @@ pub struct Fetched {
     pub room: Room,
 }
 
-/// Reads the files that a job names, as each scrape does.
+/// Checks that the token and TLS files of a job can be used, by reading them as each scrape does.
 ///
 /// # Errors
-/// If one of them cannot be used.
+/// If a file cannot be read, or is invalid.
 pub fn check_files(job: &ScrapeJob) -> std::io::Result<()> {
     job.token_file.as_deref().map(read).transpose().map_err(std::io::Error::other)?;
     let files = tls_files(job).map_err(std::io::Error::other)?;
@@ -98,7 +99,7 @@ fn tls_files(job: &ScrapeJob) -> Result<tls::Files, Error> {
 
 impl Fetcher {
     pub fn new(job: ScrapeJob) -> Fetcher {
-        Fetcher { names: Names::of(&job), job, clients: Mutex::default() }
+        Fetcher { names: Names::new(&job), job, clients: Mutex::default() }
     }
 
     async fn clients(&self) -> Result<Clients, Error> {
@@ -113,7 +114,7 @@ impl Fetcher {
     }
 
     fn builder(&self, files: &tls::Files) -> Result<ClientBuilder, Error> {
-        // Credentials are for this server alone.
+        // Follow redirects only within the same server, so that credentials go nowhere else.
         let follow = |attempt: Attempt<'_>| {
             let is_same_server = attempt.previous().iter().all(|url| url.origin() == attempt.url().origin());
             if is_same_server && attempt.previous().len() <= REDIRECTS_MAX { attempt.follow() } else { attempt.stop() }
@@ -121,7 +122,7 @@ impl Fetcher {
         let has_tls = self.job.targets.iter().any(|(url, _)| url.scheme() == "https");
         let builder = Client::builder()
             .no_proxy()
-            // Its own decoder stops after the first member.
+            // reqwest's gzip decoder stops after the first member of a multi-member stream.
             .no_gzip()
             .redirect(Policy::custom(follow))
             .user_agent(concat!("metlog/", env!("CARGO_PKG_VERSION")))
@@ -133,22 +134,23 @@ impl Fetcher {
         tokio::time::timeout(self.job.timeout, self.get(url, submit)).await.map_err(|_| Error::Late)?
     }
 
+    fn request(&self, client: &Client, url: &Url, token: Option<&str>) -> RequestBuilder {
+        let mut request =
+            client.get(url.clone()).header(header::ACCEPT, ACCEPT).header(header::ACCEPT_ENCODING, "gzip");
+        request = request.header("x-prometheus-scrape-timeout-seconds", self.job.timeout.as_secs_f64().to_string());
+        if let Some(authorization) = &self.job.authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        if let Some(token) = token {
+            request = request.bearer_auth(token.trim());
+        }
+        request
+    }
+
     async fn send(&self, url: &Url) -> Result<Response, Error> {
-        let ScrapeJob { timeout, authorization, token_file, .. } = &self.job;
         let Clients { usual, without_pool } = self.clients().await?;
-        let token = token_file.as_deref().map(read).transpose()?;
-        let send = |client: &Client| {
-            let mut request =
-                client.get(url.clone()).header(header::ACCEPT, ACCEPT).header(header::ACCEPT_ENCODING, "gzip");
-            request = request.header("x-prometheus-scrape-timeout-seconds", timeout.as_secs_f64().to_string());
-            if let Some(authorization) = authorization {
-                request = request.header(header::AUTHORIZATION, authorization);
-            }
-            if let Some(token) = &token {
-                request = request.bearer_auth(token.trim());
-            }
-            request.send()
-        };
+        let token = self.job.token_file.as_deref().map(read).transpose()?;
+        let send = |client: &Client| self.request(client, url, token.as_deref()).send();
         let first = send(&usual).await;
         // A server may close an idle connection just as it is used again (RFC 9112, 9.3.1), some with the status 408.
         let was_closed = match &first {
@@ -159,7 +161,6 @@ impl Fetcher {
     }
 
     async fn get(&self, url: &Url, submit: &Submit) -> Result<Fetched, Error> {
-        let page_bytes_max = self.job.page_bytes_max;
         let mut response = self.send(url).await?;
         if response.status() != StatusCode::OK {
             return Err(Error::Status(response.status()));
@@ -170,23 +171,7 @@ impl Fetcher {
         let is_gzip = Encoding::from_headers(response.headers()) == Some(Encoding::Gzip);
         let mut room = submit.begin(0).map_err(Failure::from)?;
         let mut text = Vec::new();
-        let mut append = |piece: &[u8]| {
-            let needed = text.len() + piece.len();
-            if needed > page_bytes_max {
-                return Err(Error::TooLong(page_bytes_max));
-            }
-            // A page that never ends must leave memory for the others.
-            if needed > submit.body_bytes_max() {
-                return Err(Failure::OverBudget.into());
-            }
-            if needed > text.capacity() {
-                let capacity = (2 * needed).min(page_bytes_max).min(submit.body_bytes_max());
-                room.grow(capacity)?;
-                text.reserve_exact(capacity - text.len());
-            }
-            text.extend_from_slice(piece);
-            Ok(())
-        };
+        let mut append = |piece: &[u8]| self.append(piece, &mut text, &mut room, submit);
         let mut gzip = is_gzip.then(|| MultiGzDecoder::new(Vec::new()));
         while let Some(chunk) = response.chunk().await? {
             let Some(gzip) = &mut gzip else {
@@ -205,6 +190,26 @@ impl Fetcher {
             append(&gzip.finish().map_err(|_| Error::Gzip)?)?;
         }
         Ok(Fetched { text, syntax, room })
+    }
+
+    /// Appends a piece to the `text` of a page, within the size limits, and reserves the memory for it.
+    fn append(&self, piece: &[u8], text: &mut Vec<u8>, room: &mut Room, submit: &Submit) -> Result<(), Error> {
+        let page_bytes_max = self.job.page_bytes_max;
+        let needed = text.len() + piece.len();
+        if needed > page_bytes_max {
+            return Err(Error::TooLong(page_bytes_max));
+        }
+        // A page that never ends must leave memory for the other targets.
+        if needed > submit.body_bytes_max() {
+            return Err(Failure::OverBudget.into());
+        }
+        if needed > text.capacity() {
+            let capacity = (2 * needed).min(page_bytes_max).min(submit.body_bytes_max());
+            room.grow(capacity)?;
+            text.reserve_exact(capacity - text.len());
+        }
+        text.extend_from_slice(piece);
+        Ok(())
     }
 }
 

@@ -1,6 +1,6 @@
-//! Scraping: a task for each target, and what is wrong with them.
+//! Prometheus scraping: runs a task for each target, and collects the targets' problems.
 //!
-//! A target is known by its labels, so one whose address or settings change keeps its series.
+//! A target is identified by its labels, so a target keeps its series when its address or settings change.
 mod fetch;
 mod names;
 mod target;
@@ -23,7 +23,8 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// The pages that are remembered for their staleness markers take at most this fraction of the memory budget.
+/// The previous page of each target is kept to compute staleness markers. These pages take at most this fraction of the
+/// memory budget.
 const MEMORY_FRACTION: u64 = 4;
 
 type Labels = BTreeMap<String, String>;
@@ -31,7 +32,7 @@ type Labels = BTreeMap<String, String>;
 /// All targets of a listener.
 #[derive(Debug)]
 pub struct Scrapers {
-    /// Remote write shares the limit on series.
+    /// The active series, whose limit is shared with remote write.
     active: Arc<ActiveSeries>,
     submit: Submit,
     quota: Budget,
@@ -96,7 +97,7 @@ impl Scrapers {
         Running { orders, findings: Findings::new() }
     }
 
-    /// Abandons the scrapes in progress. It writes no markers: the series go on after a restart.
+    /// Abandons the scrapes in progress. No staleness markers are written, since the series continue after a restart.
     pub fn stop(&self) {
         lock(&self.tasks).take();
     }
@@ -116,7 +117,7 @@ impl Targets {
             let mut problems = Vec::new();
             for (labels, target) in running {
                 let [job, instance] = ["job", "instance"].map(|name| labels.get(name).map_or("", String::as_str));
-                let found = target.findings.iter().filter(|(of, _)| *of == level);
+                let found = target.findings.iter().filter(|(found_level, _)| *found_level == level);
                 problems.extend(found.map(|(_, text)| format!("listener.scrape: {job} at {instance}: {text}")));
             }
             self.problems.set((level, "scrape"), problems);
@@ -125,7 +126,8 @@ impl Targets {
 }
 
 impl crate::Listener {
-    /// Replaces what it scrapes. Targets whose labels stay keep their series; those of the others get staleness markers.
+    /// Replaces the scrape jobs. Targets with unchanged labels keep their series; the series of removed targets get
+    /// staleness markers.
     pub fn set_scrape_jobs(&self, jobs: Vec<ScrapeJob>) {
         self.inner.scrapers.set_jobs(jobs);
     }

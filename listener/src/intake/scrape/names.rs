@@ -1,13 +1,13 @@
 //! Which metrics of a page are kept, by their names.
 //!
 //! A pattern is a glob. Other collectors take a regular expression, such as `node_.*`, which as a glob would match
-//! nothing. So a pattern that looks like one also matches as one. It stays a glob too, since `http.server.*` may be
-//! meant as that.
+//! nothing. So a pattern that looks like a regular expression matches both as a regular expression and as a glob. The
+//! glob is still needed, since `http.server.*` may be meant as a glob.
 use crate::config::ScrapeJob;
 use metlog_logs::files::Pattern;
 use regex::Regex;
 
-/// The patterns of a job.
+/// The `keep` and `drop` patterns of a job.
 #[derive(Debug)]
 pub struct Names {
     keep: Vec<Name>,
@@ -20,11 +20,11 @@ struct Name {
     regex: Option<Regex>,
 }
 
-/// The regular expression for whole names that a pattern of [`ScrapeJob::keep`] or [`ScrapeJob::drop`] is also taken
-/// for; `None` if it does not look like one.
+/// Compiles a pattern of [`ScrapeJob::keep`] or [`ScrapeJob::drop`] as a regular expression that matches whole names;
+/// `None` if the pattern does not look like a regular expression.
 ///
 /// # Errors
-/// If it looks like one, but is invalid.
+/// If the pattern looks like a regular expression, but is invalid.
 pub fn as_regex(pattern: &str) -> Result<Option<Regex>, regex::Error> {
     let has_operator = pattern.contains(['|', '(', ')', '^', '$', '\\', '+', '{']);
     // A glob may begin with a star, as in `*.http.*`, which no regular expression does.
@@ -34,7 +34,7 @@ pub fn as_regex(pattern: &str) -> Result<Option<Regex>, regex::Error> {
     }
     let mut regex = String::new();
     for character in pattern.chars() {
-        // In `go_*|process_*`, a star means any text. After `.`, `[a-z]` or `\w`, it repeats that.
+        // In `go_*|process_*`, a star means any text. After `.`, `[a-z]` or `\w`, a star repeats that character class.
         let follows_class = regex.ends_with(['.', ']', '\\']) || regex.chars().nth_back(1) == Some('\\');
         if character == '*' && !follows_class {
             regex.push('.');
@@ -45,13 +45,15 @@ pub fn as_regex(pattern: &str) -> Result<Option<Regex>, regex::Error> {
 }
 
 impl Names {
-    pub fn of(job: &ScrapeJob) -> Names {
+    pub fn new(job: &ScrapeJob) -> Names {
         let name = |glob: &Pattern| Name { glob: glob.clone(), regex: as_regex(glob.as_str()).ok().flatten() };
         Names { keep: job.keep.iter().map(name).collect(), drop: job.drop.iter().map(name).collect() }
     }
 
     pub fn keeps(&self, name: &str) -> bool {
-        let matches = |it: &Name| it.glob.matches(name) || it.regex.as_ref().is_some_and(|regex| regex.is_match(name));
+        let matches = |pattern: &Name| {
+            pattern.glob.matches(name) || pattern.regex.as_ref().is_some_and(|regex| regex.is_match(name))
+        };
         (self.keep.is_empty() || self.keep.iter().any(matches)) && !self.drop.iter().any(matches)
     }
 }
@@ -75,8 +77,8 @@ mod tests {
             ("node", ""),
         ] {
             let patterns = vec![Pattern::new(pattern).unwrap()];
-            let keeping = Names::of(&ScrapeJob { keep: patterns.clone(), ..ScrapeJob::default() });
-            let dropping = Names::of(&ScrapeJob { drop: patterns, ..ScrapeJob::default() });
+            let keeping = Names::new(&ScrapeJob { keep: patterns.clone(), ..ScrapeJob::default() });
+            let dropping = Names::new(&ScrapeJob { drop: patterns, ..ScrapeJob::default() });
             assert_eq!(Vec::from_iter(all.into_iter().filter(|name| keeping.keeps(name))).join(" "), expected);
             assert!(all.iter().all(|name| keeping.keeps(name) != dropping.keeps(name)));
         }

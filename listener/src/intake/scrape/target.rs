@@ -1,4 +1,4 @@
-//! One target: when it is scraped, and how each scrape reaches the journal.
+//! The task for one scrape target: schedules the scrapes, and journals their samples and staleness markers.
 use super::fetch::{Error, Fetched, Fetcher};
 use crate::intake::failure::{Failure, Unavailable};
 use crate::intake::remote_write::{ActiveSeries, Admission, explain, journal_metadata};
@@ -17,23 +17,27 @@ use tokio::sync::watch;
 
 /// The rejection reason for a scrape that the journal did not take.
 const NOT_JOURNALED: &str = "scrape_not_stored";
-/// A page's samples are in memory as themselves, as those that are remembered, as a record and as rows.
+/// The number of copies of a page's samples to reserve memory for. They exist as the parsed page, the page that is
+/// remembered, a journal record and rows.
 const COPIES: usize = 5;
-/// The markers for the previous page's are a record and rows.
+/// The number of copies to reserve for the staleness markers of the previous page, which become a record and rows.
 const MARKER_COPIES: usize = 3;
-/// The mean wait before another attempt, while other requests have the memory.
+/// The mean wait before another attempt, if other requests are using the memory.
 const BUSY_WAIT: Duration = Duration::from_millis(250);
-/// A scrape that starts within this fraction of its interval gets the planned time: regular times take less space.
+/// A scrape that starts within this fraction of its interval gets the planned time, since regular times compress
+/// better.
 const PUNCTUAL_FRACTION: i64 = 100;
 
-/// What a target's task is to do.
+/// An instruction for a target's task.
 #[derive(Debug, Clone)]
 pub enum Order {
+    /// Scrape the target periodically.
     Scrape(Arc<Plan>),
-    /// End its series as of this millisecond.
+    /// End the target's series at this time, in ms since 1970, and stop.
     End(i64),
 }
 
+/// What to scrape, and with which settings.
 #[derive(Debug)]
 pub struct Plan {
     pub fetcher: Arc<Fetcher>,
@@ -41,10 +45,10 @@ pub struct Plan {
     pub target: Target,
 }
 
-/// What is wrong with a target.
+/// The current problems of a target.
 pub type Findings = Vec<(Level, String)>;
 
-/// The samples of the last scrape, and their share of the budget.
+/// The samples of the last scrape, and their memory reservation.
 #[derive(Default)]
 struct Previous {
     page: Page,
@@ -55,22 +59,36 @@ pub struct Scraper {
     submit: Submit,
     active: Arc<ActiveSeries>,
     previous: Arc<Previous>,
-    /// The part of the memory for all targets' previous pages that this one has.
+    /// This target's share of the memory for the previous pages of all targets.
     quota: Reservation,
-    /// The time of the last scrape.
+    /// The time of the last scrape, in ms since 1970.
     last: Option<i64>,
 }
 
-/// The time in ms.
+/// The current time in ms since 1970.
 pub fn now() -> i64 {
     crate::clock::wall() / 1_000
 }
 
 impl Plan {
-    /// The first planned time after this one. Each target has its own phase, which a restart does not change.
+    /// The first planned scrape time after `time`. Each target has its own phase, which a restart does not change.
     fn next_after(&self, time: i64) -> i64 {
         let phase = BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.target.labels) >> 32;
         time + self.interval() - (time - phase.cast_signed()).rem_euclid(self.interval())
+    }
+
+    /// Parses a fetched page. Also returns its memory reservation, and whether `keep` and `drop` removed all metrics.
+    fn parse(&self, Fetched { text, syntax, mut room }: Fetched) -> Result<(Page, Room, bool), Error> {
+        let reserve = |bytes| room.grow(text.capacity() + bytes).map_err(Error::from);
+        // Whether any metric is kept; stays `None` if the page is empty.
+        let keeps_any = Cell::new(None);
+        let keeps = |name: &str| {
+            let is_kept = self.fetcher.names.keeps(name);
+            keeps_any.set(keeps_any.get().max(Some(is_kept)));
+            is_kept
+        };
+        let page = Page::read(&text, syntax, &self.target, keeps, reserve)?;
+        Ok((page, room, keeps_any.get() == Some(false)))
     }
 
     fn interval(&self) -> i64 {
@@ -83,7 +101,7 @@ impl Scraper {
         Scraper { submit, active, previous: Arc::default(), quota, last: None }
     }
 
-    /// Follows orders until it has ended its series. `report` gets the findings of each scrape.
+    /// Scrapes the target until an order ends its series. `report` gets the problems found by each scrape.
     pub async fn run(mut self, mut orders: watch::Receiver<Order>, report: impl Fn(Findings)) {
         loop {
             let order = orders.borrow_and_update().clone();
@@ -91,7 +109,8 @@ impl Scraper {
                 Order::Scrape(plan) => plan,
                 Order::End(time) => return self.end(time).await,
             };
-            // A timer may fire just before the wall clock reaches its time. If the clock is set back, scraping goes on.
+            // A timer may fire just before the wall clock reaches the planned time, so plan from the last scrape if
+            // that is slightly ahead. If the clock was set back further, plan from now.
             let from = self.last.filter(|last| (now()..now() + plan.interval()).contains(last)).unwrap_or_else(now);
             let due = plan.next_after(from);
             tokio::select! {
@@ -106,7 +125,7 @@ impl Scraper {
     }
 
     async fn scrape(&mut self, plan: &Arc<Plan>, due: i64) -> Findings {
-        // Other constant fields make other series, and the markers of the former ones need the former fields.
+        // New constant fields start new series. End the old series first, while `self.submit` still has the old fields.
         if let Some(submit) = self.submit.with_new_constants() {
             self.end(due - 1).await;
             self.submit = submit;
@@ -129,7 +148,7 @@ impl Scraper {
             Ok(room) => self.store_page(plan, Page::default(), report, time, room).await,
             Err(unavailable) => Err(unavailable.into()),
         };
-        // Otherwise `up` shows the loss.
+        // Count the loss only if `up = 0` could not be stored, since that sample would show the failure.
         if stored.is_err() {
             self.submit.refuse(NOT_JOURNALED, None, b"");
         }
@@ -138,21 +157,9 @@ impl Scraper {
 
     async fn attempt(&mut self, plan: &Arc<Plan>, time: i64) -> Result<Findings, Error> {
         let started = Instant::now();
-        let Fetched { text, syntax, mut room } = plan.fetcher.fetch(&plan.url, &self.submit).await?;
+        let fetched = plan.fetcher.fetch(&plan.url, &self.submit).await?;
         let own = Arc::clone(plan);
-        let read = move || {
-            let reserve = |bytes| room.grow(text.capacity() + bytes).map_err(Error::from);
-            // It stays `None` if the page is empty.
-            let keeps_any = Cell::new(None);
-            let keeps = |name: &str| {
-                let is_kept = own.fetcher.names.keeps(name);
-                keeps_any.set(keeps_any.get().max(Some(is_kept)));
-                is_kept
-            };
-            let page = Page::read(&text, syntax, &own.target, keeps, reserve)?;
-            Ok::<_, Error>((page, room, keeps_any.get() == Some(false)))
-        };
-        let read = tokio::task::spawn_blocking(read).await;
+        let read = tokio::task::spawn_blocking(move || own.parse(fetched)).await;
         let (page, room, leaves_nothing) = read.map_err(|_| Failure::from(Unavailable::Stopping))??;
         let report = Report { is_up: true, seconds: started.elapsed().as_secs_f64() };
         let mut findings = self.store_page(plan, page, report, time, room).await?;
@@ -178,7 +185,8 @@ impl Scraper {
         self.store(bytes, room, prepare).await
     }
 
-    /// Journals what `prepare` makes of a page of this size, and remembers the samples that it returns.
+    /// Journals the record that `prepare` builds from a page of size `bytes`, and remembers the page that `prepare`
+    /// returns.
     async fn store(
         &mut self,
         bytes: usize,
@@ -188,7 +196,7 @@ impl Scraper {
         if !self.quota.grow(bytes as u64) {
             return Err(Failure::OverBudget);
         }
-        // Most series stay, and then take no markers.
+        // Reserve the larger of the two sizes, not their sum: most series continue, and so need no staleness marker.
         room.grow((COPIES * bytes).max(MARKER_COPIES * self.previous.page.bytes()))?;
         let previous = Arc::clone(&self.previous);
         let active = Arc::clone(&self.active);
@@ -202,7 +210,7 @@ impl Scraper {
             let _ = sender.send((prepared, page));
             submit.journal(
                 CODE,
-                Some(record.as_slice()).filter(|it| !it.is_empty()).into_iter(),
+                Some(record.as_slice()).filter(|record| !record.is_empty()).into_iter(),
                 None,
                 Trust::Authorised,
             )
@@ -221,6 +229,7 @@ impl Scraper {
         Ok(findings)
     }
 
+    /// Journals a staleness marker for each series of the last scrape, and retries while the failure is temporary.
     async fn end(&mut self, time: i64) {
         let Some(time) = self.last.map(|last| time.max(last + 1)) else { return };
         let prepare = move |previous: &Page, admission: &mut Admission<'_>| {

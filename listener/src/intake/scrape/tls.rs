@@ -1,4 +1,4 @@
-//! Whom a scrape trusts, and the certificate that it shows.
+//! TLS for scraping: the certificate authorities that a scrape trusts, and its client certificate.
 use reqwest::{ClientBuilder, Identity};
 use std::sync::Arc;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -12,10 +12,11 @@ use tokio_rustls::rustls::{
     self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
 
-/// How `rustls` refuses a server's certificate that is marked as an authority's. It does not export the error's type.
+/// The name of the error with which `rustls` refuses a server certificate that is marked as a CA. The error's type is
+/// not exported.
 const MARKED_AS_AUTHORITY: &str = "CaUsedAsEndEntity";
 
-/// Why the files cannot be used.
+/// Why a job's TLS files cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("`{0}` has no valid certificate")]
@@ -26,7 +27,7 @@ pub enum Error {
     Setup(#[from] rustls::Error),
 }
 
-/// The contents of a job's files, in PEM.
+/// The contents of a job's TLS files, in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Files {
     pub authorities: Option<String>,
@@ -34,7 +35,7 @@ pub struct Files {
     pub key: Option<String>,
 }
 
-/// Omits the key.
+/// Omits the contents, which include the private key.
 impl std::fmt::Debug for Files {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Files")
@@ -42,7 +43,7 @@ impl std::fmt::Debug for Files {
 }
 
 impl Files {
-    /// Makes a client use them. Without authorities, it keeps the ones that it has.
+    /// Configures an HTTP client with these files. Without `authorities`, the client keeps its default roots.
     pub fn configure(&self, client: ClientBuilder) -> Result<ClientBuilder, Error> {
         let provider = Arc::new(ring::default_provider());
         let key = self.key.as_deref().unwrap_or_default();
@@ -77,8 +78,8 @@ fn certificates(setting: &'static str, pem: &str) -> Result<Vec<CertificateDer<'
     all.ok().filter(|all| !all.is_empty()).ok_or(Error::NoCertificate(setting))
 }
 
-/// Verifies as usual, but also accepts a certificate that is itself in `ca_file`, as Prometheus does. `openssl req
-/// -x509` marks a self-signed certificate as an authority's, which `rustls` refuses for a server.
+/// Verifies as usual, but also accepts a server certificate that is itself in `ca_file`, as Prometheus does. `openssl
+/// req -x509` marks a self-signed certificate as a CA, and `rustls` refuses a CA as a server's certificate.
 #[derive(Debug)]
 struct Verifier {
     usual: Arc<WebPkiServerVerifier>,
@@ -96,7 +97,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, rustls::Error> {
         let outcome = self.usual.verify_server_cert(certificate, intermediates, name, ocsp_response, now);
         let Err(rustls::Error::InvalidCertificate(refusal)) = &outcome else { return outcome };
-        // The period of validity is checked before either of these.
+        // `rustls` checks the period of validity first, so neither of these errors hides an expired certificate.
         let lacks_only_an_issuer = match refusal {
             CertificateError::Other(cause) => format!("{cause:?}").contains(MARKED_AS_AUTHORITY),
             refusal => *refusal == CertificateError::UnknownIssuer,

@@ -1,5 +1,5 @@
 //! Binds the servers' addresses: configured ones must be free; defaults in use by another program are skipped.
-use super::{Server, of_key};
+use super::{Server, find_by_key};
 use crate::config::{Config, Serve};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -7,11 +7,11 @@ use std::net::{SocketAddr, TcpListener};
 /// A server's bound address.
 #[derive(Debug)]
 pub struct BoundServer {
-    /// Which server.
+    /// The server's registry entry.
     pub server: &'static Server,
     /// The non-blocking socket.
     pub listener: TcpListener,
-    /// Where it is bound.
+    /// The bound address.
     pub address: SocketAddr,
 }
 
@@ -21,9 +21,9 @@ pub struct BoundServer {
 /// Names the first configured address that cannot be bound.
 pub fn bind_all(config: &Config, left_out: &mut Vec<String>) -> io::Result<Vec<BoundServer>> {
     let mut bound = Vec::new();
-    let (defaults, typed): (Vec<_>, Vec<_>) = config.servers.iter().partition(|serve| serve.is_default);
-    for Serve { key, addresses, is_default } in typed.into_iter().chain(defaults) {
-        let Some(server) = of_key(key) else { continue };
+    let (defaults, configured): (Vec<_>, Vec<_>) = config.servers.iter().partition(|serve| serve.is_default);
+    for Serve { key, addresses, is_default } in configured.into_iter().chain(defaults) {
+        let Some(server) = find_by_key(key) else { continue };
         for address in addresses {
             match listen(*address) {
                 Ok((listener, address)) => bound.push(BoundServer { server, listener, address }),
@@ -34,7 +34,7 @@ pub fn bind_all(config: &Config, left_out: &mut Vec<String>) -> io::Result<Vec<B
             }
         }
     }
-    // Listings show them in registry order.
+    // Listings show the servers in registry order.
     bound.sort_by_key(|bound| super::SERVERS.iter().position(|server| std::ptr::eq(*server, bound.server)));
     Ok(bound)
 }

@@ -21,6 +21,6 @@ pub static SERVERS: &[&Server] = &[
 ];
 
 /// The server with this key.
-pub fn of_key(key: &str) -> Option<&'static Server> {
+pub fn find_by_key(key: &str) -> Option<&'static Server> {
     SERVERS.iter().copied().find(|server| server.key == key)
 }

@@ -1,4 +1,5 @@
-//! Everything below `/elasticsearch`, with responses and errors in the form that its clients expect.
+//! The Elasticsearch-compatible routes below `/elasticsearch`, with responses and errors in the form that Elasticsearch
+//! clients expect.
 use super::{Intake, allow};
 use crate::intake::body::{BODY_BYTES_MAX, Body};
 use crate::intake::failure::Failure;
@@ -23,7 +24,7 @@ pub(super) async fn respond(State(intake): State<Intake>, request: Request) -> R
         };
         failure.respond_with(Json(error(failure.status().as_u16(), kind, &failure.to_string())).into_response())
     });
-    // The official clients and Logstash refuse a response without it.
+    // The official clients and Logstash refuse a response without this header.
     response.headers_mut().insert("x-elastic-product", HeaderValue::from_static("Elasticsearch"));
     response
 }
@@ -50,7 +51,7 @@ async fn serve(intake: &Intake, request: Request) -> Result<Response, Failure> {
             Ok((StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST), Json(body)).into_response())
         }
         Call::Fixed(body) => {
-            // A sender that is still writing its template would not see the response.
+            // Read the body first: a client that is still sending its template would not see the response.
             Body::read(&intake.submit, request, BODY_BYTES_MAX).await?;
             Ok(Json(body).into_response())
         }

@@ -21,10 +21,22 @@ use std::fmt::Display;
 use std::io::Cursor;
 use std::path::Path;
 
-/// The first bytes of gzip and zstd, which the parsers would decompress without a limit.
+/// The magic bytes of gzip and zstd. Such bodies are refused, since the parsers would decompress them without a limit.
 const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd"];
 
-/// The parser's settings in a URL's query; `None` if it has no `format`.
+/// The parser's warnings name the options of `metlog replay`. These replacements, applied in order, adapt them to the
+/// parameters of this route.
+const REWORDINGS: [(&str, &str); 5] = [
+    // Advice about options that have no parameter.
+    (": see --encoding", ""),
+    (": see --time-format", ""),
+    // `--time-key` becomes `time_key`, and `--severity-scale` becomes `severity_scale`.
+    ("-key", "_key"),
+    ("-scale", "_scale"),
+    ("--", ""),
+];
+
+/// Reads the parser's settings from a URL's query; `None` if the query has no `format`.
 pub fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {
     fn invalid<E: Display>(name: &'static str) -> impl Fn(E) -> Failure {
         move |error| Failure::Invalid(format!("the parameter `{name}` is invalid: {error}"))
@@ -48,7 +60,7 @@ pub fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {
     Ok(Some((options, keys)))
 }
 
-/// Journals the lines of an allowed request, and responds once they are on disk.
+/// Journals the lines of an authorised request, and responds once the lines are on disk.
 pub async fn respond(submit: &Submit, request: Request, options: (Options, Keys)) -> Result<Response, Failure> {
     let source = peer_of(&request);
     let ingest = submit.ingest.clone();
@@ -59,21 +71,22 @@ pub async fn respond(submit: &Submit, request: Request, options: (Options, Keys)
     if parser.counts.truncated > 0 {
         tracing::warn!("/api/messages: {} lines were cut to the longest that a row holds", parser.counts.truncated);
     }
-    let rejected = rejected.iter().map(|it| it.count).chain(counts.rejected.values().copied()).sum();
+    let rejected = rejected.iter().map(|rejection| rejection.count).chain(counts.rejected.values().copied()).sum();
     if counts.rejected.contains_key("unsigned") {
         errors = (0..LISTED_MAX.min(rejected as usize)).map(|index| (index, "unsigned")).collect();
     }
     Ok(report(counts.facts, rejected, &errors, &warnings(&parser)))
 }
 
-/// What became of a body.
+/// The result of parsing a body.
 struct Read {
-    /// It has counted the lines.
+    /// The parser, which holds the counts and warnings about the lines.
     parser: Parser,
     /// The index and reason of the first messages that privacy rules reject.
     errors: Vec<(usize, &'static str)>,
 }
 
+/// Parses the lines of a body, and adds their messages to `batch`.
 fn read(
     mut body: Vec<u8>,
     (options, keys): (Options, Keys),
@@ -98,7 +111,11 @@ fn read(
         let mut added = Ok(());
         let mut add = |parsed: Parsed<'_>| {
             let rejection = rejection(parsed, rules);
-            errors.extend(rejection.filter(|_| errors.len() < LISTED_MAX).map(|reason| (index, reason)));
+            if let Some(reason) = rejection
+                && errors.len() < LISTED_MAX
+            {
+                errors.push((index, reason));
+            }
             index += 1;
             if added.is_ok() {
                 added = if let Some(reason) = rejection { batch.reject(reason, "") } else { batch.message(parsed) };
@@ -110,7 +127,8 @@ fn read(
     Ok(Read { parser, errors })
 }
 
-/// Why the rules will reject a message. The pipeline applies them to whole datagrams, so it cannot tell its index.
+/// The reason why privacy rules will reject a message, if they will. This is checked here because the pipeline applies
+/// the rules to whole datagrams, and so cannot report the message's index.
 fn rejection(parsed: Parsed<'_>, rules: &Rules) -> Option<&'static str> {
     match parsed {
         Parsed::Text(record) | Parsed::Json(record, _) if !rules.is_empty() => {
@@ -120,22 +138,21 @@ fn rejection(parsed: Parsed<'_>, rules: &Rules) -> Option<&'static str> {
     }
 }
 
-/// What the sender should know about lines that were stored, without the options that only `metlog replay` has.
+/// The parser's warnings about lines that were stored, worded for the sender of a request.
 fn warnings(parser: &Parser) -> Vec<String> {
-    let reword = |remark: &Remark| {
-        remark
-            .to_string()
-            .replace(": see --encoding", "")
-            .replace(": see --time-format", "")
-            .replace("-key", "_key")
-            .replace("-scale", "_scale")
-            .replace("--", "")
-    };
     parser.warnings().iter().map(reword).collect()
 }
 
-/// One object per line, for the other layouts that log shippers send: an array, and objects without newlines between
-/// them. `None` for any other body.
+fn reword(remark: &Remark) -> String {
+    let mut text = remark.to_string();
+    for (option, replacement) in REWORDINGS {
+        text = text.replace(option, replacement);
+    }
+    text
+}
+
+/// Converts the other JSON layouts that log shippers send to one object per line. Those layouts are an array, and
+/// objects without newlines between them. Returns `None` for any other body.
 fn as_lines(body: &[u8], items_max: usize) -> Result<Option<Vec<u8>>, Error> {
     let text = split::without_mark(body).trim_ascii();
     let items = match text.first() {
@@ -152,7 +169,8 @@ fn as_lines(body: &[u8], items_max: usize) -> Result<Option<Vec<u8>>, Error> {
     Ok(items.map(|items| items.iter().flat_map(in_one_line).collect()))
 }
 
-/// The values of a stream of JSON, unless its first line is one value already. It stops after `items_max` and one more.
+/// Splits a stream of JSON values. Returns `None` if the text is invalid, or its first line is exactly one value and so
+/// needs no conversion. Stops after `items_max + 1` values.
 fn concatenated(text: &[u8], items_max: usize) -> Option<Vec<&[u8]>> {
     let first_line = text.split(|byte| *byte == b'\n').next()?.trim_ascii_end();
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();

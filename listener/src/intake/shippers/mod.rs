@@ -1,6 +1,6 @@
-//! The routes for log shippers on `listener.http`, and the way of their requests into the journal.
+//! The routes for log shippers on `listener.http`, and the code that journals their requests.
 //!
-//! Success means what it does at `/api/messages`: the accepted messages are journaled and synced.
+//! As at `/api/messages`, a successful response means that the accepted messages are journaled and synced.
 mod elasticsearch;
 pub(super) mod lines;
 mod loki;
@@ -9,10 +9,10 @@ use super::body::{BODY_BYTES_MAX, Body};
 use super::failure::{Failure, Unavailable};
 use super::openapi::SHIPPERS_OPENAPI;
 use super::peer::peer_of;
-use super::submit::{BUSY_WAIT, Room, Submit, denials, turns};
+use super::submit::{BUSY_WAIT, Room, Submit, Unsynced, denials, turns};
 use crate::config::submit::SubmitConfig;
 use crate::ledger::Totals;
-use crate::pipeline::Trust;
+use crate::pipeline::{Source, Trust};
 use crate::undated::Protocol;
 use axum::Router;
 use axum::extract::Request;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// Copies of a message in memory: its datagram, its journal record and its row.
 const COPIES: usize = 3;
-/// The reason in the ledger for a request that is past a limit.
+/// The rejection reason for a request that exceeds a limit.
 const TOO_LONG: &str = "request_too_long";
 const UNSIGNED: &str = "`listener.keys` admits only signed messages: use a token of [listener.submit]";
 
@@ -37,7 +37,7 @@ struct Intake {
 pub fn router(submit: Submit, config: Arc<SubmitConfig>) -> Router {
     let routes = [
         ("/loki/api/v1/push", post(loki::push)),
-        // Vector asks before it sends to Loki.
+        // Vector checks this path before it sends to Loki.
         ("/ready", get(|| async { "ready\n" })),
         ("/elasticsearch", any(elasticsearch::respond)),
         ("/elasticsearch/", any(elasticsearch::respond)),
@@ -65,7 +65,8 @@ pub(super) fn allow(submit: &Submit, config: &SubmitConfig, request: &Request) -
 }
 
 impl Intake {
-    /// [`journal`] for Loki and Elasticsearch. If it fails for good, the ledger counts one message as `unreadable`.
+    /// Like [`journal`], for Loki and Elasticsearch. The ledger counts a request that fails permanently as one message,
+    /// with the reason `unreadable` or [`TOO_LONG`].
     async fn take<T: Send + 'static>(
         &self,
         request: Request,
@@ -74,7 +75,7 @@ impl Intake {
         decode: impl FnOnce(&[u8], &mut Batch<'_>) -> Result<T, Error> + Send + 'static,
     ) -> Result<Journaled<T>, Failure> {
         let source = peer_of(&request);
-        // No shipper can sign, so a token stands in for a key, as it does at `/submit`.
+        // No shipper can sign messages, so a token replaces the signature, as it does at `/submit`.
         let trust = if self.config.tokens.is_empty() { Trust::Signature } else { Trust::Authorised };
         let decode = |body: Vec<u8>, batch: &mut Batch<'_>| decode(&body, batch);
         let journaled = journal(&self.submit, request, trust, unpack, decode).await.inspect_err(|failure| {
@@ -90,17 +91,18 @@ impl Intake {
     }
 }
 
-/// A request that is on disk.
+/// The outcome of a request that is on disk.
 struct Journaled<T> {
-    /// What its decoder returned.
+    /// The value that the request's decoder returned.
     response: T,
-    /// What its decoder left out.
+    /// The messages that the decoder rejected.
     rejected: Vec<Rejection>,
-    /// What became of the rest.
+    /// The pipeline's counts for the other messages.
     counts: Totals,
 }
 
-/// Journals an allowed request, and returns once it is on disk. `unpack` decompresses its body, and `decode` reads that.
+/// Journals an authorised request, and returns once the request is on disk. `unpack` decompresses the body, and
+/// `decode` parses the result.
 async fn journal<T: Send + 'static>(
     submit: &Submit,
     request: Request,
@@ -120,23 +122,35 @@ async fn journal<T: Send + 'static>(
     };
     let journal = move |submit: &Submit, room: &mut Room| {
         let body = unpack(body, room)?;
-        let held = body.len();
-        let refusal = Cell::new(None);
-        let mut reserve = |bytes: usize| room.grow(held + COPIES * bytes).map_err(|why| refusal.set(Some(why))).is_ok();
-        let mut batch = Batch::new(crate::clock::wall(), &mut reserve);
-        let response = decode(body, &mut batch).map_err(|error| refusal.take().unwrap_or_else(|| error.into()))?;
-        let Decoded { datagrams, rejected, undated, truncated } = batch.finish();
-        Ok::<_, Failure>(submit.journal_logs(&datagrams, source, trust, |counts| {
-            // Only now, since a request that the journal refuses comes again.
-            for Rejection { reason, count, sample } in &rejected {
-                submit.ingest.reject(reason, *count, source, sample.as_bytes());
-            }
-            submit.ingest.undated.add(Protocol::Shipper, source, undated);
-            if truncated > 0 {
-                tracing::warn!("{truncated} lines of a log shipper were cut to the longest that a row holds");
-            }
-            Journaled { response, rejected, counts }
-        })?)
+        decode_and_append(submit, room, body, source, trust, decode)
     };
     submit.submit_with(room, journal).await
+}
+
+/// Decodes an unpacked body within the memory reservation `room`, and appends its messages to the journal. Blocking.
+fn decode_and_append<T>(
+    submit: &Submit,
+    room: &mut Room,
+    body: Vec<u8>,
+    source: Source,
+    trust: Trust,
+    decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error>,
+) -> Result<Unsynced<Journaled<T>>, Failure> {
+    let held = body.len();
+    let refusal = Cell::new(None);
+    let mut reserve = |bytes: usize| room.grow(held + COPIES * bytes).map_err(|why| refusal.set(Some(why))).is_ok();
+    let mut batch = Batch::new(crate::clock::wall(), &mut reserve);
+    let response = decode(body, &mut batch).map_err(|error| refusal.take().unwrap_or_else(|| error.into()))?;
+    let Decoded { datagrams, rejected, undated, truncated } = batch.finish();
+    Ok(submit.journal_logs(&datagrams, source, trust, |counts| {
+        // Count rejections only after journaling, since a request that the journal refuses will be sent again.
+        for Rejection { reason, count, sample } in &rejected {
+            submit.ingest.reject(reason, *count, source, sample.as_bytes());
+        }
+        submit.ingest.undated.add(Protocol::Shipper, source, undated);
+        if truncated > 0 {
+            tracing::warn!("{truncated} lines of a log shipper were cut to the longest that a row holds");
+        }
+        Journaled { response, rejected, counts }
+    })?)
 }

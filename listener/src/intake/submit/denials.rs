@@ -1,4 +1,5 @@
-//! Logs the requests that `[listener.submit]` does not allow. A shipper with a wrong token tells only its own log.
+//! Logs the requests that `[listener.submit]` does not allow. Otherwise a wrong token would show only in the shipper's
+//! own log.
 use crate::clock::wall_seconds;
 use crate::config::submit::{Denied, SubmitConfig};
 use crate::intake::peer::peer_of;
@@ -15,7 +16,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Denials(Mutex<HashMap<&'static str, Instant>>);
 
 impl Denials {
-    /// Whether a request may post to all loggers.
+    /// Checks that a request may post to all loggers, and logs a denial at a limited rate.
     pub fn check(&self, config: &SubmitConfig, request: &Request) -> Result<(), Denied> {
         config.allow_any(request.headers(), wall_seconds()).inspect_err(|denied| {
             let mut logged = crate::lock(&self.0);
@@ -29,7 +30,7 @@ impl Denials {
     }
 }
 
-/// As in the ledger.
+/// The ledger's rejection reason for a denial.
 pub fn reason(denied: Denied) -> &'static str {
     match denied {
         Denied::NoToken | Denied::UnknownLogger => "no_token",

@@ -1,8 +1,9 @@
 //! Acknowledged intake: many concurrent requests, each validated item by item and answered once its data is on disk.
 //!
 //! One sync serves all waiters (`pipeline/sync.rs`). A request that cannot be accepted now is refused with a retry
-//! delay. What all requests share is here too: the memory of unfinished bodies (`uploads`), the queue of those that
-//! wait for memory (`turns`) or for the store (`storing`), and the log of those that were not allowed (`denials`).
+//! delay. The submodules hold the state that all requests share: `uploads` limits the memory of unfinished bodies,
+//! `turns` queues requests that wait for memory, `storing` lets requests wait for the store, and `denials` logs
+//! requests that were not allowed.
 pub(super) mod denials;
 mod storing;
 pub(super) mod turns;
@@ -33,26 +34,27 @@ use uploads::Uploads;
 
 /// Maximum total bytes of concurrent requests.
 const BYTES_MAX: usize = 64 << 20;
-/// The share of that which one request takes at most, so that it need not wait until no other is in flight.
+/// One request counts as at most this much of [`BYTES_MAX`], so that a large request need not wait until no other is in
+/// flight.
 const ONE_REQUEST_BYTES_MAX: usize = BYTES_MAX / 4 * 3;
 /// Maximum item size in [`Submit::submit`]: what a datagram can carry.
 const ITEM_BYTES_MAX: usize = 65_536;
-/// The rejection reason for a longer one.
+/// The rejection reason for an item that is longer than [`ITEM_BYTES_MAX`].
 pub(super) const TOO_LONG: &str = "message_too_long";
 /// Pipeline workers that serve requests in parallel.
 pub const WORKERS: usize = 2;
 /// Requests are journaled on at most two threads per core, or this many if that is more. Each thread keeps memory of
-/// its own, and more would only wait for the workers.
+/// its own, and more threads would only wait for the workers.
 const THREADS_MIN: usize = 8;
 /// Retry delay if there are too many concurrent requests.
 pub(super) const BUSY_WAIT: Duration = Duration::from_secs(1);
-/// The journal is full or the disk refuses writes.
+/// The refusal when the journal is full or the disk refuses writes.
 const FULL: Unavailable = Unavailable::Full(Duration::from_secs(10));
 
 /// The outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Submitted {
-    /// Items that are on disk.
+    /// The number of items that are on disk.
     pub accepted: u64,
     /// Rejected items: 0-based index and reason.
     pub rejected: Vec<(usize, &'static str)>,
@@ -64,12 +66,12 @@ pub(super) struct Unsynced<T> {
     outcome: T,
     /// `None` if nothing was journaled.
     position: Option<u64>,
-    /// See [`Contents::window`].
+    /// The window that may hold values from the request: see [`Contents::window`].
     window: Option<u64>,
 }
 
 impl<T> Unsynced<T> {
-    fn of(outcome: IngestOutcome, report: impl FnOnce(Contents) -> T) -> Result<Unsynced<T>, Unavailable> {
+    fn new(outcome: IngestOutcome, report: impl FnOnce(Contents) -> T) -> Result<Unsynced<T>, Unavailable> {
         match outcome {
             IngestOutcome::Journaled { position, contents } => {
                 Ok(Unsynced { window: contents.window, outcome: report(contents), position: Some(position) })
@@ -108,12 +110,12 @@ impl Room {
     pub fn reach(&mut self, bytes: usize) -> Result<(), Unavailable> {
         self.grow(bytes).map_err(|failure| match failure {
             Failure::Unavailable(unavailable) => unavailable,
-            // `Unavailable` is released, so it cannot get a variant for this.
+            // `Unavailable` is part of the released API, so it cannot get a variant for this case.
             _ => Unavailable::Busy(Duration::MAX),
         })
     }
 
-    /// Like [`Room::reach`], but its error tells a request that can never fit from one that must wait.
+    /// Like [`Room::reach`], but the error distinguishes a request that can never fit from one that must wait.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Failure> {
         let budget = self.submit.ingest.budget();
         let all = self.submit.bytes_max();
@@ -142,9 +144,9 @@ pub struct Submit {
     /// The first worker that serves requests.
     first_worker: usize,
     next_worker: Arc<AtomicUsize>,
-    /// See [`Inlet::input`].
+    /// The input's key in `[listener]`: see [`Inlet::input`].
     input: Option<&'static str>,
-    /// See [`Inlet::exact`].
+    /// If set, fixed constant fields that replace the configured ones: see [`Inlet::exact`].
     constants: Option<Arc<[(String, String)]>>,
     memory: Arc<Semaphore>,
     threads: Arc<Semaphore>,
@@ -156,7 +158,7 @@ pub struct Submit {
     sampling: Arc<Sampling>,
     /// The read API served at the addresses that Zipkin clients send to.
     reads: Arc<OnceLock<Router>>,
-    /// The web pages that may send spans, logs and metrics.
+    /// The origins of the web pages that may send spans, logs and metrics.
     pub(super) cors_origins: Origins,
 }
 
@@ -196,13 +198,13 @@ impl Submit {
         }
     }
 
-    /// A handle for the input with this key in `[listener]`, whose rows get its constant fields.
+    /// A handle for the input with this key in `[listener]`. Rows get that input's constant fields.
     pub(crate) fn for_input(&self, key: &'static str) -> Submit {
         Submit { input: Some(key), ..self.clone() }
     }
 
-    /// A handle with the constant fields that are configured now, which it keeps across reloads; `None` if this one
-    /// has those already.
+    /// A handle that is fixed to the currently configured constant fields, even across reloads; `None` if this handle
+    /// is already fixed to the same fields.
     pub(super) fn with_new_constants(&self) -> Option<Submit> {
         let checks = self.ingest.admission.current();
         let current = checks.rules.constants(self.input, &[]);
@@ -215,13 +217,13 @@ impl Submit {
         self.reads.get()
     }
 
-    /// Installs that read API. Only the first call has any effect.
+    /// Installs the Zipkin read API. Only the first call has any effect.
     pub(crate) fn serve_reads(&self, routes: Router) {
         let _ = self.reads.set(routes);
     }
 
-    /// Journals the items, and returns once they are on disk. Either all valid ones are accepted or none.
-    /// `code` is their journal record code; `room` is released once the outcome is known.
+    /// Journals the items, and returns once they are on disk. Either all valid items are accepted or none. `code` is
+    /// the journal record code; `room` is released once the outcome is known.
     ///
     /// # Errors
     /// [`Unavailable`], in which case nothing from the request is counted.
@@ -262,7 +264,9 @@ impl Submit {
         let (too_long, fitting): (Vec<_>, Vec<_>) = (0..items.len()).partition(|at| items[*at].len() > ITEM_BYTES_MAX);
         let mut unsynced = self.journal(code, fitting.iter().map(|at| items[*at].as_slice()), source, trust)?;
         let rejected = &mut unsynced.outcome.rejected;
-        rejected.iter_mut().for_each(|(at, _)| *at = fitting[*at]);
+        for (at, _) in rejected.iter_mut() {
+            *at = fitting[*at];
+        }
         for at in too_long {
             self.refuse(TOO_LONG, source, &items[at]);
             rejected.push((at, TOO_LONG));
@@ -271,7 +275,7 @@ impl Submit {
         Ok(unsynced)
     }
 
-    /// Like [`Submit::sync_with`], for a request over the network: it also waits for the store, if that is configured.
+    /// Like [`Submit::sync_with`], for a request over the network. Also waits for the store, if that is configured.
     pub(super) async fn submit_with<T: Send + 'static>(
         &self,
         room: Room,
@@ -282,14 +286,14 @@ impl Submit {
         }
         let (Unsynced { outcome, position, window }, mut room) = self.append_and_sync(room, journal).await?;
         let Some((storing, position)) = self.storing.as_ref().zip(position) else { return Ok(outcome) };
-        // The request's memory is free for others, but a stop must still wait for its response.
+        // Free the request's memory for others, but keep one permit so that a stop still waits for the response.
         let _in_flight = room.permit.split(1);
         drop(room);
         if storing.wait(position, window).await { Ok(outcome) } else { Err(Failure::NotStoring) }
     }
 
-    /// Runs `journal`, which ends with an append such as [`Submit::journal`], on a thread that may block, and returns
-    /// once that is on disk.
+    /// Runs `journal` on a thread that may block, and returns once the appended record is on disk. `journal` must end
+    /// with an append, such as [`Submit::journal`].
     pub(super) async fn sync_with<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
         &self,
         room: Room,
@@ -311,8 +315,8 @@ impl Submit {
             if let Ok(Unsynced { position: Some(position), .. }) = journaled {
                 this.syncer.sync_if_idle(position);
             }
-            // Keep the reservation until it is on disk, and while journaling even if the client disconnects: shutdown
-            // waits for it.
+            // Hold the reservation until the record is on disk, and while journaling even if the client disconnects,
+            // because a stop waits for all reservations.
             (journaled, room)
         };
         let (journaled, room) = tokio::task::spawn_blocking(work).await.map_err(|_| Unavailable::Stopping)?;
@@ -348,8 +352,8 @@ impl Submit {
         self.sync_with(room, journal).await
     }
 
-    /// Like [`Submit::submit_whole`], for a request over the network. A retry of one that `is_unique` is acknowledged
-    /// without being stored again.
+    /// Like [`Submit::submit_whole`], for a request over the network. If `is_unique` returns true for the request, a
+    /// retry is acknowledged without being stored again.
     pub(super) async fn submit_request<B: AsRef<[u8]>>(
         &self,
         code: u8,
@@ -372,18 +376,19 @@ impl Submit {
         source: Source,
         is_unique: bool,
     ) -> Result<Unsynced<Whole>, Unavailable> {
-        let outcome = match is_unique {
-            true => self.ingest.offer_unique(self.inlet(), code, request, source),
-            false => self.ingest.offer(self.inlet(), code, std::iter::once((request, source)), Trust::Signature),
+        let outcome = if is_unique {
+            self.ingest.offer_unique(self.inlet(), code, request, source)
+        } else {
+            self.ingest.offer(self.inlet(), code, std::iter::once((request, source)), Trust::Signature)
         };
-        Unsynced::of(outcome, |Contents { mut counts, .. }| {
-            // To the sender of a retry, its items are accepted.
+        Unsynced::new(outcome, |Contents { mut counts, .. }| {
+            // The response to a retry reports the duplicate items as accepted.
             let accepted = counts.facts + counts.rejected.remove(DUPLICATE).unwrap_or_default();
             Whole { accepted, rejected: counts.rejected.into_iter().collect() }
         })
     }
 
-    /// What clients are told to sample.
+    /// The sampling strategies that are served to tracing clients.
     pub(crate) fn sampling(&self) -> &Sampling {
         &self.sampling
     }
@@ -414,12 +419,13 @@ impl Submit {
         let _ = self.memory.acquire_many(self.bytes_max() as u32).await;
     }
 
-    /// A longer body is [`Failure::OverBudget`]: it is in memory as itself, its record and its rows.
+    /// The longest body that fits in memory three times: as the body, its record and its rows. A longer body fails with
+    /// [`Failure::OverBudget`].
     pub(super) fn body_bytes_max(&self) -> usize {
         self.bytes_max() / 3
     }
 
-    /// [`BYTES_MAX`] within the budget.
+    /// [`BYTES_MAX`], scaled to the memory budget.
     fn bytes_max(&self) -> usize {
         scaled(self.ingest.budget(), BYTES_MAX)
     }
@@ -433,13 +439,14 @@ impl Submit {
         self.memory.clone().try_acquire_many_owned(permits).map_err(|_| Unavailable::Busy(BUSY_WAIT))
     }
 
-    /// With the next of the workers that serve requests.
+    /// The inlet for the next request. Requests take turns among the workers.
     pub(super) fn inlet(&self) -> Inlet<'_> {
         let worker = self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS;
         Inlet { input: self.input, exact: self.constants.as_deref(), ..worker.into() }
     }
 
-    /// Journals datagrams that were made from logs as one record, all or none. `report` is given its counts.
+    /// Journals datagrams that were made from logs as one record, all or none. `report` builds the outcome from the
+    /// counts.
     pub(super) fn journal_logs<T>(
         &self,
         datagrams: &[Vec<u8>],
@@ -449,11 +456,12 @@ impl Submit {
     ) -> Result<Unsynced<T>, Unavailable> {
         let positions = Positions::encode(&[]);
         let all = datagrams.first().map(|_| &positions).into_iter().chain(datagrams);
-        let outcome = self.ingest.offer(self.inlet(), code::LOGS, all.map(|it| (it.as_slice(), source)), trust);
-        Unsynced::of(outcome, |contents| report(contents.counts))
+        let outcome =
+            self.ingest.offer(self.inlet(), code::LOGS, all.map(|datagram| (datagram.as_slice(), source)), trust);
+        Unsynced::new(outcome, |contents| report(contents.counts))
     }
 
-    /// Journals items as one record, all or none. Decoding them into rows also finds those that are rejected.
+    /// Journals items as one record, all or none. Rejected items are found while the record is decoded into rows.
     pub(super) fn journal<'i>(
         &self,
         code: u8,
@@ -463,7 +471,7 @@ impl Submit {
     ) -> Result<Unsynced<Submitted>, Unavailable> {
         let count = items.len();
         let outcome = self.ingest.offer_items(self.inlet(), code, items.map(|item| (item, source)), trust);
-        Unsynced::of(outcome, |Contents { rejected, .. }| Submitted {
+        Unsynced::new(outcome, |Contents { rejected, .. }| Submitted {
             accepted: (count - rejected.len()) as u64,
             rejected,
         })

@@ -1,4 +1,4 @@
-//! Lets requests wait until the store has their rows. They share a segment, which is sealed early for them.
+//! Lets requests wait until the store has their rows. Waiting requests share a segment, which is sealed early for them.
 use crate::lock;
 use crate::pipeline::Pipeline;
 use std::sync::{Arc, Mutex};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 /// A store that keeps a request waiting for this long counts as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
-/// How often a request looks whether its window has closed.
+/// How often a waiting request checks whether its window has closed.
 const WINDOW_POLL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Copy)]
@@ -19,7 +19,7 @@ struct Wait {
 #[derive(Debug)]
 pub struct Storing {
     pipeline: Arc<Pipeline>,
-    /// It stays when its client gives up.
+    /// The oldest wait for the store, which is remembered even if its client gives up.
     oldest: Mutex<Option<Wait>>,
 }
 
@@ -28,20 +28,21 @@ impl Storing {
         Storing { pipeline, oldest: Mutex::default() }
     }
 
-    /// True if further requests should be refused: their clients would give up, and each retry would add a copy.
+    /// True if the store is stalled, so further requests should be refused. Their clients would time out, and each
+    /// retry would add another copy of the rows.
     pub fn is_stalled(&self) -> bool {
         let oldest = *lock(&self.oldest);
         oldest.is_some_and(|wait| wait.since.elapsed() >= STALLED_AFTER && !self.has_passed(wait.segment))
     }
 
-    /// Waits for a request that is journaled up to `position`, and may have added values to a `window`. Returns false
-    /// if the store may have refused it.
+    /// Waits until the store has a request that is journaled up to `position`, and may have added values to a `window`.
+    /// Returns false if the store may have refused the request's rows.
     ///
     /// There is no time limit: the rows will be stored anyway, so an error would only make the client send them twice.
     pub async fn wait(&self, position: u64, window: Option<u64>) -> bool {
         let Pipeline { active, outbox, counters, .. } = &*self.pipeline;
         // Values become rows of the segment in which their window closes.
-        while window.is_some_and(|serial| serial == active.with_ordered(|it| it.aggregator.window_serial())) {
+        while window.is_some_and(|serial| serial == active.with_ordered(|ordered| ordered.aggregator.window_serial())) {
             tokio::time::sleep(WINDOW_POLL).await;
         }
         let mut progress = outbox.watch();

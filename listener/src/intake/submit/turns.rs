@@ -1,22 +1,24 @@
-//! Makes Fluent Bit's requests wait for each other, instead of refusing those that find no memory.
+//! Queues Fluent Bit's requests, instead of refusing those for which there is no memory.
 //!
-//! It sends all chunks of a backlog at once, and by default drops one that is refused twice. It has no timeout for a
-//! response. Other shippers have, and they retry patiently, so waiting would only risk storing their requests twice.
+//! Fluent Bit sends all chunks of a backlog at once, and by default drops a chunk that is refused twice. It has no
+//! timeout for a response. Other shippers do time out, and they retry patiently, so queueing their requests would only
+//! risk storing them twice.
 use axum::extract::Request;
 use axum::http::{HeaderMap, header};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Bodies of one nth of the memory for requests have their turn at once: each is in memory several times.
+/// The bodies in progress may total one nth of the memory for requests, since each body is in memory several times.
 const SHARE_NTH: usize = 8;
-/// About how much a compressed body of log lines grows.
+/// The approximate factor by which a body of log lines grows when it is decompressed.
 const COMPRESSION_RATIO: usize = 20;
 /// After this long, a request goes ahead without its turn.
 const WAIT_MAX: Duration = Duration::from_secs(120);
-/// A request whose body takes longer gives up its turn, so that a sender that stalls does not hold up the others.
+/// A request whose body takes longer than this to arrive gives up its turn, so that a stalled sender does not hold up
+/// the others.
 pub const ARRIVAL_MAX: Duration = Duration::from_secs(2);
 
-/// The queue.
+/// The queue of Fluent Bit's requests.
 #[derive(Debug)]
 pub struct Turns {
     bytes: Semaphore,
@@ -29,7 +31,7 @@ impl Turns {
         Turns { bytes: Semaphore::new(bytes_max), bytes_max }
     }
 
-    /// Waits for a request's turn, which lasts until the permit is dropped.
+    /// Waits for a request's turn, which lasts until the permit is dropped. Requests of other clients do not wait.
     pub fn wait(&self, request: &Request) -> impl Future<Output = Option<SemaphorePermit<'_>>> + use<'_> {
         let headers = request.headers();
         let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());

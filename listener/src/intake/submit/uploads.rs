@@ -1,16 +1,17 @@
-//! The memory of unfinished request bodies, by client address, so that one client that stalls cannot take all of it.
+//! Limits the memory of unfinished request bodies per client address, so that one stalled client cannot take all
+//! memory.
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Mutex;
 
-/// Bytes by address; an address without any has no entry.
+/// The bytes of unfinished bodies by client address. An address with no bytes has no entry.
 #[derive(Debug)]
 pub struct Uploads {
     bytes: Mutex<HashMap<Option<IpAddr>, usize>>,
     address_bytes_max: usize,
 }
 
-/// One unfinished body. It stops counting when it is dropped.
+/// One unfinished body, whose bytes count against its address until this value is dropped.
 #[derive(Debug)]
 pub struct Upload<'u> {
     uploads: &'u Uploads,
@@ -30,7 +31,7 @@ impl Uploads {
 }
 
 impl Upload<'_> {
-    /// Sets the body's size; false, and unchanged, if its address would have too much.
+    /// Sets the body's size. Returns false, and changes nothing, if the address would exceed its limit.
     pub fn resize(&mut self, bytes: usize) -> bool {
         let mut all = crate::lock(&self.uploads.bytes);
         match all.get(&self.from).copied().unwrap_or(0) - self.bytes + bytes {

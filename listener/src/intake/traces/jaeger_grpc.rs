@@ -22,10 +22,7 @@ const POST_SPANS: RequestFormat = RequestFormat {
     code: jaeger::CODE,
     unreadable: "jaeger_unreadable",
     has_spans: |_| true,
-    to_journal: |bytes| match jaeger::request::is_post_spans(&bytes) {
-        true => Ok(bytes),
-        false => Err(Unreadable::JaegerProto),
-    },
+    to_journal: |bytes| if jaeger::request::is_post_spans(&bytes) { Ok(bytes) } else { Err(Unreadable::JaegerProto) },
 };
 
 fn router(submit: Submit) -> Router {

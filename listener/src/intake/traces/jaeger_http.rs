@@ -27,7 +27,8 @@ const BATCH: RequestFormat = RequestFormat {
 fn router(submit: Submit) -> Router {
     crate::intake::openapi::JAEGER
         .register(Router::new(), Router::route, [("/api/traces", post(traces))])
-        // Where its clients fetched strategies before agents did; described with the sampling server.
+        // Jaeger's clients can also fetch strategies from the collector. The OpenAPI description lists this path with
+        // the sampling server.
         .route("/api/sampling", get(crate::intake::sampling::strategy))
         .with_state(submit)
 }

@@ -23,7 +23,7 @@ use axum::response::{IntoResponse, Response};
 /// Maximum uncompressed request size, in bytes.
 pub(super) const REQUEST_BYTES_MAX: usize = 20 << 20;
 
-/// What a request's body should have been, and is not.
+/// Why a request's body cannot be read in the expected format.
 #[derive(Debug, thiserror::Error)]
 enum Unreadable {
     #[error("not a valid PostSpansRequest")]
@@ -43,17 +43,18 @@ enum Unreadable {
 /// A kind of request, and how its bytes are converted for the journal.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RequestFormat {
-    /// Its record code.
+    /// The journal record code.
     code: u8,
     /// The rejection reason for an unreadable request.
     unreadable: &'static str,
-    /// Validates it and returns the bytes to journal.
+    /// Validates a body, and returns the bytes to journal.
     to_journal: fn(Vec<u8>) -> Result<Vec<u8>, Unreadable>,
-    /// Whether those bytes have spans, so that an identical request must be a retry.
+    /// Whether the bytes to journal have any spans, in which case an identical request must be a retry.
     has_spans: fn(&[u8]) -> bool,
 }
 
-/// Accepts a request and returns once it is on disk. A request that can never be accepted counts as one message.
+/// Journals a request, and returns once the request is on disk. The ledger counts an unreadable or oversized request as
+/// one rejected message.
 async fn take(
     submit: &Submit,
     kind: RequestFormat,
@@ -111,6 +112,6 @@ fn failed(failure: &Failure) -> Response {
 
 /// The body's content type, in lower case and without parameters.
 fn content_type(request: &Request) -> Option<String> {
-    let of = request.headers().get(header::CONTENT_TYPE)?.to_str().ok()?;
-    Some(of.split(';').next()?.trim().to_ascii_lowercase())
+    let declared = request.headers().get(header::CONTENT_TYPE)?.to_str().ok()?;
+    Some(declared.split(';').next()?.trim().to_ascii_lowercase())
 }

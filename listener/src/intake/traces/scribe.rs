@@ -1,4 +1,5 @@
-//! Scribe: `Log` over framed Thrift in the binary protocol. OK when all entries are on disk, TRY_LATER when none is.
+//! Scribe: the `Log` call over framed Thrift in the binary protocol. The reply is OK when all entries are on disk, and
+//! TRY_LATER when none is.
 use super::{REQUEST_BYTES_MAX, RequestFormat, Unreadable, take};
 use crate::intake::connections::service::{Server, Service, Stream};
 use crate::intake::failure::Failure;
@@ -25,11 +26,11 @@ pub static MILO: Server =
 /// Maximum wait for the next call.
 const IDLE: Duration = Duration::from_secs(600);
 /// Timeout for receiving the rest of a call once it has started, and for writing its reply.
-const WHOLE: Duration = Duration::from_secs(30);
-/// Results of `Log`.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The result codes of `Log`.
 const OK: i32 = 0;
 const TRY_LATER: i32 = 1;
-/// A Thrift exception code.
+/// Thrift's exception codes.
 const UNKNOWN_METHOD: i32 = 1;
 const PROTOCOL_ERROR: i32 = 7;
 
@@ -37,10 +38,7 @@ const LOG: RequestFormat = RequestFormat {
     code: scribe::CODE,
     unreadable: "scribe_unreadable",
     has_spans: scribe::has_spans,
-    to_journal: |bytes| match scribe::is_list(&bytes) {
-        true => Ok(bytes),
-        false => Err(Unreadable::Scribe),
-    },
+    to_journal: |bytes| if scribe::is_list(&bytes) { Ok(bytes) } else { Err(Unreadable::Scribe) },
 };
 
 fn service(submit: Submit) -> Service {
@@ -69,18 +67,18 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
             return Err(std::io::Error::other(format!("a frame of {length} bytes is too long")));
         }
         if length > submit.body_bytes_max() {
-            let head = timeout(WHOLE, pass(&mut stream, length)).await??;
+            let head = timeout(CALL_TIMEOUT, skip_frame(&mut stream, length)).await??;
             reply(&mut stream, &head, Reply::Exception(PROTOCOL_ERROR, Failure::OverBudget.to_string())).await?;
             continue;
         }
         // If there is no memory for the call, skip its bytes, so that replies still match their calls.
         let Ok(mut room) = submit.begin(64 << 10) else {
-            let head = timeout(WHOLE, pass(&mut stream, length)).await??;
+            let head = timeout(CALL_TIMEOUT, skip_frame(&mut stream, length)).await??;
             reply(&mut stream, &head, Reply::Result(TRY_LATER)).await?;
             continue;
         };
         let upload = submit.uploads.begin(Some(peer.ip()));
-        let frame = timeout(WHOLE, read(&mut stream, length, &mut room, upload)).await??;
+        let frame = timeout(CALL_TIMEOUT, read(&mut stream, length, &mut room, upload)).await??;
         let Some(frame) = frame else { return Err(std::io::Error::other("not enough memory for the call")) };
         let (reply_with, head) = match method(&frame) {
             Err(error) => {
@@ -107,7 +105,8 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
 /// Bytes kept from the head of a call when the rest is skipped.
 const HEAD_BYTES: usize = 256;
 
-async fn pass(stream: &mut Stream, length: usize) -> std::io::Result<Vec<u8>> {
+/// Skips a frame of this length, and returns its first bytes, which a reply needs.
+async fn skip_frame(stream: &mut Stream, length: usize) -> std::io::Result<Vec<u8>> {
     let mut head = vec![0; length.min(HEAD_BYTES)];
     stream.read_exact(&mut head).await?;
     let mut left = length - head.len();
@@ -140,7 +139,7 @@ async fn read(
 }
 
 enum Method {
-    /// The position of the entry list in the frame.
+    /// A `Log` call, with the byte range of its list of entries in the frame.
     Log {
         start: usize,
         end: usize,
@@ -169,7 +168,7 @@ enum Reply {
     Exception(i32, String),
 }
 
-/// Replies to a call in the format it used.
+/// Replies to the call that `frame` begins with, using the same kind of header (strict or not).
 async fn reply(stream: &mut Stream, frame: &[u8], with: Reply) -> std::io::Result<()> {
     let Ok(Call { name, sequence, .. }) = Binary::new(frame).call() else {
         return Err(std::io::Error::other("the call has no header"));
@@ -189,5 +188,5 @@ async fn reply(stream: &mut Stream, frame: &[u8], with: Reply) -> std::io::Resul
     let mut bytes = writer.stop().bytes.split_off(0);
     let length = (bytes.len() - 4) as u32;
     bytes[..4].copy_from_slice(&length.to_be_bytes());
-    timeout(WHOLE, stream.write_all(&bytes)).await?
+    timeout(CALL_TIMEOUT, stream.write_all(&bytes)).await?
 }

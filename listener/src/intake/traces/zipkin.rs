@@ -38,10 +38,7 @@ const THRIFT: RequestFormat = RequestFormat {
     code: zipkin::CODE,
     unreadable: UNREADABLE,
     has_spans: |_| true,
-    to_journal: |bytes| match request::is_thrift(&bytes) {
-        true => Ok(bytes),
-        false => Err(Unreadable::ZipkinThrift),
-    },
+    to_journal: |bytes| if request::is_thrift(&bytes) { Ok(bytes) } else { Err(Unreadable::ZipkinThrift) },
 };
 
 const PROTO: RequestFormat = RequestFormat {
@@ -66,7 +63,7 @@ fn router(submit: Submit) -> Router {
     router.route_layer(cors).fallback(read).with_state(submit)
 }
 
-/// Everything else goes to the read API, if one is installed.
+/// Passes any other request to the read API, if one is installed.
 async fn read(State(submit): State<Submit>, request: Request) -> Response {
     match submit.reads() {
         Some(routes) => routes.clone().oneshot(request).await.into_response(),
