@@ -1,7 +1,13 @@
-//! Removes what a rule covers from the copies of a line, which shippers keep beside the fields that they parse from it.
+//! Applies a privacy rule to the copies of a line, which shippers keep beside the fields that they parse from the line.
+//! For a rule that masks the field `email`:
 //!
-//! A copy can be in any field and any format, so it is searched for logfmt's `key=value` and JSON's `"key":value` with
-//! a covered key, and for the values that the rule has found in the message.
+//! ```text
+//! email     ann@example.org                   becomes  ***
+//! original  level=info email=ann@example.org  becomes  level=info email=***
+//! ```
+//!
+//! A copy can be in any field and any format. So every text is searched for logfmt's `key=value` and JSON's
+//! `"key":value` with a covered key, and for the values that the rule has found in the message.
 use super::members::{self, Place, unescaped};
 use super::pattern::Key;
 use super::{Action, JSON_IN_STRINGS_MAX, is_json};
@@ -12,37 +18,39 @@ use std::borrow::Cow;
 use std::cell::{Cell, LazyCell};
 use std::ops::Range;
 
-/// The usual type of parsed lines.
+/// The usual type of a message that was parsed from a line.
 pub(crate) const LINE_TYPE: &str = "line";
-/// A value below [`DISTINCT_BYTES_MIN`] is removed only if the text has another part of the message too. This many
-/// fields are tried as that part.
+/// A value shorter than [`DISTINCT_BYTES_MIN`] is removed only from a text that also contains another part of the
+/// message, and so is probably a copy. This many fields are tried as that other part.
 const PARTS_MAX: usize = 100;
-/// The most text that is searched for one rule and message. Each value needs a search of its own.
+/// The most bytes that are searched for one rule and message. Each value needs a search of its own.
 const SEARCHED_BYTES_MAX: usize = 256 << 20;
 
-/// What a rule has found in a message.
+/// The values that a rule has found in a message, and the rule's action.
 pub(super) struct CoveredValues<'r> {
     pub values: Vec<String>,
     pub within: Within<'r>,
     pub action: &'r Action,
 }
 
-/// Where it was found.
+/// The part of the message in which a rule found its values.
 #[derive(Clone, Copy)]
 pub(super) enum Within<'r> {
     Fields(&'r Key),
     Tokens,
-    /// The values may be parts of words.
+    /// The payload, where a value may be part of a word.
     Payload,
 }
 
-/// Rewrites the message's copies of its line. For a payload rule, the payload must still be as it came.
+/// Removes the found values from the message's copies of its line. For a payload rule, call this before the payload is
+/// changed.
 pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Result<(), Unreadable> {
-    let is_telling = |value: &str| value.contains(char::is_alphanumeric) && !matches!(value, "true" | "false" | "null");
-    found.values.retain(|value| is_telling(value));
+    let is_informative =
+        |value: &str| value.contains(char::is_alphanumeric) && !matches!(value, "true" | "false" | "null");
+    found.values.retain(|value| is_informative(value));
     found.values.sort_unstable();
     found.values.dedup();
-    // A statistic is no line, and one of its fields is its name.
+    // A counter or timer was not parsed from a line, and its field `name` is the metric's name.
     let is_statistic = matches!(message.r#type.as_str(), "counter" | "timer");
     if is_statistic {
         found.values.clear();
@@ -57,7 +65,7 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
         if is_statistic && key == "name" {
             continue;
         }
-        // A field that only has the same value is one that the rule does not name.
+        // A field whose whole value merely equals a found value is not a copy, and the rule does not name that field.
         if *value == message.payload || search.found.values.binary_search(value).is_err() {
             fields.extend(search.rewritten(key, value, 0)?.map(|text| (at, text)));
         }
@@ -71,6 +79,7 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
     Ok(())
 }
 
+/// The search of one message for one rule. `searched` counts the bytes searched so far.
 struct CopySearch<'s> {
     found: CoveredValues<'s>,
     message: &'s Message,
@@ -79,7 +88,7 @@ struct CopySearch<'s> {
 
 impl CopySearch<'_> {
     /// True if the payload may be the line that the fields were parsed from, and not a program's own text. The operator
-    /// chooses the type of lines, so for other types the payload must show it.
+    /// can give lines any type, so for types other than [`LINE_TYPE`] the payload's content decides.
     fn is_payload_a_line(&self) -> Result<bool, Unreadable> {
         let Message { r#type, payload, .. } = self.message;
         Ok(match self.found.within {
@@ -92,7 +101,8 @@ impl CopySearch<'_> {
         })
     }
 
-    /// `None` if nothing in the text is covered. `field` is its key, and `depth` counts the JSON strings around it.
+    /// Rewrites one text; `None` if nothing in the text is covered. `field` is the text's key, and `depth` counts the
+    /// JSON strings around the text.
     fn rewritten(&self, field: &str, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
         if self.found.values.is_empty()
             && !text.contains(['=', ':'])
@@ -109,11 +119,11 @@ impl CopySearch<'_> {
             places.extend(members::covered(field, text, key)?);
         }
         places.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
-        let put = |(range, value): Place<'_>| (range, self.found.action.of(&value).unwrap_or_default());
+        let put = |(range, value): Place<'_>| (range, self.found.action.replacement(&value).unwrap_or_default());
         Ok(replaced(text, places.into_iter().map(put)))
     }
 
-    /// Only strings are rewritten, so that the text stays JSON.
+    /// Rewrites a text that is valid JSON. Only string values are changed, so that the text stays JSON.
     fn rewritten_json(&self, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
         if depth == JSON_IN_STRINGS_MAX {
             return Err(Unreadable);
@@ -126,7 +136,7 @@ impl CopySearch<'_> {
                 continue;
             }
             let mut string = unescaped(text.get(start + 1..end - 1).unwrap_or_default());
-            // As Docker wraps a line of JSON.
+            // The string may itself be JSON, as when Docker wraps a line of JSON.
             if let Within::Fields(key) = self.found.within
                 && let Some(inner) = nested::rewritten("", &string, &super::Inside { key, action: self.found.action })?
                 && inner.is_changed
@@ -142,7 +152,7 @@ impl CopySearch<'_> {
         Ok(replaced(text, changes.into_iter()))
     }
 
-    /// Where the text has the values that the rule has found, as they are or escaped.
+    /// Finds the rule's values in the text, either verbatim or escaped.
     fn values_in(&self, text: &str, depth: usize) -> Result<Vec<Place<'_>>, Unreadable> {
         self.searched.set(self.searched.get() + self.found.values.len() * text.len().max(16));
         if self.searched.get() > SEARCHED_BYTES_MAX {
@@ -166,12 +176,14 @@ impl CopySearch<'_> {
         Ok(places)
     }
 
-    /// True if the text has the message's payload or another field's value as a word.
+    /// True if the text is probably a copy of the line: it contains the payload, or another field's value, as a whole
+    /// word.
     fn is_copy(&self, text: &str, depth: usize) -> bool {
         let Message { payload, fields, .. } = self.message;
         let values = fields.iter().take(PARTS_MAX).map(|(_, value)| value);
         let parts = values.filter(|value| self.found.values.binary_search(value).is_err()).chain([payload]);
-        // The text itself is one of them, unless it is a second copy of the payload.
+        // Only shorter parts count, since the text is itself one of the parts. A second copy of the payload is handled
+        // below.
         let is_other = |part: &&String| !part.is_empty() && part.len() < text.len();
         let has = |form: Cow<'_, str>| text.match_indices(&*form).any(|(at, _)| is_word(text, &(at..at + form.len())));
         let is_payload = text == payload && (depth > 0 || matches!(self.found.within, Within::Payload));
@@ -179,7 +191,7 @@ impl CopySearch<'_> {
     }
 }
 
-/// The values of the text's `key=value` pairs whose key is covered.
+/// Finds the values of the text's `key=value` pairs whose key is covered.
 fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
     let mut places = Vec::new();
     let mut from = 0;
@@ -189,7 +201,7 @@ fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
         if name.is_empty() || !key.matches(name) {
             continue;
         }
-        // The second is a quote inside another quoted value.
+        // An escaped quote opens a value that is inside another quoted value.
         let quote = ["\"", "\\\"", "'"].into_iter().find(|quote| after.starts_with(quote));
         let start = from + quote.map_or(0, str::len);
         let rest = &text[start..];
@@ -210,7 +222,7 @@ fn quoted_length(text: &str, quote: &str) -> usize {
     let bytes = text.as_bytes();
     let mut at = 0;
     while at < bytes.len() && !bytes[at..].starts_with(quote.as_bytes()) {
-        // Inside a quote that is escaped itself, a backslash is written twice, and so is what it escapes.
+        // Between escaped quotes, an escape sequence is escaped again, and so takes four bytes.
         let is_twice = quote.len() > 1 && bytes[at..].starts_with(br"\\\");
         at += match bytes[at] {
             b'\\' if is_twice => 4,
@@ -221,7 +233,7 @@ fn quoted_length(text: &str, quote: &str) -> usize {
     at.min(bytes.len())
 }
 
-/// A value, and what JSON and logfmt make of it if that differs.
+/// The forms in which a value may appear: verbatim, and escaped as in JSON and logfmt if that differs.
 pub(super) fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
     let escaped = value.contains(|c: char| matches!(c, '"' | '\\') || c.is_control()).then(|| {
         let quoted = serde_json::Value::from(value).to_string();
@@ -241,8 +253,8 @@ fn is_word(text: &str, range: &Range<usize>) -> bool {
     !is_within(range.start) && !is_within(range.end)
 }
 
-/// Replaces parts of a text, which are sorted by their start; `None` if there are none. One that overlaps the part
-/// before it extends that.
+/// Replaces ranges of a text; `None` if there are no changes. The changes must be sorted by their start. A range that
+/// overlaps the previous one is merged into it.
 pub(super) fn replaced(text: &str, changes: impl Iterator<Item = (Range<usize>, String)>) -> Option<String> {
     let mut changes = changes.peekable();
     changes.peek()?;

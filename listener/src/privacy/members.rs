@@ -1,7 +1,14 @@
-//! Finds the members of JSON that no parser accepts: it is cut at either end, damaged, or in the middle of other text.
+//! Finds the members of JSON that no parser accepts, because the JSON is cut at either end, damaged, or in the middle
+//! of other text. For example, the value of `email` is found in each of these:
+//!
+//! ```text
+//! ame":"Ann","email":"ann@example.org","ci
+//! request failed: {'email': 'ann@example.org'}
+//! body="{\"email\":\"ann@example.org\"}"
+//! ```
 //!
 //! Such text does not show which quotes open a string and which close one. So each colon is judged on its own, by the
-//! key before it and the value after it. That also finds JSON that is escaped within a string, and objects as Python
+//! key before it and the value after it. This also finds JSON that is escaped within a string, and objects as Python
 //! and JavaScript print them.
 use super::pattern::Key;
 use metlog_formats::metlog_json::nested::{NESTED_DEPTH_MAX, NESTED_PATH_BYTES_MAX, Unreadable};
@@ -10,13 +17,13 @@ use std::ops::Range;
 
 /// A quote has this many backslashes once it has been escaped four times.
 const BACKSLASHES_MAX: usize = 15;
-/// A path may begin in the middle of the text. This many of its last keys are tried as its start.
+/// In damaged text, an object may begin at any key of a path. This many of the path's last keys are tried as its start.
 const STARTS_MAX: usize = 8;
 
-/// A part of a text, and the value that it stands for once it is unescaped.
+/// A byte range of a text, and the unescaped value in that range.
 pub(super) type Place<'v> = (Range<usize>, Cow<'v, str>);
 
-/// The values of the members whose key is covered. `field` is the key of the text itself.
+/// Finds the values of the members whose key is covered. `field` is the key of the field that holds the text.
 ///
 /// # Errors
 /// If the text is nested too deeply to tell the path of a member.
@@ -29,7 +36,7 @@ pub(super) fn covered<'t>(field: &str, text: &'t str, key: &Key) -> Result<Vec<P
     })
 }
 
-/// The values of the members whose path, a list of keys, is wanted.
+/// Finds the values of the members for whose path, a list of keys, `is_wanted` returns true.
 ///
 /// # Errors
 /// Like [`covered`].
@@ -42,10 +49,10 @@ pub(super) fn find<'t>(
         return Ok(places);
     }
     let mut path: Vec<Cow<'t, str>> = Vec::new();
-    // For each key in the path, the depth outside of its value.
+    // For each key in the path, the bracket depth outside its value.
     let mut depths = Vec::new();
     let mut depth = 0usize;
-    // Brackets before this offset are in a string of plain text.
+    // Brackets before this offset are inside a string of plain text, and so do not count.
     let mut plain_until = 0;
     let mut at = 0;
     while let Some(&byte) = text.as_bytes().get(at) {
@@ -72,14 +79,16 @@ pub(super) fn find<'t>(
                 }
                 path.push(name);
                 if path.len() > NESTED_DEPTH_MAX
-                    || path.iter().map(|it| it.len()).sum::<usize>() > NESTED_PATH_BYTES_MAX
+                    || path.iter().map(|key| key.len()).sum::<usize>() > NESTED_PATH_BYTES_MAX
                 {
                     return Err(Unreadable);
                 }
                 if is_wanted(&path) {
                     let (range, value) = value(rest, is_in_object);
                     at = start + range.end;
-                    places.extend((!value.is_empty()).then_some((start + range.start..at, value)));
+                    if !value.is_empty() {
+                        places.push((start + range.start..at, value));
+                    }
                 } else if rest.starts_with(['{', '[']) && !is_plain {
                     depths.push(depth);
                     continue;
@@ -94,7 +103,7 @@ pub(super) fn find<'t>(
     Ok(places)
 }
 
-/// The key with which a text ends. Within an object, it may lack its quotes.
+/// The key at the end of `text`, which is the text before a colon. Within an object, the key may lack its quotes.
 fn key_before(text: &str, is_in_object: bool) -> Option<Cow<'_, str>> {
     let text = text.trim_ascii_end();
     if let Some(quoted) = text.strip_suffix(['"', '\'']) {
@@ -102,10 +111,10 @@ fn key_before(text: &str, is_in_object: bool) -> Option<Cow<'_, str>> {
         let unescaped = name.trim_end_matches('\\');
         let quote = Quote { mark: b'"', backslashes: name.len() - unescaped.len() };
         let key = quote.unescaped(unescaped);
-        // If the opening quote is lost, its backslashes are left.
+        // If the opening quote was lost, the backslashes that escaped it may remain.
         return Some(if key.starts_with('\\') { key.trim_start_matches('\\').to_owned().into() } else { key });
     }
-    // Of an escaped quote, the backslashes may be left.
+    // If an escaped closing quote was lost, its backslashes may remain.
     let text = text.trim_end_matches('\\');
     let before = text.trim_end_matches(|c: char| c.is_alphanumeric() || "_-.@$".contains(c));
     let name = &text[before.len()..];
@@ -113,7 +122,7 @@ fn key_before(text: &str, is_in_object: bool) -> Option<Cow<'_, str>> {
     is_member.then_some(name.into())
 }
 
-/// The value with which a text begins, without its quotes. One that has no end takes the rest of the text.
+/// The value at the start of `text`, without its quotes. An unterminated value takes the rest of the text.
 fn value(text: &str, is_in_object: bool) -> Place<'_> {
     if let Some(quote) = Quote::opening(text) {
         // A quote in the middle of a value may have been left unescaped.
@@ -121,15 +130,16 @@ fn value(text: &str, is_in_object: bool) -> Place<'_> {
         let range = quote.length()..quote.closings(text).find(is_last).unwrap_or(text.len());
         return (range.clone(), quote.unescaped(&text[range]));
     }
-    let end = match text.starts_with(['{', '[']) {
-        true => nested_length(text),
-        false => text.find([',', '}', ']', '\r', '\n']).unwrap_or(text.len()),
+    let end = if text.starts_with(['{', '[']) {
+        nested_length(text)
+    } else {
+        text.find([',', '}', ']', '\r', '\n']).unwrap_or(text.len())
     };
     let value = text[..end].trim_end_matches([' ', '"', '\\']);
     (0..value.len(), value.into())
 }
 
-/// The length of the object or array with which a text begins.
+/// The length of the object or array at the start of `text`.
 fn nested_length(text: &str) -> usize {
     let mut depth = 0;
     let mut at = 0;
@@ -151,7 +161,7 @@ fn nested_length(text: &str) -> usize {
     text.len()
 }
 
-/// The length of the string with which a text begins, if it is whole and holds no JSON of its own.
+/// The length of the string at the start of `text`, if the string is complete and holds no JSON of its own.
 fn plain_string_length(text: &str) -> Option<usize> {
     let quote = Quote::opening(text)?;
     let end = quote.closings(text).next()?;
@@ -159,13 +169,14 @@ fn plain_string_length(text: &str) -> Option<usize> {
     (ends_member(&text[length..]) && !text[quote.length()..end].contains("\":")).then_some(length)
 }
 
-/// True for the text after a member's value.
+/// True if `text` can follow a member's value: it is empty, or starts with a comma, a closing bracket or a line break.
 fn ends_member(text: &str) -> bool {
     let text = text.trim_start_matches([' ', '\t']);
     text.is_empty() || text.starts_with([',', '}', ']', '\r', '\n'])
 }
 
-/// How a string begins and ends. Each time that JSON is put into a string, its quotes get more backslashes.
+/// The delimiter of a string: a quotation mark and its backslashes. Each time that JSON is put into a string, its
+/// quotes get more backslashes.
 #[derive(Clone, Copy)]
 struct Quote {
     mark: u8,
@@ -183,7 +194,7 @@ impl Quote {
         self.backslashes + 1
     }
 
-    /// The offsets of the quotes that could close the string with which a text begins.
+    /// The offsets of the quotes that could close the string at the start of `text`.
     fn closings(self, text: &str) -> impl Iterator<Item = usize> {
         let content = &text.as_bytes()[self.length()..];
         memchr::memchr_iter(self.mark, content).filter_map(move |at| {
@@ -193,7 +204,7 @@ impl Quote {
         })
     }
 
-    /// The text that a string's content stands for.
+    /// Unescapes a string's content once for each level of nesting.
     fn unescaped(self, content: &str) -> Cow<'_, str> {
         let mut text = Cow::Borrowed(content);
         for _ in 0..=self.length().ilog2() {
@@ -205,8 +216,10 @@ impl Quote {
     }
 }
 
-/// What is between two quotes, without JSON's escapes. An invalid one leaves it as it is.
+/// Removes JSON's escapes from the content of a string. Content with an invalid escape is returned unchanged.
 pub(super) fn unescaped(text: &str) -> Cow<'_, str> {
-    let read = || serde_json::from_str::<String>(&format!("\"{text}\"")).ok();
-    text.contains('\\').then(read).flatten().map_or(Cow::Borrowed(text), Cow::Owned)
+    if !text.contains('\\') {
+        return Cow::Borrowed(text);
+    }
+    serde_json::from_str::<String>(&format!("\"{text}\"")).map_or(Cow::Borrowed(text), Cow::Owned)
 }

@@ -1,9 +1,11 @@
 //! Privacy rules: drop, hash or mask parts of a message before it is journaled, so that they never reach the disk.
 //!
-//! A rule covers every form of its target (`pattern` lists the keys a field may have), even inside values that are JSON
-//! text. A message nested too deeply to inspect is refused as a whole. Host names, loggers, types, metric names and set
-//! members are not fields: no rule changes them. `copies` follows a target into the copies of a parsed line,
-//! `members` into JSON that is broken, `unpacked` into the parts of a line, and `written` into what the rules of intake
+//! A rule *covers* the data that its target matches, in every form (`pattern` lists the keys that a field may have),
+//! even inside values that are JSON text. A message nested too deeply to inspect is refused as a whole. Host names,
+//! loggers, types, metric names and set members are not fields, so no rule changes them.
+//!
+//! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a parsed
+//! line, `members` to broken JSON, `unpacked` to the parts of a line, and `written` to the fields that intake rules
 //! write.
 mod copies;
 mod members;
@@ -27,16 +29,16 @@ use std::cell::RefCell;
 /// How many times JSON may be wrapped in a string of other JSON, and still be searched.
 const JSON_IN_STRINGS_MAX: usize = 8;
 
-/// One rule. It applies to messages whose type and logger match (`None`: all).
+/// One privacy rule, for the messages whose type and logger match. `None` matches all.
 #[derive(Debug, Clone)]
 pub struct Rule {
     /// Only messages of this type.
     pub r#type: Option<String>,
     /// Only messages from this logger.
     pub logger: Option<String>,
-    /// What it applies to.
+    /// The part of a message that the rule covers.
     pub target: Target,
-    /// What is done to it.
+    /// What the rule does to the covered part.
     pub action: Action,
 }
 
@@ -46,11 +48,12 @@ impl Rule {
         allows(&self.r#type, r#type) && allows(&self.logger, logger)
     }
 
-    /// True if it could have applied to the message, had that not been stored as text because its JSON is broken.
+    /// True if the message is broken JSON that was stored as text, and the rule could have applied to the intact
+    /// message.
     fn applies_to_damaged(&self, message: &Message) -> bool {
         let text = &message.payload;
         let has = |string: &str| text.contains(&format!("\"{string}\""));
-        // Sorted keys put the fields before the logger and the type, which a cut then takes.
+        // Sorted keys put `fields` before `logger` and `type`, so a truncated message may have lost those two keys.
         let is_cut_off = |key| !matches!(self.target, Target::Message) && has("fields") && !has(key);
         let allows = |wanted: &Option<String>, key, is: &str| {
             wanted.as_ref().is_none_or(|wanted| wanted == is || has(wanted) || is_cut_off(key))
@@ -65,7 +68,7 @@ impl Rule {
 /// What a rule applies to.
 #[derive(Debug, Clone)]
 pub enum Target {
-    /// Each token that matches in full, or is a JSON object or array with a key or value that does.
+    /// Each token that matches in full, or is a JSON object or array with a key or value that matches in full.
     Tokens(Regex),
     /// The value of each field (for statsd lines, each tag) whose key matches in full, including anything nested in it.
     Fields(Regex),
@@ -78,11 +81,11 @@ pub enum Target {
 /// What a rule does to its target.
 #[derive(Clone)]
 pub enum Action {
-    /// Removes it.
+    /// Removes the target.
     Drop,
-    /// Replaces it with a hex-encoded keyed hash (HMAC-SHA256, first 16 bytes): equal values stay equal.
+    /// Replaces the target with a hex-encoded keyed hash (HMAC-SHA256, first 16 bytes), so equal values stay equal.
     Hash(Vec<u8>),
-    /// Replaces it with this string.
+    /// Replaces the target with this string.
     Mask(String),
 }
 
@@ -120,27 +123,18 @@ enum Matcher {
 }
 
 impl Rules {
-    /// The rules are applied in this order.
+    /// Compiles the rules, which are applied in the given order.
     pub fn new(rules: Vec<Rule>) -> Rules {
-        let compile = |rule: Rule| {
-            let matcher = match &rule.target {
-                Target::Tokens(pattern) => Matcher::Tokens(Whole::new(pattern)),
-                Target::Fields(pattern) => Matcher::Fields(Key::new(pattern)),
-                Target::Payload(pattern) => Matcher::Payload(pattern.clone()),
-                Target::Message => Matcher::Message,
-            };
-            CompiledRule { rule, matcher }
-        };
-        Rules { rules: rules.into_iter().map(compile).collect() }
+        Rules { rules: rules.into_iter().map(CompiledRule::new).collect() }
     }
 
-    /// True if there are none.
+    /// True if there are no rules.
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty()
     }
 
     /// The rules for metric tags: those that specify neither type nor logger.
-    fn of_tags(&self) -> impl Iterator<Item = (&Key, &Action)> {
+    fn tag_rules(&self) -> impl Iterator<Item = (&Key, &Action)> {
         self.rules
             .iter()
             .filter(|compiled| compiled.rule.r#type.is_none() && compiled.rule.logger.is_none())
@@ -157,13 +151,13 @@ impl Redactor for Rules {
     }
 
     fn tags(&self, tags: &mut Vec<(String, String)>) {
-        for (key, action) in self.of_tags() {
+        for (key, action) in self.tag_rules() {
             rewrite(tags, |name| key.matches_tag(name), action);
         }
     }
 
     fn covers_tag(&self, name: &str) -> bool {
-        self.of_tags().any(|(key, _)| key.matches_tag(name))
+        self.tag_rules().any(|(key, _)| key.matches_tag(name))
     }
 
     fn is_by_field(&self) -> bool {
@@ -172,6 +166,17 @@ impl Redactor for Rules {
 }
 
 impl CompiledRule {
+    fn new(rule: Rule) -> CompiledRule {
+        let matcher = match &rule.target {
+            Target::Tokens(pattern) => Matcher::Tokens(Whole::new(pattern)),
+            Target::Fields(pattern) => Matcher::Fields(Key::new(pattern)),
+            Target::Payload(pattern) => Matcher::Payload(pattern.clone()),
+            Target::Message => Matcher::Message,
+        };
+        CompiledRule { rule, matcher }
+    }
+
+    /// Applies the rule to a message. An error is the reason why the message is rejected.
     fn apply(&self, message: &mut Message) -> Result<(), &'static str> {
         let CompiledRule { rule, matcher } = self;
         let redact_copies = |message: &mut Message, values: Vec<String>, within: Within<'_>| {
@@ -188,9 +193,12 @@ impl CompiledRule {
                 let mut values = Vec::new();
                 for mut token in std::mem::take(&mut message.tokens) {
                     unescape(&mut token)?;
-                    let is_covered = matches_within(pattern, &token, 0).map_err(|_| UNREADABLE)?;
-                    values.extend(is_covered.then(|| token.clone()));
-                    tokens.extend(if is_covered { rule.action.of(&token) } else { Some(token) });
+                    if matches_within(pattern, &token, 0).map_err(|_| UNREADABLE)? {
+                        tokens.extend(rule.action.replacement(&token));
+                        values.push(token);
+                    } else {
+                        tokens.push(token);
+                    }
                 }
                 message.tokens = tokens;
                 values.extend(tokens_in_damaged(&message.payload, pattern)?);
@@ -201,7 +209,7 @@ impl CompiledRule {
                 unescape(&mut message.payload)?;
                 let values = pattern.find_iter(&message.payload).map(|found| found.as_str().to_owned()).collect();
                 redact_copies(message, values, Within::Payload)?;
-                let put = |found: &regex::Captures<'_>| rule.action.of(&found[0]).unwrap_or_default();
+                let put = |found: &regex::Captures<'_>| rule.action.replacement(&found[0]).unwrap_or_default();
                 message.payload = pattern.replace_all(&message.payload, put).into_owned();
             }
         }
@@ -212,13 +220,14 @@ impl CompiledRule {
 /// Applies a field rule.
 fn redact_fields(message: &mut Message, key: &Key, action: &Action) -> Result<(), &'static str> {
     let mut values = rewrite(&mut message.fields, |name| key.matches(name), action);
-    // A line of JSON without a message is its own payload.
+    // Search the payload too: a line of JSON that has no message key becomes the payload as a whole.
     let fields = message.fields.iter_mut().map(|(name, value)| (name.as_str(), value));
     for (name, value) in fields.chain([("", &mut message.payload)]) {
         match nested::rewritten(name, value, &Inside { key, action }).map_err(|_| UNREADABLE)? {
             Some(rewritten) if rewritten.is_changed => *value = rewritten.text,
             Some(_) => (),
-            // These are rewritten together with their copies, so that none is hashed twice.
+            // The text is not valid JSON. Its members are rewritten below with their copies, so that none is hashed
+            // twice.
             None => {
                 let members = members::covered(name, value, key).map_err(|_| UNREADABLE)?;
                 values.extend(members.into_iter().map(|(_, value)| value.into_owned()));
@@ -228,7 +237,7 @@ fn redact_fields(message: &mut Message, key: &Key, action: &Action) -> Result<()
     copies::redact(message, CoveredValues { values, within: Within::Fields(key), action }).map_err(|_| UNREADABLE)
 }
 
-/// The tokens that match, if the payload is Metlog JSON that is broken.
+/// The tokens that match, if the payload is broken Metlog JSON.
 fn tokens_in_damaged(payload: &str, pattern: &Whole) -> Result<Vec<String>, &'static str> {
     if !payload.contains("\"tokens\"") || is_json(payload) {
         return Ok(Vec::new());
@@ -246,17 +255,18 @@ struct Inside<'r> {
 }
 
 impl nested::Taken for Inside<'_> {
-    /// A value's bare key also counts: within a string, fields cannot be distinguished from their nested members.
+    /// A member's bare key also counts, because within a string, fields cannot be distinguished from nested members.
     fn covers(&self, path: &str, within: &str, name: &str) -> bool {
         self.key.matches(path) || self.key.matches(within) || (!name.is_empty() && self.key.matches(name))
     }
 
     fn put(&self, value: &str) -> Option<String> {
-        self.action.of(value)
+        self.action.replacement(value)
     }
 }
 
-/// True if text matches, or is JSON with a key or value that does. `depth` counts the JSON strings around it.
+/// True if the text matches, or is JSON with a key or value that matches. `depth` counts the JSON strings around the
+/// text.
 fn matches_within(pattern: &Whole, text: &str, depth: usize) -> Result<bool, nested::Unreadable> {
     /// Collects the texts, so that the JSON reader's recursion is over before they are searched.
     struct Texts(RefCell<Vec<String>>);
@@ -284,7 +294,7 @@ fn matches_within(pattern: &Whole, text: &str, depth: usize) -> Result<bool, nes
     texts.0.take().iter().try_fold(false, |found, inner| Ok(found || matches_within(pattern, inner, depth + 1)?))
 }
 
-/// Reads JSON without removing anything.
+/// A visitor that reads JSON without removing anything.
 struct Nothing;
 
 impl nested::Taken for Nothing {
@@ -297,14 +307,15 @@ impl nested::Taken for Nothing {
     }
 }
 
-/// True for a valid object or array. The second reader is slower, but also accepts `NaN`.
+/// True for a valid JSON object or array. The second parser is slower, but also accepts `NaN`.
 fn is_json(text: &str) -> bool {
     nested::may_nest(text)
         && (serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
             || matches!(nested::rewritten("", text, &Nothing), Ok(Some(_))))
 }
 
-/// Objects and arrays are kept verbatim, so escape sequences in them must not bypass a rule.
+/// Normalises the escape sequences in a JSON object or array. Such text is stored verbatim, so an escape sequence could
+/// otherwise hide a match from a rule.
 fn unescape(text: &mut String) -> Result<(), &'static str> {
     if text.contains('\\')
         && let Some(rewritten) = nested::rewritten("", text, &Nothing).map_err(|_| UNREADABLE)?
@@ -315,8 +326,8 @@ fn unescape(text: &mut String) -> Result<(), &'static str> {
 }
 
 impl Action {
-    /// The replacement for a string; `None` removes it.
-    fn of(&self, text: &str) -> Option<String> {
+    /// The replacement for a covered string; `None` if the string is removed.
+    fn replacement(&self, text: &str) -> Option<String> {
         match self {
             Action::Drop => None,
             Action::Mask(mask) => Some(mask.clone()),
@@ -329,16 +340,19 @@ impl Action {
     }
 }
 
-/// Applies an action to the value of each matching key, and drops the pair if nothing is left. Returns the former values.
+/// Applies an action to the value of each matching key, and removes the pair if the action drops the value. Returns the
+/// original values.
 fn rewrite(pairs: &mut Vec<(String, String)>, matches: impl Fn(&str) -> bool, action: &Action) -> Vec<String> {
     let mut former = Vec::new();
     pairs.retain_mut(|(key, value)| {
         if !matches(key) {
             return true;
         }
-        let put = action.of(value);
+        let put = action.replacement(value);
         former.push(std::mem::take(value));
-        put.map(|put| *value = put).is_some()
+        let Some(put) = put else { return false };
+        *value = put;
+        true
     });
     former
 }

@@ -11,26 +11,27 @@ use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Capture, Hir, HirKind, Look};
 use std::borrow::Cow;
 
-/// Size limit for a compiled pattern. The original compiled under a lower limit.
+/// The size limit for a compiled pattern, which is higher than the limit under which the configured pattern compiled.
 const SIZE_BYTES_MAX: usize = 64 << 20;
 
-/// A whole-string pattern. If it fails to compile it matches everything: better too much than too little.
+/// A pattern that must match a whole string. A pattern that fails to compile matches everything, since hiding too much
+/// is safer than hiding too little.
 #[derive(Debug)]
 pub(super) struct Whole(Option<Regex>);
 
 impl Whole {
-    pub fn new(typed: &Regex) -> Whole {
-        Whole::between(r"\A", typed, r"\z")
+    pub fn new(configured: &Regex) -> Whole {
+        Whole::between(r"\A", configured, r"\z")
     }
 
-    fn between(before: &str, typed: &Regex, after: &str) -> Whole {
+    fn between(before: &str, configured: &Regex, after: &str) -> Whole {
         let build = || -> Result<Regex, Box<dyn std::error::Error>> {
-            let inner = unanchored(typed.as_str())?;
+            let inner = unanchored(configured.as_str())?;
             let all = format!("{before}(?:{inner}){after}");
             Ok(RegexBuilder::new(&all).size_limit(SIZE_BYTES_MAX).build()?)
         };
         let made = build()
-            .inspect_err(|error| tracing::error!("privacy: `{typed}` is treated as matching everything: {error}"));
+            .inspect_err(|error| tracing::error!("privacy: `{configured}` is treated as matching everything: {error}"));
         Whole(made.ok())
     }
 
@@ -41,22 +42,23 @@ impl Whole {
 
 /// A pattern for a field's key, and every other key that the same field may have.
 ///
-/// For `email` these are `email#2`, the name of a second `email`; `email[0]`, `email.addr` and anything else nested in
-/// it; `tag.email`, the tag of an event or service check; and `fields.email`, if `fields` is a list or appears twice.
-/// `headers.cookie` also covers `headers[0].cookie`, a list of such objects. Whitespace around a key and control
-/// characters in it are ignored.
+/// For `email`, the other keys are `email#2`, the name of a second `email`; `email[0]`, `email.addr` and anything else
+/// nested in the field; `tag.email`, the tag of an event or service check; and `fields.email`, if `fields` is a list or
+/// appears twice. `headers.cookie` also covers `headers[0].cookie`, in a list of such objects. Whitespace around a key
+/// and control characters in a key are ignored.
 #[derive(Debug)]
 pub(super) struct Key(Whole);
 
 impl Key {
-    pub fn new(typed: &Regex) -> Key {
-        Key(Whole::between(r"\A(?:(?:fields|tag)\.)*", typed, r"(?:#[0-9]+)*(?s:[.\[].*)?\z"))
+    pub fn new(configured: &Regex) -> Key {
+        Key(Whole::between(r"\A(?:(?:fields|tag)\.)*", configured, r"(?:#[0-9]+)*(?s:[.\[].*)?\z"))
     }
 
     pub fn matches(&self, key: &str) -> bool {
-        let plain = match key.trim().contains(char::is_control) || key.trim().len() < key.len() {
-            true => Cow::Owned(key.trim().chars().filter(|c| !c.is_control()).collect::<String>()),
-            false => Cow::Borrowed(key),
+        let plain = if key.trim().contains(char::is_control) || key.trim().len() < key.len() {
+            Cow::Owned(key.trim().chars().filter(|c| !c.is_control()).collect::<String>())
+        } else {
+            Cow::Borrowed(key)
         };
         self.0.matches(&plain) || (plain.contains('[') && self.0.matches(&without_indices(&plain)))
     }
@@ -87,12 +89,12 @@ fn without_indices(key: &str) -> String {
 }
 
 /// The pattern without anchors, with `.` matching any character.
-fn unanchored(typed: &str) -> Result<String, Box<regex_syntax::Error>> {
-    let parsed = ParserBuilder::new().dot_matches_new_line(true).build().parse(typed)?;
-    Ok(free(parsed).to_string())
+fn unanchored(configured: &str) -> Result<String, Box<regex_syntax::Error>> {
+    let parsed = ParserBuilder::new().dot_matches_new_line(true).build().parse(configured)?;
+    Ok(without_anchors(parsed).to_string())
 }
 
-fn free(hir: Hir) -> Hir {
+fn without_anchors(hir: Hir) -> Hir {
     match hir.into_kind() {
         HirKind::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF | Look::StartCRLF | Look::EndCRLF) => {
             Hir::empty()
@@ -102,12 +104,12 @@ fn free(hir: Hir) -> Hir {
         HirKind::Literal(literal) => Hir::literal(literal.0),
         HirKind::Class(class) => Hir::class(class),
         HirKind::Repetition(repetition) => {
-            let inner = free((*repetition.sub).clone());
+            let inner = without_anchors((*repetition.sub).clone());
             Hir::repetition(repetition.with(inner))
         }
-        HirKind::Capture(Capture { sub, .. }) => free(*sub),
-        HirKind::Concat(parts) => Hir::concat(parts.into_iter().map(free).collect()),
-        HirKind::Alternation(parts) => Hir::alternation(parts.into_iter().map(free).collect()),
+        HirKind::Capture(Capture { sub, .. }) => without_anchors(*sub),
+        HirKind::Concat(parts) => Hir::concat(parts.into_iter().map(without_anchors).collect()),
+        HirKind::Alternation(parts) => Hir::alternation(parts.into_iter().map(without_anchors).collect()),
     }
 }
 

@@ -1,5 +1,14 @@
-//! Follows the rules into the parts of a line that the parser of logs has taken apart. Whatever they would hide in the
-//! whole line is hidden in its parts too, also if another process has parsed it without knowing the rules.
+//! Applies privacy rules to messages that the log parser has unpacked from a line. Whatever the rules would hide in the
+//! whole line is hidden in its parts too, even if another process parsed the line without knowing the rules.
+//!
+//! For example, the parser may split a line that holds a list into one message per item:
+//!
+//! ```text
+//! line     {"events": [{"msg": "login", "user": "ann"}, {"msg": "logout", "user": "bob"}]}
+//! becomes  two messages, each with the field `user`
+//! ```
+//!
+//! A rule for the field `events.user` then covers the field `user` of both messages.
 use super::copies::{self, CoveredValues, LINE_TYPE, Within};
 use super::members::{self, Place};
 use super::{CompiledRule, Matcher, Rule, Rules, rewrite};
@@ -9,7 +18,8 @@ use metlog_model::wire::Message;
 use std::collections::{HashMap, HashSet};
 
 impl Rules {
-    /// Applies all rules. If they change the line that the payload was taken from, that line becomes the payload.
+    /// Applies all rules. If the message keeps the original line that its payload was taken from, and the rules change
+    /// that line, the rewritten line becomes the payload.
     pub(super) fn apply_to_unpacked(&self, message: &mut Message) -> Result<(), &'static str> {
         let list = list_field(message).and_then(List::from_field);
         if !self.rules.iter().any(|compiled| reaches(&compiled.rule, list, message)) {
@@ -29,7 +39,8 @@ impl Rules {
         self.apply_to_line(message)
     }
 
-    /// Applies the payload rules that match a text only outside its line, such as those that begin with `^`.
+    /// Applies the payload rules that match the unpacked `text` but not the `line` that contains it, such as patterns
+    /// that begin with `^`. The matches are replaced in the payload of `whole`.
     fn cover_text(&self, text: &str, line: &str, whole: &mut Message) {
         for CompiledRule { rule, matcher } in &self.rules {
             if let Matcher::Payload(pattern) = matcher
@@ -37,7 +48,7 @@ impl Rules {
                 && !pattern.is_match(line)
             {
                 for found in pattern.find_iter(text).filter(|found| !found.is_empty()) {
-                    let put = rule.action.of(found.as_str()).unwrap_or_default();
+                    let put = rule.action.replacement(found.as_str()).unwrap_or_default();
                     for form in copies::forms(found.as_str()) {
                         whole.payload = whole.payload.replace(&*form, &put);
                     }
@@ -50,7 +61,7 @@ impl Rules {
     fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);
         let received = may_be_line.then(|| message.clone());
-        // A rule may change that field too.
+        // Copy the field that describes the list, since a rule may change that field too.
         let list = list_field(message).map(str::to_owned);
         let list = list.as_deref().and_then(List::from_field);
         for compiled in &self.rules {
@@ -67,13 +78,15 @@ impl Rules {
         Ok(())
     }
 
-    /// Leaves of each field that was taken from the payload what the rules have left of it there.
+    /// Updates the fields that were parsed from the payload, after rules have changed the payload. Each such field gets
+    /// the value that the new payload has, or is removed. `received` is the message before the rules.
     fn follow_payload(&self, received: &Message, message: &mut Message) {
         let left: HashSet<_> = fields_within(&message.payload).into_iter().collect();
         let mut changed: HashSet<_> = fields_within(&received.payload).into_iter().collect();
         changed.retain(|pair| !left.contains(pair));
         let is_changed = |(key, value): &&(String, String)| {
-            // A rule may leave a line that cannot be parsed. A value is then safe only if all its copies are there.
+            // A rule may leave a line that cannot be parsed. A value is then safe to keep only if all its occurrences
+            // are still in the payload.
             let count = |text: &str| text.matches(value.as_str()).count();
             let is_intact = || value.is_empty() || count(&message.payload) >= count(&received.payload).max(1);
             changed.contains(&(without_repetition(key).to_owned(), value.clone()))
@@ -83,19 +96,23 @@ impl Rules {
         let keys: HashSet<_> = received.fields.iter().filter(is_changed).map(|(key, _)| key).collect();
         let values: HashMap<_, _> = left.iter().map(|(key, value)| (key, value)).collect();
         message.fields.retain_mut(|field| {
-            let is_due = keys.contains(&field.0) && !left.contains(&*field);
-            !is_due || values.get(&field.0).map(|value| field.1.clone_from(value)).is_some()
+            if !keys.contains(&field.0) || left.contains(&*field) {
+                return true;
+            }
+            let Some(value) = values.get(&field.0) else { return false };
+            field.1.clone_from(value);
+            true
         });
     }
 
     /// True if a rule replaces the whole value of this field.
     fn names_field(&self, name: &str, message: &Message) -> bool {
-        let mut rules = self.rules.iter().filter(|it| it.rule.applies_to(&message.r#type, &message.logger));
-        rules.any(|it| matches!(&it.matcher, Matcher::Fields(key) if key.matches(name)))
+        let mut rules = self.rules.iter().filter(|compiled| compiled.rule.applies_to(&message.r#type, &message.logger));
+        rules.any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
     }
 }
 
-/// `user` for `user#2`.
+/// Removes the number from a repeated key: `user#2` becomes `user`.
 fn without_repetition(key: &str) -> &str {
     key.rsplit_once('#').filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(key, |(name, _)| name)
 }
@@ -104,19 +121,22 @@ fn list_field(message: &Message) -> Option<&str> {
     message.fields.iter().find(|(key, _)| key == LIST_FIELD).map(|(_, value)| value.as_str())
 }
 
-/// True if the rule applies to the message, or to the whole line of the list that it is an item of.
+/// True if the rule applies to the message, or to the whole line of which the message is a list item.
 fn reaches(rule: &Rule, list: Option<List<'_>>, message: &Message) -> bool {
     rule.applies_to(&message.r#type, &message.logger)
-        || list.is_some_and(|it| rule.applies_to(&message.r#type, it.logger) || rule.applies_to(LINE_TYPE, it.logger))
+        || list.is_some_and(|list| {
+            rule.applies_to(&message.r#type, list.logger) || rule.applies_to(LINE_TYPE, list.logger)
+        })
         || rule.applies_to_damaged(message)
 }
 
-/// Removes what a rule covers only in the whole line: all of that is a payload, and its keys begin with the list's.
+/// Removes from a list item what a rule would cover only in the whole line. In the whole line, the item's fields are
+/// part of the payload, and their keys begin with the list's path.
 fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Result<(), &'static str> {
     let action = &compiled.rule.action;
     match &compiled.matcher {
         Matcher::Payload(pattern) => {
-            let put = |found: &regex::Captures<'_>| action.of(&found[0]).unwrap_or_default();
+            let put = |found: &regex::Captures<'_>| action.replacement(&found[0]).unwrap_or_default();
             for (_, value) in item.fields.iter_mut().filter(|(key, _)| key != LIST_FIELD) {
                 *value = pattern.replace_all(value, put).into_owned();
             }
@@ -124,21 +144,23 @@ fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Re
         Matcher::Fields(key) => {
             let is_covered = |name: &str| key.matches(&format!("{}.{name}", list.path));
             let covers_attributes = list.path == OTLP_LIST && is_covered("attributes.value.stringValue");
-            // The rule itself takes the keys that it matches as they are, and none may be hashed twice.
+            // Skip the keys that the rule matches directly: it is applied to those later, and no value may be hashed
+            // twice.
             let is_due = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
             let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && is_due(name), action);
             if list.text_key.is_some_and(is_covered) {
-                let put = action.of(&item.payload).unwrap_or_default();
+                let put = action.replacement(&item.payload).unwrap_or_default();
                 values.push(std::mem::replace(&mut item.payload, put));
             } else if item.payload.starts_with('{') && list.path != OTLP_LIST {
                 let is_wanted = |path: &[std::borrow::Cow<'_, str>]| is_due(&path.join("."));
                 let places = members::find(&item.payload, is_wanted).map_err(|_| UNREADABLE)?;
-                let put = |(range, value): Place<'_>| (range, action.of(&value).unwrap_or_default());
+                let put = |(range, value): Place<'_>| (range, action.replacement(&value).unwrap_or_default());
                 if let Some(payload) = copies::replaced(&item.payload, places.into_iter().map(put)) {
                     item.payload = payload;
                 }
             }
-            // A text that was made from a template has the values too. Like tokens, they are found without their keys.
+            // A text that was made from a template contains the values too. As with tokens, they are searched without
+            // keys.
             copies::redact(item, CoveredValues { values, within: Within::Tokens, action }).map_err(|_| UNREADABLE)?;
         }
         Matcher::Tokens(_) | Matcher::Message => (),

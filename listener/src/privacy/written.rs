@@ -1,7 +1,14 @@
-//! Applies the field rules to what the rules of intake write, which comes after all privacy rules have been applied.
+//! Applies privacy rules to the fields that intake rules write, since intake rules run after the privacy rules. For an
+//! intake rule that extracts `user`, and a privacy rule that masks `user`:
 //!
-//! A written value is a slice of the text that it was taken from. So the place in memory shows which other texts hold it,
-//! or a part of it, through any chain of extractions and new names.
+//! ```text
+//! arrives    payload "login by ann"
+//! extracted  payload "login by ann"  user "ann"
+//! stored     payload "login by ***"  user "***"
+//! ```
+//!
+//! A written value is a slice of the text that it was taken from. So its address in memory shows which other texts
+//! contain the value, or a part of it, through any chain of extractions and renames.
 use super::copies::{self, CoveredValues, Within};
 use super::pattern::Key;
 use super::{Action, Matcher, Rules, redact_fields};
@@ -12,27 +19,28 @@ use metlog_model::wire::Message;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// The length of a hash.
+/// The number of hex digits in a hash.
 const HASH_DIGITS: usize = 32;
 
-/// A field that a rule has written.
+/// A field that an intake rule has written.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Written<'a> {
     pub key: &'a str,
     pub value: &'a str,
-    /// The field that it was taken from; `None` for the payload.
+    /// The key of the field that the value was taken from; `None` for the payload.
     pub source_key: Option<&'a str>,
+    /// The text that the value was taken from.
     pub source: &'a str,
 }
 
-/// The rules that apply to a row are those for any of these types and loggers. It arrived with the first logger.
+/// The types and loggers whose privacy rules apply to a row. The first logger is the one that the row arrived with.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Scope<'s> {
     pub types: &'s [&'s str],
     pub loggers: &'s [&'s str],
 }
 
-/// A value, and what replaces it; `None` removes it.
+/// A covered value and its replacement; `None` removes the value.
 type Secret<'a> = (&'a str, Option<String>);
 
 impl Rules {
@@ -43,8 +51,9 @@ impl Rules {
         self.rules.iter().any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if covers(key)))
     }
 
-    /// The row without what is covered in these fields, also where they were taken from and in any copy. `others` are
-    /// more of its texts, from which the copies are removed in place.
+    /// Returns the row as a message, with privacy rules applied to the `written` fields. Covered values are also
+    /// removed from the texts that they were taken from, and from any copy. `others` are further texts of the row,
+    /// which are rewritten in place.
     pub(crate) fn cover(
         &self,
         row: &Row<'_>,
@@ -62,35 +71,30 @@ impl Rules {
             let mut left = Some(field.value.to_owned());
             for (key, action) in rules.iter().filter(|(key, _)| key.matches(field.key)) {
                 if !hashes_in(field, written, row.r#type, key, action)?.contains(&field.value) {
-                    left = left.and_then(|text| action.of(&text));
+                    left = left.and_then(|text| action.replacement(&text));
                 }
             }
-            secrets.extend((left.as_deref() != Some(field.value)).then_some((field.value, left)));
+            if left.as_deref() != Some(field.value) {
+                secrets.push((field.value, left));
+            }
         }
         let mut message = row.to_message();
         let fields = row.own.iter().chain(row.shared.iter()).copied();
         let sources = written.iter().map(|field| field.source);
         let texts = fields.clone().map(|(_, value)| value).chain(sources).chain([row.payload]);
         let lines = lines_with(texts, &secrets);
-        let left = |text: &str| match without(text, &secrets)? {
-            // A copy of a secret or of a line is elsewhere in memory.
-            same if same == text => match secrets.iter().find(|(value, _)| *value == text && !text.is_empty()) {
-                Some((_, put)) => put.clone(),
-                None => Some(lines.iter().fold(same, |text, (line, left)| text.replace(*line, left))),
-            },
-            changed => Some(changed),
-        };
+        let left = |text: &str| without_secrets_or_copies(text, &secrets, &lines);
         message.payload = left(row.payload).unwrap_or_default();
         message.fields = fields.filter_map(|(key, value)| Some((key.to_owned(), left(value)?))).collect();
         if scope.loggers.first() != Some(&row.logger) {
-            // A rule may have taken it from a field.
+            // An intake rule may have taken the logger from a field.
             message.logger = left(row.logger).unwrap_or_default();
         }
-        // For the searches below, the other texts are further fields.
+        // Add the other texts as temporary fields, so that the searches below include them.
         let own_fields = message.fields.len();
         message.fields.extend(others.iter().map(|text| (String::new(), left(text).unwrap_or_default())));
         cover_inside(&mut message, written, &secrets, &rules)?;
-        // Whatever its type, the payload may be what the fields were taken from.
+        // Treat the message as a line: whatever its type, the payload may be the text that the fields were taken from.
         let r#type = std::mem::replace(&mut message.r#type, copies::LINE_TYPE.to_owned());
         for (value, put) in secrets {
             let action = put.map_or(Action::Drop, Action::Mask);
@@ -103,8 +107,8 @@ impl Rules {
         Ok(Message { r#type, ..message })
     }
 
-    /// Applies the rules that concern a message only since it got another logger, or its payload from a field.
-    /// `message` is what [`Rules::cover`] has left of `row`.
+    /// Applies the privacy rules that concern a message only because an intake rule gave it another logger, or took its
+    /// payload from a field. `message` is the result of [`Rules::cover`] for `row`.
     pub(crate) fn cover_moved(
         &self,
         message: &mut Message,
@@ -115,23 +119,48 @@ impl Rules {
         let hashes = new_hashes(message, row);
         for compiled in &self.rules {
             let has_applied = compiled.rule.applies_to(&message.r#type, former_logger);
-            let is_due = match has_applied {
-                true => has_new_payload && matches!(compiled.matcher, Matcher::Payload(_)),
-                false => compiled.rule.applies_to(&message.r#type, &message.logger),
+            let is_due = if has_applied {
+                has_new_payload && matches!(compiled.matcher, Matcher::Payload(_))
+            } else {
+                compiled.rule.applies_to(&message.r#type, &message.logger)
             };
             if !is_due {
                 continue;
             }
             compiled.apply(message)?;
-            // The written fields have been hashed already.
-            for hash in hashes.iter().filter(|_| matches!(compiled.rule.action, Action::Hash(_))) {
-                let twice = compiled.rule.action.of(hash).unwrap_or_default();
-                let texts = message.fields.iter_mut().map(|(_, value)| value).chain([&mut message.payload]);
-                texts.for_each(|text| *text = text.replace(&twice, hash));
+            // The written fields were hashed already, so undo the second hash.
+            if matches!(compiled.rule.action, Action::Hash(_)) {
+                for hash in &hashes {
+                    let twice = compiled.rule.action.replacement(hash).unwrap_or_default();
+                    replace_everywhere(message, &twice, hash);
+                }
             }
         }
         Ok(())
     }
+}
+
+/// Replaces `from` by `to` in the values of a message's fields, and in its payload.
+fn replace_everywhere(message: &mut Message, from: &str, to: &str) {
+    for (_, value) in &mut message.fields {
+        *value = value.replace(from, to);
+    }
+    message.payload = message.payload.replace(from, to);
+}
+
+/// Like [`without`], but also recognises a copy of a secret, or of one of the `lines`, that is elsewhere in memory.
+fn without_secrets_or_copies(text: &str, secrets: &[Secret<'_>], lines: &[(&str, String)]) -> Option<String> {
+    let mut left = without(text, secrets)?;
+    if left != text {
+        return Some(left);
+    }
+    if let Some((_, put)) = secrets.iter().find(|(value, _)| *value == text && !text.is_empty()) {
+        return put.clone();
+    }
+    for (line, rewritten) in lines {
+        left = left.replace(*line, rewritten);
+    }
+    Some(left)
 }
 
 /// The words of a text that may be hashes.
@@ -139,14 +168,14 @@ fn hash_words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == HASH_DIGITS)
 }
 
-/// The hashes that a message has, and the row that it was made from has not.
+/// The hashes that are in `message` but not in the `row` that it was made from.
 fn new_hashes(message: &Message, row: &Row<'_>) -> BTreeSet<String> {
     let before = BTreeSet::from_iter(row.fields().map(|(_, value)| value).chain([row.payload]).flat_map(hash_words));
     let texts = message.fields.iter().map(|(_, value)| value).chain([&message.payload]);
     texts.flat_map(|text| hash_words(text)).filter(|word| !before.contains(word)).map(str::to_owned).collect()
 }
 
-/// The texts that hold a secret among other text, each with what is left of it. The longest come first.
+/// The texts that contain a secret among other text, each with its rewritten form. The longest texts come first.
 fn lines_with<'a>(texts: impl Iterator<Item = &'a str>, secrets: &[Secret<'_>]) -> Vec<(&'a str, String)> {
     let others = texts.filter(|text| secrets.iter().all(|(value, _)| !value.contains(*text)));
     let left = others.filter_map(|text| Some((text, without(text, secrets)?)));
@@ -155,7 +184,7 @@ fn lines_with<'a>(texts: impl Iterator<Item = &'a str>, secrets: &[Secret<'_>]) 
     lines
 }
 
-/// Applies the rules to the JSON and the pairs within the written values.
+/// Applies the rules to any JSON and `key=value` pairs inside the written values.
 fn cover_inside(
     message: &mut Message,
     written: &[Written<'_>],
@@ -170,20 +199,19 @@ fn cover_inside(
         for (key, action) in rules.iter().filter(|(key, _)| !key.matches(field.key)) {
             after = redacted(&message.r#type, Some(field.key), &after, key, action)?;
             for hash in hashes_in(field, written, &message.r#type, key, action)? {
-                after = after.replace(&action.of(hash).unwrap_or_default(), hash);
+                after = after.replace(&action.replacement(hash).unwrap_or_default(), hash);
             }
         }
         if after != before {
-            let texts = message.fields.iter_mut().map(|(_, value)| value).chain([&mut message.payload]);
-            texts.for_each(|text| *text = text.replace(&before, &after));
+            replace_everywhere(message, &before, &after);
             changes.push((before, after));
         }
     }
     Ok(())
 }
 
-/// The hashes in a value that this rule has made in its source, and must not hash again. A word is one of them only if
-/// the rule, applied to the source once more, leaves none of its occurrences.
+/// The hashes in a written value that this privacy rule already made in the value's source, and must not hash again. A
+/// word counts as such a hash only if applying the rule to the source once more replaces all occurrences of the word.
 fn hashes_in<'a>(
     field: &Written<'a>,
     written: &[Written<'a>],
@@ -191,7 +219,7 @@ fn hashes_in<'a>(
     key: &Key,
     action: &Action,
 ) -> Result<Vec<&'a str>, &'static str> {
-    // The rule has seen only what arrived, so a source that was written itself stands for its own source.
+    // The rule has seen only the texts that arrived, so if the source was itself written, go back to its own source.
     let mut field = *field;
     for earlier in written.iter().rev() {
         if field.source_key == Some(earlier.key) && std::ptr::eq(field.source, earlier.value) {
@@ -208,7 +236,7 @@ fn hashes_in<'a>(
     Ok(words)
 }
 
-/// What a rule leaves of a message's only field, or else of its payload.
+/// Applies a field rule to one text, treated as the value of `field` or, without a field, as a payload.
 fn redacted(r#type: &str, field: Option<&str>, text: &str, key: &Key, action: &Action) -> Result<String, &'static str> {
     let mut message = Message { r#type: r#type.to_owned(), ..Message::default() };
     match field {
@@ -219,7 +247,8 @@ fn redacted(r#type: &str, field: Option<&str>, text: &str, key: &Key, action: &A
     Ok(message.fields.pop().map_or(message.payload, |(_, value)| value))
 }
 
-/// A text without the secrets that overlap it in memory; `None` if it is one that is removed.
+/// Replaces the parts of a text that overlap a secret in memory. Returns `None` if the text is itself a secret that is
+/// removed.
 fn without(text: &str, secrets: &[Secret<'_>]) -> Option<String> {
     if secrets.iter().any(|(value, put)| put.is_none() && std::ptr::eq(*value, text)) {
         return None;

@@ -1,29 +1,30 @@
-//! What rules do to a single row. It keeps borrowing its texts, from the datagram or from a rule.
+//! Applies the actions of rules to a single row. The row keeps borrowing its texts from the datagram or from a rule, so
+//! nothing is copied.
 use super::{Rule, Rules, TimeField, joined};
 use crate::privacy::{LINE_TYPE, Scope, Written};
-use metlog_filter::row::Row;
+use metlog_filter::row::{Row, RowFilter};
 use metlog_filter::service;
 use metlog_model::table::Table;
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 use metlog_model::wire::{Message, Severity};
 
-/// The group that sets a message's severity, as in the patterns for log files.
+/// The name of the capture group that sets a message's severity, as in the patterns for log files.
 const SEVERITY: &str = "severity";
 
-/// What all rules make of a message.
+/// The result of applying all rules to a message.
 #[derive(Debug)]
 pub(super) enum Verdict<'r> {
     Unchanged,
     Changed,
-    /// The row holds something that privacy rules cover, so this is stored instead.
+    /// A rule wrote something that privacy rules cover, so this message is stored instead of the row.
     Covered(Box<Message>),
     Dropped(&'r Rule),
     Refused(&'static str),
 }
 
 impl Rules {
-    /// Applies the rules for messages, and shows `selected` each that selects the row. `is_from_log` is true if
-    /// the listener has made it from lines.
+    /// Applies the rules for messages to a row, and calls `selected` with each rule that selects the row. `is_from_log`
+    /// is true if the listener made the row from lines of a log.
     #[inline]
     pub(super) fn judge<'r: 'a, 'a>(
         &'r self,
@@ -35,20 +36,13 @@ impl Rules {
         let mut written = Vec::new();
         let former_logger = row.logger;
         let former_payload = row.payload;
-        // True once a rule has dropped the first lines, and left the failure that was joined to them.
+        // True once a rule has dropped the first lines, and kept the failure that was joined to them (see `joined`).
         let mut is_cut = false;
-        // A client's own message is one whole, whatever its text. Lines that a shipper has joined have their usual
-        // type.
+        // A client's own message is never split, whatever its text. Lines that a shipper has joined are recognised by
+        // their type.
         let may_be_joined = is_from_log || row.r#type == LINE_TYPE;
-        for (filter, rule) in &self.of_messages {
-            let is_selected = |seen: &Row<'_>| match rule.drops && is_cut {
-                true => filter.matches(seen) && filter.matches(&joined::without_own_fields(seen)),
-                false => filter.matches(seen),
-            };
-            let decide = |seen: &Row<'_>| {
-                is_selected(seen)
-                    .then(|| rule.drops && (is_cut || !may_be_joined || !joined::has_other_failure(seen, filter)))
-            };
+        for (filter, rule) in &self.message_rules {
+            let decide = |seen: &Row<'_>| rule.drops_row(filter, seen, is_cut, may_be_joined);
             let decision = match &verdict {
                 Verdict::Covered(message) => {
                     decide(&Row { received_at: row.received_at, constants: row.constants, ..Row::of(message) })
@@ -79,7 +73,7 @@ impl Rules {
         if matches!(verdict, Verdict::Unchanged) || self.privacy.is_empty() {
             return verdict;
         }
-        // A part of the former payload has been through the rules for payloads.
+        // A part of the original payload has already been through the privacy rules for payloads.
         let has_new_payload = !former_payload.contains(row.payload);
         if !has_new_payload && row.logger == former_logger {
             return verdict;
@@ -93,7 +87,17 @@ impl Rules {
 }
 
 impl Rule {
-    /// Changes the row, and tells `wrote` of each field that it writes. Returns false if all stays as it was.
+    /// `None` if `filter` does not select the row; otherwise, whether this rule drops the whole row. A rule that drops
+    /// spares a failure that was joined to the row. `is_cut` means that only such a failure is left of the row.
+    #[inline]
+    fn drops_row(&self, filter: &RowFilter, row: &Row<'_>, is_cut: bool, may_be_joined: bool) -> Option<bool> {
+        if !filter.matches(row) || (self.drops && is_cut && !filter.matches(&joined::without_own_fields(row))) {
+            return None;
+        }
+        Some(self.drops && (is_cut || !may_be_joined || !joined::has_other_failure(row, filter)))
+    }
+
+    /// Changes the row, and calls `wrote` with each field that is written. Returns false if the row is unchanged.
     pub(super) fn apply<'a>(&'a self, row: &mut Row<'a>, wrote: &mut dyn FnMut(Written<'a>)) -> bool {
         let is_message = self.filter.table() == Table::Messages;
         let severity = row.severity;
@@ -106,19 +110,23 @@ impl Rule {
         let source_key = self.extract_from.as_deref();
         if let Some(pattern) = &self.extract
             && let Some(source) = source_key.map_or(Some(row.payload), |key| row.field(key))
-            // Privacy rules find what was taken from one text by its place in memory.
+            // Privacy rules track extracted values by address, so use the payload's address for a field that equals it.
             && let source = if source == row.payload { row.payload } else { source }
             && let Some(groups) = pattern.captures(source)
         {
             for (key, found) in pattern.capture_names().zip(groups.iter()) {
                 let (Some(key), Some(value)) = (key, found.map(|found| found.as_str())) else { continue };
-                match (is_message && key == SEVERITY).then(|| Severity::find(value)).flatten() {
-                    Some(severity) => row.severity = severity,
-                    None => write(row, Written { key, value, source_key, source }),
+                if is_message
+                    && key == SEVERITY
+                    && let Some(severity) = Severity::find(value)
+                {
+                    row.severity = severity;
+                } else {
+                    write(row, Written { key, value, source_key, source });
                 }
             }
         }
-        // All are taken before any is written, so that two keys can be swapped.
+        // Remove all renamed fields before writing any, so that two keys can be swapped.
         let taken = self.rename.iter().filter_map(|(former, key)| {
             let value = take(row, former)?;
             Some(Written { key, value, source_key: Some(former), source: value })
@@ -138,8 +146,8 @@ impl Rule {
         is_changed || row.severity != severity
     }
 
-    /// Sets a message's payload, time and logger. A field that becomes one of them is removed. Returns false if all
-    /// stays as it was.
+    /// Sets a message's payload, time and logger, and removes the fields that they are taken from. Returns false if the
+    /// row is unchanged.
     fn set_columns<'a>(&'a self, row: &mut Row<'a>) -> bool {
         let mut is_changed = false;
         if let Some(key) = &self.payload_from
@@ -170,14 +178,15 @@ impl Rule {
     }
 }
 
-/// Removes a field with its repetitions and all that is nested in it. Returns false if there is none.
+/// Removes a field with its repetitions and nested fields. Returns false if the row has no such field.
 fn remove(row: &mut Row<'_>, key: &str) -> bool {
     let stays = |(known, _): &(&str, &str)| {
         !known.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[', '#']))
     };
     let count = row.own.len() + row.shared.len();
     row.own.retain(stays);
-    // A row shares its stream with the others for as long as that is borrowed.
+    // Copy the shared fields only if one is removed. While they are borrowed, the row shares its stream with other
+    // rows.
     if !row.shared.iter().all(stays) {
         row.shared.to_mut().retain(stays);
     }
@@ -194,7 +203,7 @@ fn put<'a>(row: &mut Row<'a>, key: &'a str, value: &'a str) {
     }
 }
 
-/// Removes a field, unless it is a constant.
+/// Removes a field and returns its value. Constant fields cannot be removed.
 fn take<'a>(row: &mut Row<'a>, key: &str) -> Option<&'a str> {
     if let Some(at) = row.own.iter().position(|(known, _)| *known == key) {
         return Some(row.own.remove(at).1);

@@ -1,7 +1,13 @@
-//! Finds the exception or crash in the later lines of a message, so that a rule for its first line does not drop that.
+//! Finds an exception or crash in the later lines of a message, so that a rule that drops the first line keeps it.
 //!
-//! A stack trace that another thread prints, or a shell's report of a crash, has no time or severity of its own. So it
-//! is joined to whichever line came before it, which may well be a health check.
+//! A stack trace that another thread prints, or a shell's report of a crash, has no time or severity of its own. So the
+//! parser joins it to whichever line came before, which may well be a health check:
+//!
+//! ```text
+//! 12:00:01 INFO GET /health 200        a rule drops this line
+//! java.lang.NullPointerException       the *failure* from here on is kept, as an error
+//!     at shop.Cart.total(Cart.java:7)
+//! ```
 use metlog_filter::row::{Row, RowFilter};
 use metlog_model::wire::Severity;
 use regex::Regex;
@@ -26,7 +32,7 @@ static EXCEPTION: LazyLock<Regex> = LazyLock::new(|| {
 /// A frame of a stack trace, which follows the line that names the exception.
 static FRAME: LazyLock<Regex> = LazyLock::new(|| compile(r"^\s+(?:at \S.*[(:]|from \S+:\d+:in |#\d+ +0x)|^#\d+ \S"));
 
-/// What a runtime, the C library or a shell says when a process dies.
+/// The messages that a runtime, the C library or a shell prints when a process dies.
 static CRASH: LazyLock<Regex> = LazyLock::new(|| {
     compile(
         r"(?x)(?i:segmentation\ fault | segfault | core\ dumped | bus\ error | illegal\ instruction | out\ of\ memory
@@ -41,7 +47,7 @@ fn compile(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a constant pattern is valid")
 }
 
-/// True if a failure was joined to the row, and the filter would not select that as a message of its own.
+/// True if a failure was joined to the row, and the filter would not select the failure as a message of its own.
 pub(super) fn has_other_failure(row: &Row<'_>, filter: &RowFilter) -> bool {
     if failure_in(row.payload).is_none() {
         return false;
@@ -51,12 +57,13 @@ pub(super) fn has_other_failure(row: &Row<'_>, filter: &RowFilter) -> bool {
     !filter.matches(&alone)
 }
 
-/// A row's own fields were parsed from its first line. Those of its stream describe the failure too.
+/// The row without its own fields, which were parsed from the first line. The stream's fields stay, since they describe
+/// the failure too.
 pub(super) fn without_own_fields<'a>(row: &Row<'a>) -> Row<'a> {
     Row { own: Vec::new(), ..row.clone() }
 }
 
-/// Leaves only the failure that was joined to the row, as an error.
+/// Cuts the payload down to the failure that was joined to the row, and raises the severity to at least error.
 pub(super) fn keep_failure(row: &mut Row<'_>) {
     row.payload = failure_in(row.payload).unwrap_or(row.payload);
     if row.severity.number() > Severity::ERROR.number() {
@@ -64,8 +71,8 @@ pub(super) fn keep_failure(row: &mut Row<'_>) {
     }
 }
 
-/// Gives the row another payload, without losing what was joined to the former one. A text that was taken from the end
-/// of a line keeps the lines after it. Any other leaves a failure among them in a field.
+/// Gives the row a new payload, without losing the lines that were joined to the old one. If `text` was taken from the
+/// end of a line, the payload keeps the lines after it. Otherwise a failure in those lines goes into a field.
 pub(super) fn replace_payload<'a>(row: &mut Row<'a>, text: &'a str) {
     let former = std::mem::replace(&mut row.payload, text);
     let start = text.as_ptr().addr().checked_sub(former.as_ptr().addr());
@@ -79,12 +86,14 @@ pub(super) fn replace_payload<'a>(row: &mut Row<'a>, text: &'a str) {
     }
 }
 
-/// The text from the start of a failure on. `None` if there is none after the first line, or that line begins it.
+/// The payload from the start of a failure on. `None` if no failure follows the first line, or the first line itself
+/// begins an exception.
 fn failure_in(payload: &str) -> Option<&str> {
     let (first, mut rest) = payload.split_once('\n')?;
     if EXCEPTION.is_match(first.trim_ascii_end()) {
         return None;
     }
+    // The text from the last unindented line on. If a stack frame follows, that line names the exception.
     let mut from_unindented = None;
     while !rest.is_empty() {
         let (line, after) = rest.split_once('\n').unwrap_or((rest, ""));

@@ -1,4 +1,4 @@
-//! Shows the rules the messages of a datagram or a batch, and writes out what they leave.
+//! Applies the rules to the messages of a datagram or of a batch of rows, and encodes the messages that remain.
 use super::actions::Verdict;
 use super::rewriter::{Rewriter, Rewritten};
 use arrow::array::{Array, AsArray, MapArray, RecordBatch};
@@ -14,8 +14,9 @@ use metlog_model::wire::message::ENV_VERSION_WIRE;
 use metlog_model::wire::v1::{Draft, Encoder, Frame, MessageView};
 use std::borrow::Cow;
 
-/// The most that a length takes on the wire, and that all numbers of a message and a header do.
+/// The most bytes that the length of a text takes on the wire.
 const LENGTH_BYTES_MAX: usize = 5;
+/// The most bytes that all numbers of a message and of a header take on the wire.
 const NUMBERS_BYTES_MAX: usize = 128;
 const TOO_LONG: &str = "too_long_after_rules";
 
@@ -27,9 +28,9 @@ impl<'r> Rewriter<'r> {
         Row { received_at: self.at.received_at, constants: self.constants, ..Row::default() }
     }
 
-    /// Rewrites only the frames that change.
+    /// Applies the rules to a wire v1 datagram, and rewrites only the frames that change. `None` if nothing changes.
     pub(super) fn rewrite_wire(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
-        let rules = Some(self.rules).filter(|rules| !rules.of_messages.is_empty())?;
+        let rules = Some(self.rules).filter(|rules| !rules.message_rules.is_empty())?;
         let mut row = self.row();
         let mut rejected = Vec::new();
         let edited = edit::splice(datagram, |header, frame, splice| {
@@ -53,19 +54,21 @@ impl<'r> Rewriter<'r> {
                 Verdict::Refused(reason) => Err(reason),
             };
             splice.cut();
-            rejected.extend(outcome.err().map(|reason| (reason, 1)));
+            if let Err(reason) = outcome {
+                rejected.push((reason, 1));
+            }
         })?;
         Some(Rewritten { kept: vec![edited], moved: Vec::new(), rejected, is_taken: true })
     }
 
-    /// Writes nothing unless a rule selects one of the messages.
+    /// Applies the rules to a datagram of the format `streams`. `None` if no rule selects any of its messages.
     pub(super) fn rewrite_streams(&mut self, datagram: &[u8]) -> Option<Rewritten> {
         let reader = Reader::new(datagram).ok()?;
         let mut row = self.row();
         let first = reader.messages().position(|message| {
             message.is_ok_and(|(view, stream)| {
                 fill(&mut row, &view, &reader.streams[stream]);
-                self.rules.of_messages.iter().any(|(filter, _)| filter.matches(&row))
+                self.rules.message_rules.iter().any(|(filter, _)| filter.matches(&row))
             })
         })?;
         let mut output = Output::new(datagram.len(), reader.wire.header.hostname, reader.streams.len());
@@ -85,7 +88,8 @@ impl<'r> Rewriter<'r> {
         Some(output.finish())
     }
 
-    /// For rows of `messages` with this much text; `None` if they are of another table.
+    /// Applies the rules to a batch of `messages` rows that has `bytes` of text. `None` if the batch is of another
+    /// table.
     pub(super) fn rewrite_rows(&mut self, batch: &RecordBatch, bytes: usize) -> Option<Rewritten> {
         let column = |name| batch.column_by_name(name);
         let texts = |name| column(name)?.as_string_opt::<i32>();
@@ -127,6 +131,7 @@ impl<'r> Rewriter<'r> {
         Some(output.finish())
     }
 
+    /// Applies the rules to one row, and adds the result to `output`.
     fn pass<'a>(&mut self, row: &mut Row<'a>, is_from_log: bool, stream: usize, output: &mut Output<'_>)
     where
         'r: 'a,
@@ -167,7 +172,7 @@ fn pairs(maps: &MapArray, at: usize) -> impl Iterator<Item = Pair<'_>> {
     (ends[at] as usize..ends[at + 1] as usize).map(|entry| (keys.value(entry), values.value(entry)))
 }
 
-/// For a datagram whose header has this host name and process ID.
+/// The row as a draft to encode, for a datagram whose header has the host name and process ID in `origin`.
 fn draft<'a>(row: &Row<'a>, origin: (&str, i64)) -> Draft<'a> {
     Draft {
         timestamp: row.timestamp,
@@ -180,7 +185,7 @@ fn draft<'a>(row: &Row<'a>, origin: (&str, i64)) -> Draft<'a> {
     }
 }
 
-/// The most that it takes on the wire, without its stream.
+/// The most bytes that a row takes on the wire, without its stream.
 fn size(row: &Row<'_>) -> usize {
     let texts = [row.r#type, row.logger, row.hostname, row.env_version, row.payload].into_iter();
     let texts = texts.chain(row.tokens.iter().copied()).chain(row.own.iter().flat_map(|&(key, value)| [key, value]));
@@ -192,13 +197,13 @@ struct Output<'h> {
     hostname: &'h str,
     bytes: usize,
     writer: Writer,
-    /// For each stream of the input, its index in the writer, once it has one.
+    /// For each stream of the input, its index in the writer, once the stream has been written.
     streams: Vec<Option<usize>>,
     rewritten: Rewritten,
 }
 
 impl<'h> Output<'h> {
-    /// For rows that took about this many bytes, in this many streams.
+    /// Creates the output for rows that took about `bytes` bytes, in this many streams.
     fn new(bytes: usize, hostname: &'h str, streams: usize) -> Output<'h> {
         let bytes = bytes + bytes / 4 + NUMBERS_BYTES_MAX + hostname.len();
         let writer = Writer::new(Encoder::new(bytes, 0, 0, hostname, "", None));
@@ -206,10 +211,11 @@ impl<'h> Output<'h> {
         Output { hostname, bytes, writer, streams: vec![None; streams], rewritten }
     }
 
-    /// `stream` is the index of the row's shared fields in the input, unless they have changed.
+    /// Adds a row. `stream` is the index of the row's shared fields in the input, or `None` if those fields have
+    /// changed.
     fn push(&mut self, row: &Row<'_>, stream: Option<usize>) {
         if [row.r#type, row.logger, row.hostname, row.env_version].iter().any(|name| name.len() > NAME_BYTES_MAX) {
-            // Only the wire format limits these.
+            // Only the wire format limits the length of these names, so fall back to JSON.
             return self.rewritten.kept.push(as_json(&row.to_message(), Some(row.timestamp)));
         }
         if self.try_push(row, stream) {

@@ -1,9 +1,11 @@
-//! Rules at intake: they drop and change messages and spans before the journal, so a replay needs to know nothing of them.
-//! Also the constant fields of the listener and its inputs.
+//! Intake rules, which drop and change messages and spans, and the constant fields of the listener and its inputs.
+//! Rules run before the journal, so a replay does not need them.
 //!
-//! Privacy rules come first, so a condition sees a row as a query would. They are applied again to each field that a
-//! rule writes (`privacy::written`). `actions` changes a single row, `rewriter` takes a batch of datagrams through all
-//! rules, with `messages` and `spans` for the two tables. `joined` saves exceptions from the rules that drop lines.
+//! Privacy rules come first, so a rule's condition sees a row as a query would. Privacy rules are applied again to each
+//! field that a rule writes (`privacy::written`).
+//!
+//! `actions` changes a single row. `rewriter` takes a batch of datagrams through all rules, using `messages` and
+//! `spans` for the two tables. `joined` keeps exceptions when a rule drops the line that they were joined to.
 mod actions;
 mod joined;
 mod messages;
@@ -26,52 +28,53 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Keys and values.
+/// Fields as pairs of key and value.
 pub type Fields = Vec<(String, String)>;
 
 /// The rules and constant fields of a listener.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Each sees a row as those before it have left it.
+    /// The rules, in order. Each rule sees a row as the earlier rules have left it.
     pub rules: Vec<Rule>,
-    /// For all messages, spans and metrics that lack these keys.
+    /// Constant fields for all messages, spans and metrics that lack these keys.
     pub fields: Fields,
-    /// For those of one input, by its key in `[listener]`. They take precedence over `fields`.
+    /// Constant fields for one input, by the input's key in `[listener]`. They take precedence over `fields`.
     pub input_fields: BTreeMap<String, Fields>,
 }
 
-/// What is done to the messages or spans that a filter selects, in the order of these fields.
+/// A filter, and the actions for the messages or spans that it selects. The actions run in the order of these fields.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Rule {
-    /// Its name in the ledger.
+    /// The rule's name in the ledger.
     pub name: String,
     /// A filter of messages or of spans. A span's fields are its attributes, and its payload is its name.
     pub filter: Filter,
-    /// They are counted as filtered, and nothing else is done.
+    /// True if the selected rows are dropped and counted as filtered. No other action is then applied.
     pub drops: bool,
-    /// Its named groups become fields. In a message, a group `severity` that holds one sets it instead.
+    /// A pattern whose named groups become fields. In a message, a group `severity` that holds a valid severity sets
+    /// the severity instead.
     pub extract: Option<Regex>,
-    /// The field that it searches instead of the payload.
+    /// The field that `extract` searches instead of the payload.
     pub extract_from: Option<String>,
-    /// Former and new keys.
+    /// The fields to rename, as pairs of old and new key.
     pub rename: Vec<(String, String)>,
-    /// These fields are added, or replaced.
+    /// The fields to add or replace.
     pub set: Fields,
     /// The field that becomes a message's payload.
     pub payload_from: Option<String>,
-    /// The field that becomes its time, if that can be read.
+    /// The field that becomes a message's time, if its value can be read as a time.
     pub time_from: Option<TimeField>,
-    /// The field that becomes its logger.
+    /// The field that becomes a message's logger.
     pub logger_from: Option<String>,
-    /// Its logger, unless it has that field.
+    /// A message's new logger, unless `logger_from` provides one.
     pub logger: Option<String>,
-    /// These fields are removed, with all that is nested in them.
+    /// The fields to remove, with all fields that are nested in them.
     pub remove: Vec<String>,
-    /// That of a message.
+    /// A message's new severity.
     pub severity: Option<Severity>,
-    /// Its service.
+    /// The new service of a message or span.
     pub service: Option<String>,
 }
 
@@ -115,57 +118,59 @@ impl Rule {
 #[derive(Debug)]
 pub struct Rules {
     pub(crate) privacy: Arc<privacy::Rules>,
-    of_messages: Vec<(RowFilter, Rule)>,
-    /// Each with the privacy rules for the service that it sets.
-    of_spans: Vec<(Rule, privacy::Rules)>,
+    message_rules: Vec<(RowFilter, Rule)>,
+    /// The rules for spans, each with the privacy rules for the service that the rule sets.
+    span_rules: Vec<(Rule, privacy::Rules)>,
     fields: Fields,
-    /// With the listener's.
+    /// The constant fields of each input, including the listener's.
     input_fields: BTreeMap<String, Fields>,
 }
 
-/// What the rules make of one message.
+/// The result of trying the rules on one message.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Trial {
-    /// The names of the rules that selected it.
+    /// The names of the rules that selected the message.
     pub selected_by: Vec<String>,
-    /// As it would be stored; `None` if the last of these rules drops it, or it is rejected.
+    /// The message as it would be stored; `None` if it is rejected, or the last rule in `selected_by` drops it.
     pub stored: Option<Message>,
-    /// Why a privacy rule rejects it.
+    /// Why a privacy rule rejects the message.
     pub rejection: Option<&'static str>,
 }
 
 impl Rules {
-    /// Prepares them.
+    /// Compiles the rules and privacy rules, and applies the privacy rules to the constant fields.
     pub fn new(privacy: &[privacy::Rule], settings: &Settings) -> Rules {
         let mut rules = Rules {
             privacy: Arc::new(privacy::Rules::new(privacy.to_vec())),
-            of_messages: Vec::new(),
-            of_spans: Vec::new(),
+            message_rules: Vec::new(),
+            span_rules: Vec::new(),
             fields: Fields::new(),
             input_fields: BTreeMap::new(),
         };
         rules.fields = rules.with_listener_fields(&settings.fields);
-        let of_input = |(input, fields): (&String, &Fields)| (input.clone(), rules.with_listener_fields(fields));
-        rules.input_fields = settings.input_fields.iter().map(of_input).collect();
+        for (input, fields) in &settings.input_fields {
+            let fields = rules.with_listener_fields(fields);
+            rules.input_fields.insert(input.clone(), fields);
+        }
         for rule in settings.rules.iter().cloned() {
             if let Some(filter) = RowFilter::new(&rule.filter) {
-                rules.of_messages.push((filter, rule));
+                rules.message_rules.push((filter, rule));
                 continue;
             }
-            let of_service = privacy.iter().filter(|it| it.logger.is_some() && it.logger == rule.service);
-            let of_service = privacy::Rules::new(of_service.cloned().collect());
-            rules.of_spans.push((rule, of_service));
+            let service_privacy = privacy.iter().filter(|other| other.logger.is_some() && other.logger == rule.service);
+            let service_privacy = privacy::Rules::new(service_privacy.cloned().collect());
+            rules.span_rules.push((rule, service_privacy));
         }
         rules
     }
 
     /// True if no row is ever changed or left out.
     pub(crate) fn is_empty(&self) -> bool {
-        self.privacy.is_empty() && self.of_messages.is_empty() && self.of_spans.is_empty()
+        self.privacy.is_empty() && self.message_rules.is_empty() && self.span_rules.is_empty()
     }
 
-    /// The constant fields of an input, which may bring more.
+    /// The constant fields of an input, including the listener's. `more` holds the fields of an input that has no key.
     pub(crate) fn constants(&self, input: Option<&str>, more: &[(String, String)]) -> Cow<'_, [(String, String)]> {
         match more {
             [] => {
@@ -175,7 +180,7 @@ impl Rules {
         }
     }
 
-    /// These constant fields after the privacy rules, followed by those of the listener that have other keys.
+    /// Applies the privacy rules to constant `fields`, and appends the listener's constant fields that have other keys.
     fn with_listener_fields(&self, fields: &[(String, String)]) -> Fields {
         let mut all = fields.to_vec();
         self.privacy.tags(&mut all);
@@ -183,7 +188,7 @@ impl Rules {
         all
     }
 
-    /// Applies everything to a message from a log file with these constant fields.
+    /// Tries the privacy rules and rules on a message, as if it came from a log file with these constant fields.
     pub fn try_on(&self, mut message: Message, fields: &[(String, String)]) -> Trial {
         let mut trial = Trial { selected_by: Vec::new(), stored: None, rejection: None };
         if let Err(reason) = self.privacy.message(&mut message) {
@@ -191,12 +196,7 @@ impl Rules {
         }
         let constants = self.constants(None, fields);
         let mut row = Row { constants: &constants, received_at: crate::clock::wall(), ..Row::of(&message) };
-        let stored = |mut message: Message| {
-            let lacking = constants.iter().filter(|(key, _)| message.fields.iter().all(|(known, _)| known != key));
-            let lacking = Vec::from_iter(lacking.cloned());
-            message.fields.extend(lacking);
-            message
-        };
+        let stored = |message| with_constants(message, &constants);
         match self.judge(&mut row, true, |rule| trial.selected_by.push(rule.name.clone())) {
             Verdict::Unchanged | Verdict::Changed => trial.stored = Some(stored(row.to_message())),
             Verdict::Covered(message) => trial.stored = Some(stored(*message)),
@@ -205,4 +205,12 @@ impl Rules {
         }
         trial
     }
+}
+
+/// Adds the constant fields whose keys the message lacks.
+fn with_constants(mut message: Message, constants: &[(String, String)]) -> Message {
+    let lacking = constants.iter().filter(|(key, _)| message.fields.iter().all(|(known, _)| known != key));
+    let lacking = Vec::from_iter(lacking.cloned());
+    message.fields.extend(lacking);
+    message
 }

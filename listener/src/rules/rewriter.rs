@@ -6,7 +6,7 @@ use metlog_formats::{Decoded, Entry, Redacted, Scratch};
 /// Buffers that have held more text than this are not kept.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// What a worker keeps from one batch to the next, once it has needed it.
+/// The decoding buffers that a worker reuses from one batch to the next. Each is allocated when first needed.
 #[derive(Debug, Default)]
 pub struct Buffers {
     /// Holds the messages that were taken out of their datagrams, until the batch ends.
@@ -14,17 +14,17 @@ pub struct Buffers {
     pub(super) spans: Option<Box<(Scratch, Decoded)>>,
 }
 
-/// What is journaled instead of a datagram.
+/// The result of applying rules to a datagram, which is journaled in its place.
 #[derive(Debug, Default)]
 pub struct Rewritten {
-    /// Datagrams with the same code.
+    /// Datagrams with the same record code as the original.
     pub kept: Vec<Vec<u8>>,
-    /// Datagrams with other codes.
+    /// Datagrams that were converted to another format, each with its record code.
     pub moved: Vec<(u8, Vec<u8>)>,
     /// The refused parts: reason and message count.
     pub rejected: Vec<(&'static str, u64)>,
-    /// True if rules dropped some of its rows, or rows wait for [`Rewriter::finish`]. The datagram then counts as
-    /// accepted even if nothing is left of it.
+    /// True if rules dropped some of the datagram's rows, or rows wait for [`Rewriter::finish`]. The datagram then
+    /// counts as accepted even if nothing is left to journal.
     pub is_taken: bool,
 }
 
@@ -46,7 +46,7 @@ pub struct Rewriter<'r> {
 }
 
 impl<'r> Rewriter<'r> {
-    /// For rows that will get these constant fields. `now` is in µs since 1970 UTC.
+    /// Starts a batch whose rows will get these constant fields. `now` is in µs since 1970 UTC.
     pub fn new(
         rules: &'r Rules,
         constants: &'r [(String, String)],
@@ -68,8 +68,8 @@ impl<'r> Rewriter<'r> {
         Some(self.apply_to_all(code, metlog_formats::redact(code, datagram, &*self.rules.privacy)))
     }
 
-    /// Applies the rules to the messages that were taken out of their datagrams. What is left of them is in datagrams
-    /// of the format `streams`.
+    /// Applies the rules to the messages that were taken out of their datagrams. Returns the remaining messages in
+    /// datagrams of the format `streams`.
     pub fn finish(&mut self) -> Rewritten {
         let Some(buffers) = self.buffers.messages.as_deref_mut().filter(|(_, decoded)| !decoded.rows.is_empty()) else {
             return Rewritten::default();
@@ -85,6 +85,7 @@ impl<'r> Rewriter<'r> {
         batch.and_then(|batch| self.rewrite_rows(&batch, bytes)).unwrap_or_else(refused)
     }
 
+    /// Counts a row that a rule has dropped.
     pub(super) fn count(&mut self, rule: &'r Rule) {
         match self.filtered.iter_mut().find(|(known, _)| std::ptr::eq(*known, rule)) {
             Some((_, count)) => *count += 1,
@@ -93,7 +94,7 @@ impl<'r> Rewriter<'r> {
     }
 
     fn apply(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
-        let has_rules_of_messages = !self.rules.of_messages.is_empty();
+        let has_message_rules = !self.rules.message_rules.is_empty();
         match edit::kind(code, datagram) {
             Kind::Wire => {
                 let Some(mut rewritten) = self.rewrite_spans(code, datagram) else {
@@ -105,33 +106,35 @@ impl<'r> Rewriter<'r> {
                 }
                 Some(rewritten)
             }
-            Kind::Streams if has_rules_of_messages => self.rewrite_streams(datagram),
-            // Those that no rule changes go the same way, which keeps them in order and is quicker to decode again.
-            Kind::Messages if has_rules_of_messages => {
+            Kind::Streams if has_message_rules => self.rewrite_streams(datagram),
+            // Even messages that no rule changes are taken out, which keeps all in order and is quicker to decode
+            // again.
+            Kind::Messages if has_message_rules => {
                 let (scratch, decoded) = &mut **self.buffers.messages.get_or_insert_default();
                 edit::take_messages(code, datagram, self.at, scratch, decoded).map(Rewritten::from)
             }
             Kind::Spans => self.rewrite_spans(code, datagram),
             Kind::Convertible { has_messages } => {
-                let is_needed = (has_messages && has_rules_of_messages) || self.selects_a_span(code, datagram);
+                let is_needed = (has_messages && has_message_rules) || self.selects_a_span(code, datagram);
                 is_needed.then(|| self.apply_to_all(code, edit::convert(code, datagram)))
             }
             Kind::Streams | Kind::Messages | Kind::Values => None,
         }
     }
 
-    /// Applies the rules to all that a datagram has become.
+    /// Applies the rules to each part that privacy rules or a conversion made of a datagram.
     fn apply_to_all(&mut self, code: u8, parts: Redacted) -> Rewritten {
         let mut all = Rewritten { rejected: parts.rejected, ..Rewritten::default() };
-        for (of_part, part) in parts.datagram.map(|left| (code, left)).into_iter().chain(parts.moved) {
-            // All that is left in such a datagram is its sequence number.
-            let is_converted = matches!(edit::kind(of_part, &part), Kind::Convertible { .. });
-            let rewritten = if is_converted { None } else { self.apply(of_part, &part) };
+        for (part_code, part) in parts.datagram.map(|left| (code, left)).into_iter().chain(parts.moved) {
+            // A datagram that was already converted holds only its sequence number, so rules have nothing to change.
+            let is_converted = matches!(edit::kind(part_code, &part), Kind::Convertible { .. });
+            let rewritten = if is_converted { None } else { self.apply(part_code, &part) };
             let Rewritten { kept, moved, rejected, is_taken } =
                 rewritten.unwrap_or_else(|| Rewritten { kept: vec![part], ..Rewritten::default() });
-            match of_part == code {
-                true => all.kept.extend(kept),
-                false => all.moved.extend(kept.into_iter().map(|kept| (of_part, kept))),
+            if part_code == code {
+                all.kept.extend(kept)
+            } else {
+                all.moved.extend(kept.into_iter().map(|kept| (part_code, kept)))
             }
             all.moved.extend(moved);
             all.rejected.extend(rejected);

@@ -1,4 +1,4 @@
-//! Applies the rules to spans. They are selected as rows, so that a condition can name any column.
+//! Applies the rules to spans. Spans are decoded into rows to be selected, so that a condition can name any column.
 use super::Rule;
 use super::rewriter::{Rewriter, Rewritten};
 use crate::privacy::{self, Scope, Written};
@@ -19,17 +19,18 @@ const KEPT_ROWS_MAX: usize = 2_048;
 impl Rewriter<'_> {
     pub(super) fn selects_a_span(&mut self, code: u8, datagram: &[u8]) -> bool {
         let Some(batch) = self.spans_of(code, datagram) else { return false };
-        self.rules.of_spans.iter().any(|(rule, _)| !selected(rule, &batch).is_empty())
+        self.rules.span_rules.iter().any(|(rule, _)| !selected(rule, &batch).is_empty())
     }
 
-    /// `None` if the datagram stays as it is.
+    /// Applies the rules to the spans of a datagram; `None` if the datagram stays as it is.
     pub(super) fn rewrite_spans(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
         let mut rewritten: Option<Rewritten> = None;
         let all = self.rules;
-        let mut rules = all.of_spans.iter();
-        // By span ID. Their privacy rules still apply to what later rules write.
+        let mut rules = all.span_rules.iter();
+        // The services that each span had before rules changed them, by span ID. The privacy rules of those services
+        // still apply to the fields that later rules write.
         let mut former_services = HashMap::<String, Vec<String>>::new();
-        // After a rule that changes spans they are decoded again, so that the next one sees the change.
+        // After a rule changes spans, they are decoded again, so that the next rule sees the change.
         while rules.len() > 0 {
             let bytes =
                 rewritten.as_ref().map_or(Some(datagram), |rewritten| rewritten.kept.first().map(Vec::as_slice));
@@ -39,7 +40,7 @@ impl Rewriter<'_> {
             let Ok(spans) = Spans::new(&batch) else { break };
             let mut fates = Vec::from_iter(spans.iter().map(|_| Fate::Keep));
             let mut rejected = Vec::new();
-            for (rule, of_service) in rules.by_ref() {
+            for (rule, service_privacy) in rules.by_ref() {
                 for at in selected(rule, &batch) {
                     if matches!(fates[at], Fate::Drop) {
                         continue;
@@ -54,7 +55,7 @@ impl Rewriter<'_> {
                             former.push(span.service().to_owned());
                         }
                         let former = former_services.get(span.span_id()).map_or(&[][..], Vec::as_slice);
-                        change(span, rule, &all.privacy, of_service, former).unwrap_or_else(|reason| {
+                        change(span, rule, &all.privacy, service_privacy, former).unwrap_or_else(|reason| {
                             rejected.push((reason, 1));
                             Fate::Drop
                         })
@@ -67,7 +68,7 @@ impl Rewriter<'_> {
             if fates.iter().all(|fate| matches!(fate, Fate::Keep)) {
                 break;
             }
-            // An invalid span has no row. It stays, so that it is rejected as usual.
+            // An invalid span has no row. Keep such a span, so that the pipeline rejects it as usual.
             let mut rows = spans.iter().zip(fates).peekable();
             let mut judge = |id: &[u8]| {
                 rows.next_if(|(span, _)| span.span_id() == hex(id)).map(|(_, fate)| fate).unwrap_or_default()
@@ -83,7 +84,7 @@ impl Rewriter<'_> {
 
     /// The rows of a datagram's spans, if it has any and there are rules for them.
     fn spans_of(&mut self, code: u8, datagram: &[u8]) -> Option<RecordBatch> {
-        if self.rules.of_spans.is_empty() || !edit::has_spans(code, datagram) {
+        if self.rules.span_rules.is_empty() || !edit::has_spans(code, datagram) {
             return None;
         }
         let (scratch, decoded) = &mut **self.buffers.spans.get_or_insert_default();
@@ -100,12 +101,12 @@ fn selected(rule: &Rule, batch: &RecordBatch) -> Vec<usize> {
     rule.filter.select(batch).map(|selected| selected.values().set_indices().collect()).unwrap_or_default()
 }
 
-/// Applies a rule's actions. `of_service` are the privacy rules for the service that it sets.
+/// Applies a rule's actions to a span. `service_privacy` holds the privacy rules for the service that the rule sets.
 fn change(
     span: Span<'_>,
     rule: &Rule,
     privacy: &privacy::Rules,
-    of_service: &privacy::Rules,
+    service_privacy: &privacy::Rules,
     former_services: &[String],
 ) -> Result<Fate, &'static str> {
     let former = Vec::from_iter(span.attributes().map(|attribute| (attribute.key, attribute.text)));
@@ -136,21 +137,21 @@ fn change(
             let former_key = rule.rename.iter().find(|(_, new)| new == key).map_or(key, |(former, _)| former);
             let same = typed.remove(&(former_key, text)).or_else(|| typed.remove(&(key, text)));
             own.attributes
-                .push(KeyValue { key: key.to_owned(), value: same.map_or_else(|| string(text), |it| it.value) });
+                .push(KeyValue { key: key.to_owned(), value: same.map_or_else(|| string(text), |pair| pair.value) });
         }
     }
     let Some(service) = service else { return Ok(Fate::Replace(data)) };
-    for of_resource in &mut data.resource_spans {
-        let attributes = &mut of_resource.resource.get_or_insert_default().attributes;
+    for resource_spans in &mut data.resource_spans {
+        let attributes = &mut resource_spans.resource.get_or_insert_default().attributes;
         attributes.retain(|attribute| attribute.key != service::FIELD);
         attributes.insert(0, KeyValue { key: service::FIELD.to_owned(), value: string(service) });
     }
-    let rejected = if of_service.is_empty() { Vec::new() } else { redact::traces(of_service, &mut data) };
+    let rejected = if service_privacy.is_empty() { Vec::new() } else { redact::traces(service_privacy, &mut data) };
     rejected.first().map_or(Ok(Fate::Replace(data)), |(reason, _)| Err(*reason))
 }
 
-/// Removes what privacy rules cover in the written fields from the span's events, links and status. Returns what is
-/// left of `row`, which has its name and its own attributes.
+/// Applies privacy rules to the `written` fields, and removes the covered values from the span's events, links and
+/// status too. `row` holds the span's name and attributes, and is returned as a message with the rules applied.
 fn cover(
     span: &mut proto::Span,
     row: &Row<'_>,
@@ -161,7 +162,9 @@ fn cover(
     let mut texts = Vec::from_iter(span.status.as_mut().map(|status| &mut status.message));
     for event in &mut span.events {
         texts.push(&mut event.name);
-        event.attributes.iter_mut().for_each(|pair| add_strings(pair.value.as_mut(), &mut texts));
+        for pair in &mut event.attributes {
+            add_strings(pair.value.as_mut(), &mut texts);
+        }
     }
     for pair in span.links.iter_mut().flat_map(|link| &mut link.attributes) {
         add_strings(pair.value.as_mut(), &mut texts);
@@ -171,15 +174,19 @@ fn cover(
     privacy.cover(row, written, Scope { types: &[row.r#type, &span.name], loggers: &services }, &mut texts)
 }
 
-/// Adds the strings in a value, however deeply they are nested.
+/// Adds the strings in a value to `texts`, however deeply they are nested.
 fn add_strings<'v>(value: Option<&'v mut AnyValue>, texts: &mut Vec<&'v mut String>) {
     match value.and_then(|any| any.value.as_mut()) {
         Some(any_value::Value::StringValue(text)) => texts.push(text),
         Some(any_value::Value::ArrayValue(array)) => {
-            array.values.iter_mut().for_each(|item| add_strings(Some(item), texts));
+            for item in &mut array.values {
+                add_strings(Some(item), texts);
+            }
         }
         Some(any_value::Value::KvlistValue(list)) => {
-            list.values.iter_mut().for_each(|pair| add_strings(pair.value.as_mut(), texts));
+            for pair in &mut list.values {
+                add_strings(pair.value.as_mut(), texts);
+            }
         }
         _ => (),
     }

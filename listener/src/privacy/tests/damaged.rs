@@ -48,7 +48,7 @@ fn members_are_masked_and_the_rest_stays() {
 #[test]
 fn a_member_gets_the_hash_of_its_field() {
     let hashing = rule(Target::Fields(pattern("email")), Action::Hash(b"k".to_vec()));
-    let hash = hashing.action.of("a\"b").unwrap();
+    let hash = hashing.action.replacement("a\"b").unwrap();
     for sent in [r#"{"email":"a\"b","#, r#"{"email":"a\"b","n":NaN}"#, r#"{"log":"{\"email\":\"a\\\"b\","#] {
         assert!(masked(hashing.clone(), sent).contains(&hash), "{sent}");
     }

@@ -64,7 +64,7 @@ fn a_line_stays_whole_only_if_a_rule_changes_it() {
     let text = format!(r#"{SYSLOG}{{"msg":"ann paid","order":{{"card":"§"}}}}"#);
     let hashing = |key| rule(Target::Fields(pattern(key)), Action::Hash(b"k".to_vec()));
     assert_eq!(stored(&text, vec![hashing("other")]).payload, "ann paid");
-    let hash = hashing("card").action.of(SECRET).unwrap();
+    let hash = hashing("card").action.replacement(SECRET).unwrap();
     for key in ["card", "order.card"] {
         let first_word = rule(Target::Payload(pattern("^[a-z]+")), Action::Mask("*".into()));
         let message = stored(&text, vec![hashing(key), first_word]);
