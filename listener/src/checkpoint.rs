@@ -1,8 +1,15 @@
-//! Checkpoints: the positions in logs at the end of a segment, as the store keeps them. A data directory that was
-//! restored or reverted goes on from them, so it does not read the lines again that were stored since its copy was made.
+//! Checkpoints: the read positions in logs at the end of a segment, which are kept in the store.
 //!
-//! They are encrypted with a key that only the data directory and its copies have. Positions hold checksums of raw lines,
-//! from which a secret that privacy rules have removed could be guessed.
+//! A data directory that was restored or reverted resumes from the checkpoints, so that lines are not stored twice:
+//!
+//! ```text
+//! segment 7   app.log is read up to byte 1000   a backup of the data directory is made
+//! segment 9   app.log is read up to byte 5000   the store gets this checkpoint
+//! restore     the journal says byte 1000        reading resumes at byte 5000
+//! ```
+//!
+//! Checkpoints are encrypted with a key that only the data directory and its copies have. Positions hold checksums of
+//! raw lines, from which a secret that privacy rules have removed could be guessed.
 use crate::journal::{self, state_file};
 use crate::lock;
 use crate::positions::Positions;
@@ -34,16 +41,17 @@ pub struct Checkpoints {
     data: PathBuf,
     /// The last segment that the journal had before this process started.
     last_at_start: u64,
-    /// That of the segment that was sealed last. The next one's state, which has the same, may not be on disk yet.
+    /// The checkpoint of the most recently sealed segment. The next segment's state file has the same positions, but
+    /// may not be on disk yet.
     sealed: Mutex<Option<Checkpoint>>,
-    /// Those that copies of the directory have stored for later segments than it had.
+    /// The positions that copies of the directory have stored for segments from `last_at_start` on.
     later: OnceLock<Vec<Positions>>,
-    /// Set once the directory has turned out to be a copy, and no checkpoint says how far its twin has read.
+    /// Set once the directory has turned out to be a copy, and no checkpoint says how far the other copy has read.
     pub may_repeat_lines: AtomicBool,
 }
 
 impl Checkpoints {
-    /// `active` is the segment that this process has begun.
+    /// `active` is the number of the first segment that this process writes.
     pub fn new(data: &Path, active: u64) -> Checkpoints {
         let checkpoints = Checkpoints {
             data: data.to_owned(),
@@ -71,20 +79,23 @@ impl Checkpoints {
         }
     }
 
-    /// Notes where a segment ends.
+    /// Records the positions at the end of a segment that is being sealed.
     pub fn seal(&self, segment: u64, positions: Positions) {
         *lock(&self.sealed) = Some(Checkpoint { segment, positions });
     }
 
     /// The checkpoint to store with a sealed segment; `None` if no logs are followed.
-    pub fn of(&self, segment: u64) -> Option<String> {
+    pub fn for_segment(&self, segment: u64) -> Option<String> {
         let key = self.key()?;
         let sealed = lock(&self.sealed).clone().filter(|sealed| sealed.segment == segment);
         let positions = match sealed {
             Some(sealed) => sealed.positions,
             None => state_file::read(&self.data.join("journal"), segment + 1)?.senders.positions,
         };
-        (!positions.is_empty()).then(|| encode(&Checkpoint { segment, positions }, &key))?
+        if positions.is_empty() {
+            return None;
+        }
+        encode(&Checkpoint { segment, positions }, &key)
     }
 
     /// True until the store's checkpoints have been [received](Checkpoints::receive).
@@ -92,7 +103,7 @@ impl Checkpoints {
         self.later.get().is_none()
     }
 
-    /// Takes what the store has, and returns whether any of it is from this directory or a copy of it.
+    /// Takes the checkpoints that were found in the store. Returns true if any is from this directory or a copy of it.
     pub fn receive(&self, stored: &[String]) -> bool {
         let key = self.key();
         let known: Vec<_> = stored.iter().filter_map(|text| decode(text, key.as_ref()?)).collect();
@@ -101,15 +112,15 @@ impl Checkpoints {
         !known.is_empty()
     }
 
-    /// Notes that a twin was found while this process ran.
+    /// Notes that another copy of the directory was discovered while this process ran.
     pub fn note_twin(&self) {
         if self.later.get().is_none_or(Vec::is_empty) {
             self.may_repeat_lines.store(true, Ordering::Relaxed);
         }
     }
 
-    /// For a thread that is about to follow logs: how far copies of the directory have read them. Blocks until the store
-    /// has responded or failed, or `end` is set.
+    /// The positions up to which copies of the directory have read the logs. A thread calls this before it follows
+    /// logs. Blocks until the store has responded or failed, or `end` is set.
     pub fn later(&self, end: &AtomicBool) -> &[Positions] {
         if let Err(error) = self.create_key() {
             tracing::warn!("{KEY_FILE} cannot be written, so a restore would read logs again: {error}");
@@ -121,7 +132,7 @@ impl Checkpoints {
     }
 }
 
-/// Base64 of a nonce, and of the compressed and encrypted checkpoint.
+/// Encodes a checkpoint as Base64 of a nonce followed by the compressed and encrypted checkpoint.
 fn encode(checkpoint: &Checkpoint, key: &LessSafeKey) -> Option<String> {
     let mut bytes = zstd::encode_all(&*postcard::to_allocvec(checkpoint).ok()?, COMPRESSION_LEVEL).ok()?;
     let nonce: [u8; NONCE_LEN] = rand::random();
@@ -153,7 +164,7 @@ mod tests {
         positions.apply(&Positions::encode(&[(1, "MARKER".to_owned())]));
         let writer = following(data.path(), 7);
         writer.seal(7, positions.clone());
-        let stored = [writer.of(7).unwrap()];
+        let stored = [writer.for_segment(7).unwrap()];
         assert!(!String::from_utf8_lossy(&STANDARD.decode(&stored[0]).unwrap()).contains("MARKER"));
         following(other.path(), 1);
         let cases = [(&data, 8, true, vec![positions]), (&data, 9, true, vec![]), (&other, 8, false, vec![])];

@@ -35,7 +35,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// µs since 1970 UTC.
+/// The system time in µs since 1970 UTC.
 pub fn wall() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
 }

@@ -1,7 +1,7 @@
 //! Log files as an input: one thread follows them straight into the journal.
 //!
-//! Each record holds messages together with the positions after them, so that a kill loses and repeats nothing. Files
-//! can wait: they are not read while the journal is short of room.
+//! Each record holds messages together with the read positions after them, so that a kill neither loses nor repeats a
+//! line. Unlike sockets, files can wait, so they are not read while the journal is short of room.
 use crate::kubernetes::Pods;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
@@ -19,10 +19,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A record is closed at this size, or at this fraction of the journal's budget.
+/// A record is closed at this size, or at `RECORD_FRACTION` of the journal's budget if that is less.
 const RECORD_BYTES: usize = 512 << 10;
 const RECORD_FRACTION: u64 = 16;
-/// Lines are read in runs of this fraction of a record, since a short one grows many times over as a message.
+/// Lines are read in runs of this fraction of a record, since a short line takes many times its size as a message.
 const RUN_FRACTION: usize = 64;
 /// Files that stay open may use this fraction of the descriptors.
 const DESCRIPTOR_FRACTION: usize = 4;
@@ -30,7 +30,7 @@ const DESCRIPTOR_FRACTION: usize = 4;
 const POLL: Duration = Duration::from_millis(50);
 /// How often the status is updated during a backlog.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
-/// Between scans, it checks this often whether the listener stops.
+/// Between scans, the thread checks this often whether the listener is stopping.
 const NAP_MAX: Duration = Duration::from_millis(250);
 /// How many notices of lost or skipped files the status keeps.
 const NOTICES_MAX: usize = 100;
@@ -40,43 +40,43 @@ const NOTICES_MAX: usize = 100;
 #[serde(default)]
 #[non_exhaustive]
 pub struct FilesStatus {
-    /// Each file, with what of it is not in the journal yet.
+    /// Each file, with the amount that is not in the journal yet.
     pub files: Vec<Lag>,
-    /// Reading waits for room in the journal.
+    /// True while reading waits for room in the journal.
     pub is_waiting: bool,
-    /// What cannot be read now, and what was lost or not understood since the start.
+    /// Describes the files that cannot be read now, and the lines that were lost or not understood since the start.
     pub problems: Vec<String>,
-    /// The files and senders with lines that got the time of reading, most first.
+    /// The files and senders with lines that had no readable time, and so got the time of reading; most lines first.
     pub undated: Vec<Undated>,
-    /// The time between checks for new lines, in ms. It grows with the number of files.
+    /// The time between checks for new lines, in ms, which grows with the number of files.
     pub check_interval_ms: u64,
-    /// Set when files that are read only once have been read.
+    /// Set once reading has finished, if the files are read only once.
     #[serde(skip)]
     pub finished: Option<FilesFinished>,
-    /// Those of the problems that keep a file from being read.
+    /// The problems that keep a file from being read.
     #[serde(skip)]
     pub(crate) failures: Vec<String>,
-    /// Those about files that are lost, skipped or waiting.
+    /// The problems about files that are lost, skipped or waiting.
     #[serde(skip)]
     pub(crate) warnings: Vec<String>,
 }
 
-/// What became of files that were read once.
+/// The outcome of reading files once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FilesFinished {
-    /// One for each file.
+    /// A summary of each file.
     pub summaries: Vec<Summary>,
     /// Why files were not read to their ends.
     pub failures: Vec<String>,
-    /// What else the user should know.
+    /// Other problems that the user should know about.
     pub warnings: Vec<String>,
 }
 
-/// The settings with the files to follow, until the thread has taken them.
+/// New settings for the thread that follows files; `None` once the thread has taken them.
 pub type Next = Arc<Mutex<Option<config::Options>>>;
 
-/// Follows the files.
+/// The state of the thread that follows the files.
 pub struct Files {
     next: Next,
     pipeline: Arc<Pipeline>,
@@ -86,7 +86,7 @@ pub struct Files {
     follower: Follower,
     changes: Changes,
     bulk: Bulk,
-    /// For each input, its name in messages, and what was logged about its lines.
+    /// For each input, its name in warnings, and the throttle that limits the warnings about its lines.
     inputs: Vec<(String, Throttle)>,
     /// For each input, its constant fields.
     fields: Vec<Fields>,
@@ -98,7 +98,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// Starts the thread, from the positions in the journal. It runs until `end` is set.
+    /// Starts the thread, which resumes from the positions in the journal and runs until `end` is set.
     pub fn start(
         next: Next,
         pods: Option<Arc<Pods>>,
@@ -108,13 +108,13 @@ impl Files {
         status: Arc<Mutex<FilesStatus>>,
     ) -> std::io::Result<JoinHandle<()>> {
         let positions = pipeline.active.with_ordered(|ordered| ordered.senders.positions.clone());
-        let (changes, tracked, unreadable) = Changes::restore(positions.of_files());
+        let (changes, tracked, unreadable) = Changes::restore(positions.files());
         if unreadable > 0 {
             tracing::error!(
                 "listener.files: {unreadable} positions cannot be read: their files start from the beginning"
             );
         }
-        // A pattern that matched the journal would feed it with itself.
+        // A pattern that matched metlog's own files would feed the journal back into itself.
         let excluded = ["journal", "set_aside", "warehouse"].map(|name| pipeline.config.data.join(name)).to_vec();
         let open_max = intake::connections::descriptor_limit() / DESCRIPTOR_FRACTION;
         let mut follower = Follower::new(Options { inputs: Vec::new(), excluded, follow: true, open_max }, tracked);
@@ -143,18 +143,20 @@ impl Files {
         std::thread::Builder::new().name("log files".into()).spawn(move || files.run())
     }
 
-    /// Skips what a copy of the data directory has stored.
+    /// Skips the lines that another copy of the data directory has already stored.
     fn catch_up(&mut self) {
         for positions in self.pipeline.outbox.checkpoints.later(&self.end) {
-            let (_, later, _) = Changes::restore(positions.of_files());
+            let (_, later, _) = Changes::restore(positions.files());
             match self.follower.catch_up(later) {
-                Ok(unmatched) => unmatched.iter().for_each(|log| {
-                    tracing::warn!(
-                        "listener.files: {}: a copy of the data directory has read other content there, so any lines \
-                         that both have are stored twice",
-                        log.display()
-                    );
-                }),
+                Ok(unmatched) => {
+                    for log in unmatched {
+                        tracing::warn!(
+                            "listener.files: {}: a copy of the data directory has read other content there, so any \
+                             lines that both have are stored twice",
+                            log.display()
+                        );
+                    }
+                }
                 Err(error) => self.notices.push_back(format!("lines that are stored may be read again: {error}")),
             }
         }
@@ -180,7 +182,7 @@ impl Files {
         }
     }
 
-    /// Reports on files that were read once, and waits for the end or for other settings.
+    /// Publishes the outcome for files that were read once, then waits for a stop or for new settings.
     fn finish(&mut self) {
         let failures = self.follower.problems().iter().chain(&self.scan_failure).cloned().collect();
         let warnings = self.notices.drain(..).collect();
@@ -190,7 +192,7 @@ impl Files {
         }
     }
 
-    /// Changes to other files, if there are new settings. All that was read is in the journal by now.
+    /// Switches to the files of the new settings, if there are any. Everything read so far is already in the journal.
     fn take_settings(&mut self) {
         let Some(options) = lock(&self.next).take() else { return };
         let name = |input: &Input| Vec::from_iter(input.paths.iter().map(|path| path.to_string_lossy())).join(", ");
@@ -201,7 +203,7 @@ impl Files {
         self.follower.set_starts(options.file_starts, clock::wall());
         self.follower.set_follow(!options.reads_files_once);
         if self.reads_once {
-            // Whoever chose those files cannot check the ones that appear from now on.
+            // The user chose the files that were read once, but cannot check the files that appear from now on.
             self.follower.skip_binary_files();
         }
         self.reads_once = options.reads_files_once;
@@ -221,13 +223,14 @@ impl Files {
         self.end.load(Ordering::Relaxed)
     }
 
-    /// Journals what the last scan found; false if some of it has to wait.
+    /// Journals the lines that the last scan found; false if some of them have to wait.
     fn read(&mut self) -> bool {
         let bytes_max = record_bytes(&self.pipeline);
         let mut published_at = Instant::now();
         let mut has_more = true;
         while has_more {
-            // After another scan, a compressed file would have to be decompressed from its start.
+            // Wait here instead of returning: after another scan, a compressed file would be decompressed from its
+            // start.
             while self.reads_once && !self.has_ended() && !self.pipeline.ingest.has_room_for_files(0) {
                 std::thread::sleep(POLL);
             }
@@ -279,11 +282,11 @@ impl Files {
         true
     }
 
-    /// Updates the status, and logs what is new in it.
+    /// Updates the status, and logs new problems.
     fn publish(&mut self, is_waiting: bool) {
         self.notices.extend(self.follower.take_notices());
         if self.reads_once {
-            // The rest is reported once, at the end.
+            // Problems are reported only once, when reading has finished.
             *lock(&self.status) = FilesStatus { files: self.follower.lags(), is_waiting, ..FilesStatus::default() };
             return;
         }
@@ -293,7 +296,9 @@ impl Files {
         let with_key = |problem: &String| format!("listener.files: {problem}");
         let warnings = problems.difference(&failures).map(with_key).collect();
         let failures = failures.iter().map(with_key).collect();
-        problems.difference(&self.logged).for_each(|problem| tracing::warn!("listener.files: {problem}"));
+        for problem in problems.difference(&self.logged) {
+            tracing::warn!("listener.files: {problem}");
+        }
         self.notices.drain(..self.notices.len().saturating_sub(NOTICES_MAX));
         self.logged = problems.clone();
         let mut problems = Vec::from_iter(problems);
@@ -306,11 +311,7 @@ impl Files {
                 problems.push(problem);
             }
         }
-        let undated = |(path, lines, advice): (&Path, u64, &str)| {
-            let advice = format!("in [[listener.files]], {}", with_keys(advice));
-            Undated { source: path.to_string_lossy().into_owned(), lines, advice }
-        };
-        let undated = self.follower.undated().into_iter().map(undated).collect();
+        let undated = self.follower.undated().into_iter().map(undated_row).collect();
         let check_interval_ms = self.follower.rest().as_millis() as u64;
         *lock(&self.status) = FilesStatus {
             files: self.follower.lags(),
@@ -325,12 +326,18 @@ impl Files {
     }
 }
 
-/// The size at which a record of a log's messages is closed.
+/// The status row for a file with lines that had no readable time.
+fn undated_row((path, lines, advice): (&Path, u64, &str)) -> Undated {
+    let advice = format!("in [[listener.files]], {}", with_keys(advice));
+    Undated { source: path.to_string_lossy().into_owned(), lines, advice }
+}
+
+/// The size at which a record of messages from logs is closed.
 pub fn record_bytes(pipeline: &Pipeline) -> usize {
     RECORD_BYTES.min((pipeline.writer.budget_bytes() / RECORD_FRACTION) as usize).max(1)
 }
 
-/// Names the keys of the configuration instead of the options of `metlog replay`.
+/// Replaces the options of `metlog replay` in `text` by the configuration's keys: `--time-zone` becomes `time_zone`.
 fn with_keys(text: &str) -> String {
     let key = |word: &str| word.strip_prefix("--").map_or_else(|| word.to_owned(), |name| name.replace('-', "_"));
     Vec::from_iter(text.split(' ').map(key)).join(" ")

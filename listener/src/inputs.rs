@@ -20,35 +20,38 @@ use tower::ServiceExt;
 
 const THREAD_OF_FILES: Subject = (Level::Failure, "thread of files");
 
-/// What the inputs keep when their settings change.
+/// The state of the inputs that survives a change of their settings.
 pub struct Inputs {
-    /// The routes of `listener.http`. Each request takes the current ones, also on a connection that is open.
+    /// The routes of `listener.http`. Each request uses the current routes, even on a connection that is already open.
     routes: Arc<Mutex<Router>>,
     pub series: Arc<ActiveSeries>,
     repeats: Repeats,
     /// The pipeline's worker for log files and systemd's journal.
-    worker_of_logs: usize,
+    logs_worker: usize,
     /// Set once log files are followed.
     next_files: Mutex<Option<files::Next>>,
-    /// The tasks that accept connections at sockets which outlive this process.
+    /// The tasks that accept connections on inherited sockets, which outlive this process.
     accepting: Mutex<Vec<AbortHandle>>,
 }
 
 impl Inputs {
-    pub fn new(options: &Options, worker_of_logs: usize) -> Inputs {
+    pub fn new(options: &Options, logs_worker: usize) -> Inputs {
         Inputs {
             routes: Arc::default(),
             series: Arc::new(ActiveSeries::new(options.remote_write_series_max)),
             repeats: Repeats::default(),
-            worker_of_logs,
+            logs_worker,
             next_files: Mutex::default(),
             accepting: Mutex::default(),
         }
     }
 
-    /// Lets new connections wait for the next process, where they can. This one would refuse their requests.
+    /// Stops accepting on inherited sockets, so that new connections wait for the next process. This process would
+    /// refuse their requests.
     pub fn stop_accepting(&self) {
-        lock(&self.accepting).drain(..).for_each(|task| task.abort());
+        for task in lock(&self.accepting).drain(..) {
+            task.abort();
+        }
     }
 
     fn accept(&self, address: SocketAddr, serving: impl Future<Output = ()> + Send + 'static) {
@@ -70,7 +73,8 @@ pub fn bind_http(addresses: &[SocketAddr]) -> io::Result<Vec<(SocketAddr, TcpLis
 }
 
 impl Listener {
-    /// Replaces who may post over HTTP, and the hosts for which this is a gateway. It holds from the next request on.
+    /// Replaces who may post over HTTP, and the hosts that may use this listener as a gateway. Takes effect with the
+    /// next request.
     pub fn replace_tokens(&self, submit: SubmitConfig, gateway_tokens: Vec<SubmitToken>) {
         let Inner { inputs, gateway, pipeline, .. } = &*self.inner;
         if submit.is_on() && pipeline.config.http.is_empty() {
@@ -94,14 +98,14 @@ impl Listener {
         self.inner.pipeline.ingest.admission.replace(config, &options.rules);
     }
 
-    /// Follows the log files of `options` from the next scan on. A file that has been followed before keeps its position.
+    /// Follows the log files of `options` from the next scan on. A file that was followed before keeps its position.
     pub fn replace_files(&self, options: &Options) {
         let failure = self.inner.follow_files(options, None).err();
         let failure = failure.map(|error| format!("listener.files: cannot start a thread: {error}"));
         self.inner.problems.set(THREAD_OF_FILES, failure);
     }
 
-    /// The certificate of its TCP addresses.
+    /// The TLS certificate of the listener's TCP addresses, if one is configured.
     pub fn tls(&self) -> Option<Tls> {
         self.inner.tls.shared()
     }
@@ -122,14 +126,20 @@ impl Listener {
             let socket = tokio::net::TcpListener::from_std(socket)?;
             inputs.accept(
                 address,
-                serve(socket, router.clone(), "listener.http", limits, budget.clone(), tls.of("http")),
+                serve(socket, router.clone(), "listener.http", limits, budget.clone(), tls.for_input("http")),
             );
         }
         for BoundServer { server, listener, address } in servers {
             let socket = tokio::net::TcpListener::from_std(listener)?;
             inputs.accept(
                 address,
-                server.serve(socket, self.submit().for_input(server.key), limits, budget.clone(), tls.of(server.key)),
+                server.serve(
+                    socket,
+                    self.submit().for_input(server.key),
+                    limits,
+                    budget.clone(),
+                    tls.for_input(server.key),
+                ),
             );
         }
         Ok(())
@@ -149,12 +159,13 @@ impl Inner {
             let pipeline = self.pipeline.clone();
             let end = self.intake.end_flag();
             let problems = self.problems.clone();
-            self.intake.add(journald::start(config, pipeline, self.inputs.worker_of_logs, end, problems)?);
+            self.intake.add(journald::start(config, pipeline, self.inputs.logs_worker, end, problems)?);
         }
         Ok(())
     }
 
-    /// The thread starts with the first files, and only then takes `pods`.
+    /// Passes new settings to the thread that follows files, or starts the thread if these are the first files. `pods`
+    /// is used only when the thread starts.
     fn follow_files(&self, options: &Options, pods: Option<Arc<kubernetes::Pods>>) -> io::Result<()> {
         let mut started = lock(&self.inputs.next_files);
         if let Some(next) = &*started {
@@ -162,7 +173,7 @@ impl Inner {
         } else if !options.files.is_empty() {
             let next = Arc::new(Mutex::new(Some(options.clone())));
             let pipeline = self.pipeline.clone();
-            let worker = self.inputs.worker_of_logs;
+            let worker = self.inputs.logs_worker;
             let end = self.intake.end_flag();
             let thread = files::Files::start(next.clone(), pods, pipeline, worker, end, self.files.clone())?;
             self.intake.add(thread);

@@ -1,7 +1,8 @@
 //! systemd's journal as an input: one thread runs `journalctl` on each file that has new entries, and reads its output
 //! straight into our own journal.
 //!
-//! As with log files, each record holds messages together with the positions after them, and reading waits for room.
+//! As with log files, each record holds messages together with the read positions after them, and reading pauses while
+//! metlog's journal is short of room.
 use crate::config::JournaldConfig;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
@@ -22,9 +23,9 @@ use std::time::{Duration, Instant};
 
 /// How often a waiting thread checks whether it should stop.
 const POLL: Duration = Duration::from_millis(100);
-/// Positions that have only moved past entries that are not selected are journaled this often.
+/// How often positions are journaled if they have only moved past entries that are not selected.
 const POSITIONS_EVERY: Duration = Duration::from_secs(60);
-/// The time between scans grows with the number of processes that the last one needed.
+/// The time between scans grows by this much for each file, and so each `journalctl` process, of the last scan.
 const REST_PER_FILE: Duration = Duration::from_millis(50);
 const REST_MIN: Duration = Duration::from_millis(500);
 const REST_MAX: Duration = Duration::from_secs(5);
@@ -48,7 +49,7 @@ struct Journald {
     has_given_up: bool,
 }
 
-/// Starts the thread, from the positions in the journal. It runs until `end` is set.
+/// Starts the thread, which resumes from the positions in metlog's journal and runs until `end` is set.
 pub fn start(
     config: JournaldConfig,
     pipeline: Arc<Pipeline>,
@@ -57,7 +58,7 @@ pub fn start(
     problems: Arc<Problems>,
 ) -> io::Result<JoinHandle<()>> {
     let positions = pipeline.active.with_ordered(|ordered| ordered.senders.positions.clone());
-    let mut journal = Journal::new(config.directory, config.selection, positions.of_journald(), positions.old_cursor());
+    let mut journal = Journal::new(config.directory, config.selection, positions.journald(), positions.old_cursor());
     journal.set_start(config.start, clock::wall());
     let bulk = Bulk::new(&pipeline.config.hostname);
     let mut journald =
@@ -75,9 +76,9 @@ fn add(bulk: &mut Bulk, parsed: Parsed<'_>) {
 impl Journald {
     fn run(&mut self) {
         for positions in self.pipeline.outbox.checkpoints.later(&self.end) {
-            self.journal.catch_up(positions.of_journald());
+            self.journal.catch_up(positions.journald());
         }
-        // Without new entries, nothing else would show that it cannot run.
+        // Check that `journalctl` can run. Without new entries, nothing else would reveal a failure.
         while let Err(error) = self.read(Command::new("journalctl").arg("--version").stdin(Stdio::null()), |_, _| true)
         {
             if self.has_ended() {
@@ -117,14 +118,14 @@ impl Journald {
         self.problems.set(subject, problems.into_iter().map(|problem| format!("listener.journald: {problem}")));
     }
 
-    /// Returns how many files had some; `None` if the listener stops first.
+    /// Reads the new entries of all files. Returns how many files had new entries; `None` if the listener stops first.
     fn read_new_entries(&mut self) -> Option<u32> {
         let bytes_max = files::record_bytes(&self.pipeline);
         let mut files = 0;
         self.journal.scan(Instant::now());
         while let Some(Unread { file, cursor, .. }) = self.journal.next_file() {
             let mut command = Command::new("journalctl");
-            // By now its path may lead to its successor.
+            // Pass the open file as stdin, since after a rotation its path leads to another file.
             command.args(["--output=export", "--all", "--file=/dev/stdin", "--cursor", &cursor]).stdin(file);
             let outcome = self.read(&mut command, |this, bytes| {
                 let has_more = this.journal.feed(bytes, clock::wall(), &mut |parsed| add(&mut this.bulk, parsed));
@@ -143,7 +144,8 @@ impl Journald {
         Some(files)
     }
 
-    /// Passes on the output of a process until it ends, `take` wants no more, or the listener stops.
+    /// Runs a command, and passes its output to `take` until the output ends, `take` returns false, or the listener
+    /// stops.
     fn read(&mut self, command: &mut Command, mut take: impl FnMut(&mut Self, &[u8]) -> bool) -> io::Result<()> {
         let failed = |error: io::Error| io::Error::other(format!("journalctl failed: {error}"));
         let mut process = Journalctl::start(command).map_err(failed)?;
@@ -172,7 +174,7 @@ impl Journald {
         }
         let positions = Positions::encode(&changes);
         while !self.has_given_up
-            && !self.pipeline.ingest.offer_files(Inlet::of(self.worker, "journald"), &positions, &datagrams)
+            && !self.pipeline.ingest.offer_files(Inlet::for_input(self.worker, "journald"), &positions, &datagrams)
         {
             self.has_given_up = self.has_ended();
             self.report(ROOM, ["waiting for room in metlog's journal".to_owned()]);
@@ -182,7 +184,7 @@ impl Journald {
     }
 }
 
-/// A running `journalctl`. It writes to sockets, since reading a pipe cannot time out.
+/// A running `journalctl`. Its output goes to sockets, since a read from a pipe cannot time out.
 struct Journalctl {
     child: Child,
     output: UnixStream,
@@ -195,21 +197,21 @@ impl Journalctl {
         let (errors, stderr) = UnixStream::pair()?;
         output.set_read_timeout(Some(POLL))?;
         errors.set_nonblocking(true)?;
-        // Ctrl+C is for the listener, which would take the exit for a failure.
+        // Use a separate process group: Ctrl+C would otherwise end the child too, which would be reported as a failure.
         let child = command.process_group(0).stdout(OwnedFd::from(stdout)).stderr(OwnedFd::from(stderr)).spawn();
-        // The output would not end while the command has these open.
+        // Drop the command's copies of the sockets, or the output would never reach its end.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         Ok(Journalctl { child: child?, output, errors })
     }
 
-    /// Once its output has ended. An error has the last line that it wrote to stderr.
+    /// Waits for the exit, once the output has ended. On failure, the error holds the last line of stderr.
     fn outcome(&mut self) -> io::Result<()> {
         let status = self.child.wait()?;
         if status.success() {
             return Ok(());
         }
         let mut bytes = Vec::new();
-        // This ends with an error if another process still has the socket.
+        // The read ends with an error if another process still has the socket open.
         let _ = (&self.errors).take(BUFFER_BYTES as u64).read_to_end(&mut bytes);
         let text = String::from_utf8_lossy(&bytes);
         let last = text.lines().map(str::trim).rfind(|line| !line.is_empty());

@@ -16,14 +16,14 @@ pub use metlog_model::status::Ledger;
 pub struct Totals {
     /// Everything received, valid or not.
     pub received: u64,
-    /// Refused, by reason; and dropped by rules, with keys that start with [`FILTERED`]. An older program that reads these
-    /// shows both as rejected, so its ledger balances too.
+    /// Rejected messages by reason, and messages that rules dropped, under keys that start with [`FILTERED`]. An older
+    /// version shows both as rejected, so its ledger balances too.
     pub rejected: BTreeMap<Cow<'static, str>, u64>,
-    /// Refused by the disk or its budget.
+    /// Messages lost because the disk or the journal's budget refused them.
     pub dropped: u64,
-    /// Accepted: turned into rows or added to windows.
+    /// Accepted messages, called *facts*: each became a row, or a value in a window.
     pub facts: u64,
-    /// The datagrams and reads that carried all of this.
+    /// The number of datagrams and socket reads that carried the messages.
     pub datagrams: u64,
     /// Journal records that could not be read back; each counts as one message received and set aside.
     pub corrupt_records: u64,
@@ -56,7 +56,7 @@ impl Totals {
         }
     }
 
-    /// Turns the counts of a request into those for its sender, to whom what rules have dropped is accepted.
+    /// Adjusts a request's counts for the response: to the sender, messages that rules dropped count as accepted.
     pub(crate) fn accept_filtered(&mut self) {
         self.facts += self.filtered();
         self.rejected.retain(|reason, _| !reason.starts_with(FILTERED));
@@ -86,7 +86,7 @@ impl Totals {
         self.unknown_records += other.unknown_records;
     }
 
-    /// Adds what a format counted.
+    /// Adds the counts of a format's decoder.
     pub fn count(&mut self, counts: &Counts) {
         self.received += counts.received;
         self.facts += counts.facts;
@@ -101,7 +101,7 @@ impl Totals {
         *self == Totals::default()
     }
 
-    /// Total rejected.
+    /// The number of rejected messages, for all reasons.
     pub fn rejected(&self) -> u64 {
         self.rejected.values().sum()
     }
@@ -111,7 +111,7 @@ impl Totals {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Receipts {
-    /// The last segment each sink has, by sink name; it has all earlier ones too.
+    /// The last segment that each sink has, by sink name. A sink has all earlier segments too.
     pub sinks: BTreeMap<String, u64>,
     /// Messages in the store.
     pub stored: u64,

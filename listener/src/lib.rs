@@ -36,10 +36,10 @@ mod undated;
 
 /// Remote sampling: the strategies that Jaeger and OpenTelemetry clients request, and how they adapt to traffic.
 ///
-/// A client that gets no response samples nothing: that is the client's decision, and nothing here changes it. Each
-/// listener adapts only to the root spans it receives, so multiple listeners do not agree; see
+/// A client that gets no response samples nothing; that is the client's decision, which the listener cannot change.
+/// Each listener adapts only to the root spans that it receives, so several listeners may give different answers; see
 /// `docs/reference/tracing.md`.
-// Declared here because its public path also names `serve`, which is part of `intake`, a layer above.
+// Declared here because the module's public path also includes `serve`, which belongs to `intake`, a higher layer.
 pub mod sampling {
     pub mod adaptive;
     mod current;
@@ -106,7 +106,7 @@ use tokio::runtime::Handle;
 /// How often windows, segments and batches are checked.
 const TICK: Duration = Duration::from_millis(10);
 
-/// A lock whose holder panicked is still usable: every change under it is complete.
+/// Locks a mutex, ignoring poisoning: every change under these locks is complete, even if the holder panicked.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -120,9 +120,9 @@ pub enum StartError {
     /// The data folder cannot be used.
     #[error("the data directory {folder}: {source}", folder = folder.display())]
     Data {
-        /// The folder.
+        /// The path of the data folder.
         folder: std::path::PathBuf,
-        /// What is wrong with it.
+        /// The error that occurred.
         source: std::io::Error,
     },
     /// Exactly one sink must be the store.
@@ -156,17 +156,17 @@ struct Inner {
     ledger_at_start: ledger::Ledger,
     barrier: Barrier,
     submit: Submit,
-    /// Every input but datagrams. Requests end with them.
+    /// The threads of all inputs except datagrams. Their end flag also ends the acceptance of requests.
     intake: Threads,
     datagrams: Threads,
     clock: Threads,
     deliveries: Mutex<Vec<tokio::task::JoinHandle<()>>>,
     inputs: Inputs,
     tls: PortTls,
-    /// Set if the store can take other listeners' segments. It is on while it has tokens.
+    /// Set if the store can take other listeners' segments. The gateway is served only while it has tokens.
     gateway: Option<Arc<Gateway>>,
     scrapers: Scrapers,
-    /// Set for a forwarding host, until it stops.
+    /// The task that reports to the fleet. Set on a forwarding host, until the host stops.
     reports: Mutex<Option<Reports>>,
     addresses: Vec<(String, String)>,
     /// Descriptions of default addresses in use by another program, and of inherited sockets that are not read.
@@ -214,13 +214,15 @@ impl Listener {
         let http = inputs::bind_http(&config.http).map_err(StartError::Bind)?;
         let servers = intake::server::bind_all(&config, &mut left_out).map_err(StartError::Bind)?;
         left_out.extend(unused_sockets());
-        left_out.iter().for_each(|warning| tracing::warn!("{warning}"));
+        for warning in &left_out {
+            tracing::warn!("{warning}");
+        }
         let (found, damage) = recovery::open(&config, &options, &names, store, clock::wall()).map_err(data)?;
         let queues = delivery::open_queues(&config, &mut sinks).map_err(data)?;
         let clock = Arc::new(SystemClock::default());
-        let worker_of_files = sources.len() + intake::submit::WORKERS;
-        let first_of_requests = sources.len();
-        let mut pipeline = Pipeline::new(config, worker_of_files + 1, found, clock);
+        let logs_worker = sources.len() + intake::submit::WORKERS;
+        let first_request_worker = sources.len();
+        let mut pipeline = Pipeline::new(config, logs_worker + 1, found, clock);
         pipeline.outbox.set_queues(queues);
         pipeline.sealer.saves_memory = options.saves_memory;
         pipeline.syncer.is_off.store(options.is_temporary, Ordering::Relaxed);
@@ -228,11 +230,11 @@ impl Listener {
         pipeline.ingest.admission.replace(&pipeline.config, &options.rules);
         let states = SinkStates::default();
         let intake = Threads::default();
-        let submit = Submit::new(&pipeline, first_of_requests, intake.end_flag(), sampling.clone(), &options);
+        let submit = Submit::new(&pipeline, first_request_worker, intake.end_flag(), sampling.clone(), &options);
         let active = pipeline.active.clone();
         let following = runtime.spawn(sampling.follow(move || active.subscribe()));
         let problems = Arc::<Problems>::default();
-        let inputs = Inputs::new(&options, worker_of_files);
+        let inputs = Inputs::new(&options, logs_worker);
         let mut inner = Inner {
             sockets: Vec::new(),
             addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),
@@ -258,8 +260,12 @@ impl Listener {
         };
         let started = inner.start_clock().and_then(|()| inner.start_intake(sources));
         if let Err(error) = started.and_then(|()| inner.start_logs(&options, runtime)) {
-            lock(&inner.deliveries).iter().for_each(tokio::task::JoinHandle::abort);
-            inner.threads().into_iter().for_each(Threads::end);
+            for delivery in lock(&inner.deliveries).iter() {
+                delivery.abort();
+            }
+            for threads in inner.threads() {
+                threads.end();
+            }
             return Err(StartError::Thread(error));
         }
         for mut sink in sinks {
@@ -304,19 +310,20 @@ impl Listener {
         &self.inner.ledger_at_start
     }
 
-    /// Each sender of wire datagrams.
+    /// The statistics of each sender of wire datagrams.
     pub fn senders(&self) -> Vec<senders::SenderRow> {
         // Copy first: formatting takes too long to do under a lock that intake needs.
         self.inner.pipeline.active.with_ordered(|ordered| ordered.senders.clone()).rows()
     }
 
-    /// Syncs the journal, and returns the sequence numbers from `from` on that it holds of a sender's last 1,024; `None`
-    /// if the sync fails.
+    /// Syncs the journal, and returns a sender's sequence numbers from `from` on that the journal holds. Only the
+    /// sender's last 1,024 numbers are known. Returns `None` if the sync fails.
     pub async fn synced_sequences(&self, sender: u64, from: u64) -> Option<Vec<u64>> {
         self.inner.pipeline.synced_sequences(sender, from).await
     }
 
-    /// Rows of all tables that are not in the store. It blocks while it copies the fields that messages share.
+    /// The rows of all tables that are not in the store. Blocks while the fields that messages share are copied to each
+    /// row.
     pub fn hot(&self) -> HotRows {
         self.inner.pipeline.hot()
     }
@@ -328,12 +335,12 @@ impl Listener {
         self.inner.pipeline.compact_hot()
     }
 
-    /// Rows as they arrive, for as long as the subscription lasts.
+    /// Subscribes to rows as they arrive.
     pub fn subscribe(&self) -> Live {
         self.inner.pipeline.active.subscribe()
     }
 
-    /// Intake for requests that expect a response.
+    /// A handle for submitting requests that expect a response.
     pub fn submit(&self) -> Submit {
         self.inner.submit.clone()
     }
@@ -366,6 +373,7 @@ impl Inner {
         self.repeat("files", Urgency::Normal, |pipeline| pipeline.background.write())
     }
 
+    /// Starts a thread that calls `work` in a loop until the listener closes.
     fn repeat(&self, name: &str, urgency: Urgency, work: impl Fn(&Pipeline) + Send + 'static) -> std::io::Result<()> {
         let pipeline = self.pipeline.clone();
         let end = self.clock.end_flag();

@@ -1,4 +1,4 @@
-//! Broadcasts rows as they arrive. Slow readers miss some, and are told how many per table.
+//! Broadcasts rows to live readers as they arrive. A slow reader misses some rows, and is told how many per table.
 use arrow::array::RecordBatch;
 use metlog_model::table::{Table, TableMap};
 use metlog_runtime::budget::{Budget, Reservation, Use};
@@ -13,22 +13,22 @@ const LIVE_BATCHES: usize = 64;
 /// Newly arrived rows of a table.
 #[derive(Debug, Clone)]
 pub struct LiveRows {
-    /// The table.
+    /// The table that the rows belong to.
     pub table: Table,
-    /// The rows.
+    /// The rows, with the table's full schema.
     pub batch: RecordBatch,
 }
 
 /// An event for a live reader.
 #[derive(Debug, Clone)]
 pub enum LiveEvent {
-    /// Rows.
+    /// New rows have arrived.
     Rows(LiveRows),
-    /// The reader was too slow for these.
+    /// The reader was too slow, and has missed rows.
     Missed {
-        /// Row batches, across all tables.
+        /// The number of missed batches, across all tables.
         batches: u64,
-        /// Rows of each table.
+        /// The number of missed rows in each table.
         rows: TableMap<u64>,
     },
 }
@@ -37,9 +37,9 @@ pub enum LiveEvent {
 #[derive(Debug)]
 pub(crate) struct Broadcast {
     sender: broadcast::Sender<Sent>,
-    /// Rows per table that had a subscriber.
+    /// The number of rows per table that arrived while there was a subscriber.
     rows: TableMap<AtomicU64>,
-    /// Batches that had a subscriber.
+    /// The number of batches that arrived while there was a subscriber.
     batches: AtomicU64,
     budget: Budget,
 }
@@ -49,7 +49,7 @@ struct Sent {
     rows: LiveRows,
     /// Rows per table sent before this batch.
     before: TableMap<u64>,
-    /// Batches before it.
+    /// The number of batches sent before this batch.
     batches_before: u64,
     /// The rows' memory reservation, kept until the last reader has taken them.
     _room: Arc<Reservation>,
@@ -65,7 +65,7 @@ impl Broadcast {
         self.sender.receiver_count() > 0
     }
 
-    /// Calls must not overlap: counts must be in the same order as batches.
+    /// Sends a batch to all readers. Calls must not overlap, so that the counts are in the same order as the batches.
     pub(crate) fn send(&self, table: Table, batch: &RecordBatch) {
         if self.has_readers() {
             let before = self.counts();
@@ -94,9 +94,9 @@ impl Broadcast {
 #[derive(Debug)]
 pub struct Live {
     receiver: broadcast::Receiver<Sent>,
-    /// Rows per table sent up to its read position.
+    /// The number of rows per table that were sent up to the reader's position.
     seen: TableMap<u64>,
-    /// Batches up to its read position.
+    /// The number of batches that were sent up to the reader's position.
     batches_seen: u64,
     pending: Option<LiveRows>,
 }
@@ -122,7 +122,7 @@ impl Live {
                     let missed = TableMap::of(|table| before[table].saturating_sub(seen[table]));
                     return Some(LiveEvent::Missed { batches: missed_batches, rows: missed });
                 }
-                // The next batch reports how many.
+                // The counts in the next batch show how many were missed.
                 Err(RecvError::Lagged(_)) => (),
                 Err(RecvError::Closed) => return None,
             }

@@ -1,4 +1,4 @@
-//! What is wrong with the sources of logs other than files, for the log and the status.
+//! The current problems of inputs such as journald, Kubernetes and scraping, which are logged and shown in the status.
 use crate::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,11 +8,11 @@ use std::sync::Mutex;
 pub enum Level {
     /// An input does not work now.
     Failure,
-    /// It works, but has lost or ignored something.
+    /// An input works, but has lost or ignored something.
     Warning,
 }
 
-/// What a problem is about.
+/// The level of a problem, and the part of an input that it is about.
 pub type Subject = (Level, &'static str);
 
 /// The current problems of each subject.
@@ -26,11 +26,14 @@ impl Problems {
         let mut all = lock(&self.0);
         let known = all.entry(subject).or_default();
         if *known != problems {
-            problems.iter().filter(|problem| !known.contains(problem)).for_each(|problem| tracing::warn!("{problem}"));
+            for problem in problems.iter().filter(|problem| !known.contains(problem)) {
+                tracing::warn!("{problem}");
+            }
             *known = problems;
         }
     }
 
+    /// The current problems of all subjects with this level.
     pub fn of(&self, level: Level) -> Vec<String> {
         lock(&self.0).iter().filter(|(subject, _)| subject.0 == level).flat_map(|(_, all)| all.clone()).collect()
     }

@@ -1,10 +1,11 @@
-//! Recently journaled requests, so that one that is retried because its response was lost is not stored twice.
+//! Remembers recently journaled requests, so that a request that is retried after a lost response is not stored twice.
 //!
-//! A request is known by a digest of what arrived, after decompression, so no rule and no reload changes it. If rules
-//! have changed the request, a [`Note`] in the journal has that digest, so replay finds it again after a kill.
+//! A request is identified by a digest of its decompressed body, so neither rules nor a reload change its identity. If
+//! rules have changed the request, a [`Note`] in the journal holds the original digest, which a replay restores after a
+//! kill.
 //!
-//! With privacy rules, that digest would be a trace of the secret, so it stays in memory. After a restart, such a
-//! request is known only by the digests of its journal records.
+//! With privacy rules, the original digest could reveal a removed secret, so it is kept only in memory. After a
+//! restart, such a request is identified only by the digests of its journal records.
 use serde::{Deserialize, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 pub const DUPLICATE: &str = "duplicate";
 /// How long a request is remembered: twice as long as the OpenTelemetry Collector retries by default.
 const WINDOW_MICROS: u64 = 600_000_000;
-/// A request is remembered until at least this many later ones, and at most twice as many.
+/// A request is remembered until at least this many later requests have arrived, and at most twice as many.
 const GENERATION_REQUESTS: usize = 65_536;
 
 /// Identifies a request's content.
@@ -24,27 +25,28 @@ pub struct Digest([u8; 16]);
 impl Digest {
     /// The digest of a record with this code and payload.
     pub fn new(code: u8, payload: &[u8]) -> Digest {
-        Digest::of(Sha256::new().chain_update([code]).chain_update(payload))
+        Digest::from_hasher(Sha256::new().chain_update([code]).chain_update(payload))
     }
 
-    /// The digest of a request, which is that of its record unless rules change it.
-    pub fn of_request(code: u8, request: &[u8]) -> Digest {
+    /// The digest of a request. Equals the digest of the request's journal record, unless rules change the request.
+    pub fn from_request(code: u8, request: &[u8]) -> Digest {
         let length = (request.len() as u32).to_le_bytes();
-        Digest::of(Sha256::new().chain_update([code]).chain_update(length).chain_update(request))
+        Digest::from_hasher(Sha256::new().chain_update([code]).chain_update(length).chain_update(request))
     }
 
-    fn of(hasher: Sha256) -> Digest {
+    fn from_hasher(hasher: Sha256) -> Digest {
         let digest = hasher.finalize();
         Digest(std::array::from_fn(|at| digest[at]))
     }
 
-    /// Enough of it to tell apart the requests that rules make equal.
+    /// The first 64 bits of the digest, which are enough to tell apart requests that rules have made identical.
     pub fn short(self) -> u64 {
         u128::from_le_bytes(self.0) as u64
     }
 }
 
-/// A journal record, in JSON, that follows those of a request which rules have changed.
+/// A journal record, in JSON, that holds the original digest of a request that rules have changed. The note follows the
+/// request's own records.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Note {
     pub request: Digest,
@@ -53,19 +55,19 @@ pub struct Note {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct Seen {
     received_at: i64,
-    /// Where its record ends in the journal; 0 if an earlier process wrote it.
+    /// The position at which the request's record ends in the journal; 0 if an earlier process wrote the record.
     #[serde(skip)]
     position: u64,
     /// [`Digest::short`] of the request that the record was made from, if this process received it.
     #[serde(skip)]
     original: Option<u64>,
-    /// True if its digest must not reach the disk.
+    /// True if the request's digest must not be written to disk.
     #[serde(skip)]
     is_secret: bool,
 }
 
 fn without_secrets<S: Serializer>(requests: &Arc<HashMap<Digest, Seen>>, serializer: S) -> Result<S::Ok, S::Error> {
-    // The format needs to know their number first.
+    // Collect first, because postcard needs the length of a map in advance.
     serializer.collect_map(Vec::from_iter(requests.iter().filter(|(_, seen)| !seen.is_secret)))
 }
 
@@ -85,13 +87,14 @@ pub struct RecentRequests {
     older: Generation,
 }
 
-/// The clock may have been set either way.
+/// True if `then` is within the retry window of `now`, in either direction, since the clock may have been set back.
 fn is_recent(then: i64, now: i64) -> bool {
     then.abs_diff(now) <= WINDOW_MICROS
 }
 
 impl RecentRequests {
-    /// The journal position of a recent request with this digest.
+    /// The journal position of a recent request with this digest. `original` is the short digest of the request before
+    /// rules, which must match too if one was remembered.
     pub fn find(&self, digest: Digest, original: Option<u64>, now: i64) -> Option<u64> {
         let seen = self.newer.requests.get(&digest).or_else(|| self.older.requests.get(&digest))?;
         let is_same = seen.original.is_none() || seen.original == original;
@@ -118,7 +121,7 @@ impl RecentRequests {
         Arc::make_mut(&mut self.newer.requests).insert(digest, seen);
     }
 
-    /// Forgets a request of which nothing was accepted: its retry must get the same response.
+    /// Forgets a request of which nothing was accepted, so that a retry gets the same response.
     pub fn remove(&mut self, digest: Digest) {
         for generation in [&mut self.newer, &mut self.older] {
             if generation.requests.contains_key(&digest) {

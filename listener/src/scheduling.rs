@@ -2,15 +2,15 @@
 //! failures are ignored.
 use nix::libc;
 
-/// The time slice of threads that intake waits for, in ns. It is about their work per wake-up.
+/// The time slice of threads that intake waits for, in ns: about the work that they do per wake-up.
 const URGENT_SLICE_NANOS: u64 = 500_000;
-/// Five steps give a third of the weight: a busy host slows the thread, but cannot starve it.
+/// Five steps of niceness give a third of the scheduling weight: a busy host slows the thread, but cannot starve it.
 const BACKGROUND_NICENESS: i32 = 5;
-/// Merging gets a tenth of the weight, and the longest slice there is, so that every thread of intake preempts it.
+/// Merging gets a tenth of the weight, and the longest possible time slice, so that every intake thread preempts it.
 const BULK_NICENESS: i32 = 10;
 const BULK_SLICE_NANOS: u64 = 100_000_000;
 
-/// Lets intake have the CPU before the calling thread, and before those that it starts later.
+/// Gives intake priority over the calling thread, and over the threads that the calling thread starts later.
 #[doc(hidden)]
 pub fn yield_to_intake() {
     Urgency::Bulk.apply();
@@ -19,18 +19,18 @@ pub fn yield_to_intake() {
 /// How soon a thread needs a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Urgency {
-    /// It preempts others when it wakes, from Linux 6.12 on. Its share of the CPU stays the same.
+    /// The thread preempts others when it wakes, from Linux 6.12 on. Its share of the CPU stays the same.
     Urgent,
-    /// As inherited.
+    /// The thread keeps the scheduling that it inherited.
     Normal,
-    /// It yields to others.
+    /// The thread gets a smaller share of the CPU.
     Background,
-    /// It yields to others at once, and never preempts them.
+    /// The thread yields to others at once, and never preempts them.
     Bulk,
 }
 
 impl Urgency {
-    /// Applies to the calling thread, unless the operator chose another scheduling policy.
+    /// Sets the urgency of the calling thread, unless the operator chose another scheduling policy.
     #[allow(unsafe_code, reason = "neither std nor nix wraps these calls; see `only_the_calling_thread_changes`")]
     pub fn apply(self) {
         let Some(mut attributes) = current().filter(|now| now.sched_policy == libc::SCHED_OTHER as u32) else { return };

@@ -1,4 +1,10 @@
-//! Tracks the senders of wire v1 datagrams and, from their sequence numbers, exactly what was lost.
+//! Tracks the senders of wire v1 datagrams, and counts lost datagrams exactly from the gaps in their sequence numbers.
+//!
+//! ```text
+//! arrives   0     1     4     2      2
+//! verdict   new   new   new   late   duplicate
+//! lost      0     0     2     1      1
+//! ```
 //!
 //! A gap counts as lost unless the datagram arrives late. The last `SEEN` numbers are remembered individually, to
 //! distinguish out-of-order from duplicate datagrams; an older number is treated as a duplicate, since storing a
@@ -12,22 +18,23 @@ use std::sync::Arc;
 
 pub use metlog_model::status::SenderRow;
 
-/// Sequence numbers remembered for each sender. One that is first seen at a later number probably predates this listener,
-/// so its earlier numbers are not reported as lost.
+/// How many sequence numbers are remembered for each sender. A sender that is first seen at a higher number probably
+/// predates this listener, so its earlier numbers are not reported as lost.
 const SEEN: u64 = 1_024;
 pub(crate) const WORDS: usize = (SEEN / 64) as usize;
-/// A sender's maximum plausible datagrams per second, and burst size: a larger jump in sequence numbers is forged or
-/// broken, and must not be counted as lost datagrams.
+/// A sender's maximum plausible datagrams per second. With the burst size `JUMP_MAX`, this limits a jump in sequence
+/// numbers: a larger jump is forged or broken, and must not be counted as lost datagrams.
 const DATAGRAMS_PER_SECOND_MAX: u64 = 1_000_000;
 const JUMP_MAX: u64 = 1 << 20;
-/// From here on sequence numbers are implausible: no sender runs that long.
+/// Sequence numbers from this one on are implausible: no sender runs that long.
 const SEQUENCE_END: u64 = 1 << 62;
-/// Maximum senders remembered; beyond this, those silent longest are forgotten.
+/// The maximum number of senders remembered. Beyond this, the senders that have been silent longest are forgotten.
 const SENDERS_MAX: usize = 10_000;
 /// How many of the longest-silent senders are forgotten when there is no room for another.
 const SENDERS_FORGOTTEN: usize = SENDERS_MAX / 16;
 
-/// How much a sender's lost datagrams and dropped messages grew. A datagram that arrives late takes one back.
+/// The change in a sender's counts of lost datagrams and of dropped messages. A late datagram lowers the first count by
+/// one.
 pub(crate) type LossChange = [f64; 2];
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -36,10 +43,11 @@ pub(crate) struct Sender {
     pub hostname: Arc<str>,
     pub logger: Arc<str>,
     pub pid: u32,
-    /// The sequence number at which we started tracking it.
+    /// The sequence number at which tracking of the sender began.
     pub first: u64,
     /// The next expected sequence number.
     pub next: u64,
+    /// A bitmap of the last `SEEN` sequence numbers, with a bit set for each that arrived.
     pub seen: [u64; WORDS],
     pub datagrams: u64,
     pub lost: u64,
@@ -52,20 +60,20 @@ pub(crate) struct Sender {
     pub implausible: u64,
 }
 
-/// All senders.
+/// All known senders, and the other state of inputs that depends on journal order.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Senders {
     pub(crate) senders: HashMap<u64, Sender>,
-    /// From forgotten senders.
+    /// The lost datagrams and dropped messages of senders that have been forgotten.
     pub(crate) forgotten_lost: u64,
     pub(crate) forgotten_dropped: u64,
     /// Running totals of cumulative series. They have their own section in the state file.
     #[serde(skip)]
     pub(crate) totals: crate::aggregate::cumulative::Totals,
-    /// Their recent requests, which also have their own section.
+    /// The recently journaled requests. They have their own section in the state file.
     #[serde(skip)]
     pub(crate) requests: crate::retries::RecentRequests,
-    /// And so have the positions in log files.
+    /// The read positions in logs. They have their own section in the state file.
     #[serde(skip)]
     pub(crate) positions: crate::positions::Positions,
 }
@@ -84,7 +92,7 @@ impl Senders {
         self.enter_observed(header, received_at, replay_window, must_be_plausible, |_, _| ())
     }
 
-    /// [`Senders::enter`], which tells `observe` the sender's logger and the change if its losses change.
+    /// Like [`Senders::enter`]. If the sender's losses change, calls `observe` with the sender's logger and the change.
     pub(crate) fn enter_observed(
         &mut self,
         header: &Header<'_>,
@@ -119,8 +127,9 @@ impl Senders {
         verdict
     }
 
-    /// A sender reports how many datagrams it has sent: any not yet received count as lost, unless they arrive late.
-    /// Heartbeats may be repeated freely. `replay_window` is as for [`Senders::enter`].
+    /// Records a heartbeat, in which a sender reports how many datagrams it has sent. Datagrams not yet received count
+    /// as lost, unless they arrive late. Repeating a heartbeat has no effect. `replay_window` is as for
+    /// [`Senders::enter`].
     pub fn heartbeat(
         &mut self,
         header: &Header<'_>,
@@ -141,10 +150,11 @@ impl Senders {
         observe: impl FnOnce(&str, LossChange),
     ) {
         let Heartbeat { sender: id, next, dropped } = *heartbeat;
-        // In the notice of a move, the first sequence number that went to another address.
+        // A sender that returns from another address announces the first sequence number that went elsewhere. The
+        // header's `dropped` holds that number plus one.
         let left_at = header.dropped.checked_sub(1).filter(|left_at| *left_at <= next);
         if !self.senders.contains_key(&id) {
-            // A sender never seen before: its losses count from the first sequence number, if that is close.
+            // An unknown sender is tracked from sequence number 0, but only if it has sent at most `SEEN` datagrams.
             let stale = replay_window.is_some_and(|window| header.opened_at < received_at.saturating_sub(window));
             if stale || !(1..=SEEN).contains(&next) {
                 return;
@@ -183,7 +193,7 @@ impl Senders {
         }
     }
 
-    /// How many are remembered.
+    /// The number of senders that are remembered.
     pub fn count(&self) -> usize {
         self.senders.len()
     }
@@ -205,7 +215,7 @@ impl Senders {
         remembered.filter(|number| sender.seen[(number % SEEN / 64) as usize] & (1 << (number % 64)) != 0).collect()
     }
 
-    /// Each sender, in order of its first datagram.
+    /// A status row for each sender, in order of its first datagram.
     pub fn rows(&self) -> Vec<SenderRow> {
         let mut rows: Vec<SenderRow> = self.senders.values().map(Sender::row).collect();
         rows.sort_by(|a, b| (a.first_seen, &a.sender).cmp(&(b.first_seen, &b.sender)));
@@ -214,9 +224,9 @@ impl Senders {
 }
 
 impl Sender {
-    /// A sender starts at the first sequence number seen, or at 0 if that is close: earlier datagrams are then taken to
-    /// be lost rather than to predate the listener. The same goes for the messages that it has dropped so far: if they
-    /// predate the listener, they are in the total but are not reported as a change.
+    /// Starts tracking a sender at the header's sequence number, or at 0 if that number is below `SEEN`. In the second
+    /// case, earlier datagrams count as lost. In the first, the sender predates the listener, so the messages that it
+    /// has dropped so far are in the total but are not reported as a change.
     fn new(header: &Header<'_>, received_at: i64) -> Sender {
         let first = if header.sequence < SEEN { 0 } else { header.sequence };
         Sender {
@@ -249,14 +259,14 @@ impl Sender {
         }
     }
 
-    /// True if this many datagrams could have been sent since the last one.
+    /// True if the sender could plausibly have reached `sequence` in the time since its last datagram.
     fn may_be_at(&self, sequence: u64, received_at: i64) -> bool {
         let seconds = u64::try_from(received_at.saturating_sub(self.last_seen) / SECOND).unwrap_or(0) + 1;
         let most = self.next.saturating_add(JUMP_MAX).saturating_add(seconds.saturating_mul(DATAGRAMS_PER_SECOND_MAX));
         sequence < most.min(SEQUENCE_END)
     }
 
-    /// Counts the numbers up to `sequence` as lost; it must not be below the next expected number.
+    /// Counts the numbers before `sequence` as lost. `sequence` must not be below the next expected number.
     fn skip_to(&mut self, sequence: u64) {
         self.lost = self.lost.saturating_add(sequence - self.next);
         for passed in self.next.max(sequence.saturating_sub(SEEN))..sequence {
@@ -265,8 +275,9 @@ impl Sender {
         self.next = sequence;
     }
 
-    /// Passes over the numbers from `left_at` up to `next`, which went to other addresses. If this listener knows of
-    /// any of them, such an address was its own, and so the missing ones are lost.
+    /// Skips the numbers from `left_at` up to `next`, which the sender sent to other addresses, without counting them
+    /// as lost. If this listener has seen any of those numbers, the other address was its own too, so nothing is
+    /// skipped and the missing numbers count as lost.
     fn come_back(&mut self, left_at: u64, next: u64) {
         if self.next <= left_at {
             self.skip_to(left_at);
@@ -292,7 +303,7 @@ impl Sender {
         }
         self.seen[word] |= bit;
         self.late += 1;
-        // What was sent before we knew of the sender was never counted as lost.
+        // Datagrams sent before tracking began were never counted as lost.
         self.lost -= u64::from(sequence >= self.first && self.lost > 0);
         Verdict::Late
     }
@@ -361,7 +372,8 @@ mod tests {
     }
 
     proptest! {
-        /// A name moves between three listeners, and at last visits each. Each counts what was lost on its way there.
+        /// A host name moves between three listeners, and finally visits each of them. Each listener counts only the
+        /// datagrams that were lost on the way to it.
         #[test]
         fn what_went_elsewhere_is_not_lost(stays in prop::collection::vec((0usize..3, 0u64..900, 0u64..4), 1..12)) {
             let mut listeners: [Senders; 3] = Default::default();

@@ -1,7 +1,7 @@
-//! The order of a stop.
+//! Stops a listener, in an order that loses no datagrams.
 //!
-//! The sender of a datagram never learns that nobody took it, so those sockets must not be closed while anything is
-//! waited for. A process therefore stops in four steps:
+//! The sender of a datagram never learns that the datagram was not read, so datagram sockets must stay open while the
+//! listener waits for anything. A process therefore stops in four steps:
 //!
 //! 1. [`Listener::deliver_received`] waits for the window and the sinks, with all inputs open.
 //! 2. [`Listener::deliver_rest`] ends the inputs that can wait or retry, and briefly delivers what came meanwhile.
@@ -13,12 +13,12 @@ use tokio::time::{sleep, timeout};
 
 /// Wait before sealing is retried.
 const SEAL_AGAIN: Duration = Duration::from_secs(1);
-/// The longest wait for input that is on its way. Under steady traffic, a socket may never be empty.
+/// The longest wait for input that has already been sent. Under steady traffic, a socket may never be empty.
 const INPUT_WAIT: Duration = Duration::from_secs(2);
 /// The longest that [`Listener::deliver_rest`] takes.
 const REST_WAIT: Duration = Duration::from_secs(5);
 
-/// What remains after a stop.
+/// The data that is still undelivered after a stop.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stopped {
     /// Messages that are still in the journal and will be stored after the next start.
@@ -34,19 +34,23 @@ async fn until(holds: impl Fn() -> bool) {
 }
 
 impl Listener {
-    /// Begins a stop: waits until every sink has all that has arrived so far, and goes on receiving meanwhile. Returns
-    /// false if that cannot happen, because the data directory is gone. It may be cancelled.
+    /// Begins a stop: waits until every sink has all input that has arrived so far, and keeps receiving meanwhile.
+    /// Returns false if delivery is impossible because the data directory is gone. Cancel safe.
     pub async fn deliver_received(&self) -> bool {
         let pipeline = &self.inner.pipeline;
         self.inner.barrier.raise();
-        let open_window =
-            || pipeline.active.with_ordered(|it| it.aggregator.has_open_data().then(|| it.aggregator.window_serial()));
+        let open_window = || {
+            pipeline
+                .active
+                .with_ordered(|ordered| ordered.aggregator.has_open_data().then(|| ordered.aggregator.window_serial()))
+        };
         let delivered = async {
             let _ = timeout(INPUT_WAIT, until(|| self.inner.barrier.is_passed())).await;
             if let Some(window) = open_window() {
-                // The process may be killed before the window ends, and other rows need not wait for it.
+                // Seal now: the process may be killed before the window ends, and the other rows need not wait for the
+                // window.
                 self.seal_content().await;
-                until(|| pipeline.active.with_ordered(|it| it.aggregator.window_serial()) != window).await;
+                until(|| pipeline.active.with_ordered(|ordered| ordered.aggregator.window_serial()) != window).await;
             }
             self.seal().await;
             let last = pipeline.outbox.active_segment() - 1;
@@ -60,12 +64,13 @@ impl Listener {
         }
     }
 
-    /// Ends every input but datagrams, and gives the working sinks a few seconds for the rows that have come so far. It
-    /// may be cancelled.
+    /// Ends every input except datagrams, and gives the working sinks a few seconds to take the rows received so far.
+    /// Cancel safe.
     pub async fn deliver_rest(&self) {
         self.end_intake();
         let outbox = &self.inner.pipeline.outbox;
-        let is_failing = |sink: &String| lock(&self.inner.sinks).get(&**sink).is_some_and(|it| it.failing.is_some());
+        let is_failing =
+            |sink: &String| lock(&self.inner.sinks).get(&**sink).is_some_and(|state| state.failing.is_some());
         let ended = async {
             until(|| self.inner.intake.have_ended()).await;
             self.inner.submit.finished().await;
@@ -84,13 +89,14 @@ impl Listener {
         self.inner.barrier.is_raised()
     }
 
-    /// Closes the intake, waits for the end of the open window if it holds values or losses, seals the last segment
-    /// and waits until every sink has everything. Once `hurry` is ready it stops waiting: what the sinks have
-    /// not received stays in the journal. Either way, the receiving threads and the deliveries have ended on return.
+    /// Closes the intake, waits for the end of the open window if it holds values or losses, seals the last segment and
+    /// waits until every sink has everything. If `hurry` completes first, the waiting ends, and data that the sinks
+    /// have not received stays in the journal. Either way, the receiving threads and the deliveries have ended on
+    /// return.
     pub async fn stop(&self, hurry: impl Future<Output = ()> + Send) -> Stopped {
         self.end_intake();
         self.inner.datagrams.end();
-        // Even in a hurry: what these threads still accept must be synced and counted below.
+        // Wait even in a hurry, because input that these threads still accept must be synced and counted below.
         until(|| self.inner.intake.have_ended() && self.inner.datagrams.have_ended()).await;
         let pipeline = &self.inner.pipeline;
         let drained = async {
@@ -115,20 +121,24 @@ impl Listener {
         self.end_intake();
         until(|| self.inner.intake.have_ended()).await;
         let deliveries = std::mem::take(&mut *lock(&self.inner.deliveries));
-        deliveries.iter().for_each(tokio::task::JoinHandle::abort);
+        for delivery in &deliveries {
+            delivery.abort();
+        }
         for delivery in deliveries {
             let _ = delivery.await;
         }
         let outbox = &self.inner.pipeline.outbox;
         drop(outbox.delivering.write().await);
-        outbox.queue_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+        for warning in outbox.queue_warnings() {
+            tracing::warn!("{warning}");
+        }
         let reports = lock(&self.inner.reports).take();
         if let Some(reports) = reports {
             reports.stop().await;
         }
     }
 
-    /// Follows [`Listener::end_deliveries`]: syncs the journal, and then closes the datagram sockets. It blocks.
+    /// Syncs the journal, and then closes the datagram sockets. Call this after [`Listener::end_deliveries`]. Blocking.
     pub fn close(&self) -> Stopped {
         let Inner { pipeline, clock, intake, datagrams, .. } = &*self.inner;
         intake.join();
@@ -139,7 +149,8 @@ impl Listener {
         clock.join();
         pipeline.ingest.journal_counts();
         pipeline.syncer.sync();
-        // What came during that sync is left to the kernel to write. Waiting for another would lose what comes then.
+        // Datagrams that arrived during the sync are journaled, but not synced. A second sync after closing the sockets
+        // would delay the exit, and datagrams sent meanwhile would be lost.
         datagrams.end();
         datagrams.join();
         pipeline.ingest.journal_counts();

@@ -11,7 +11,7 @@ pub struct Threads {
 }
 
 impl Threads {
-    /// The flag that each of them must watch.
+    /// The flag that tells the threads to end. Each thread must check it regularly.
     pub fn end_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.end)
     }
@@ -20,7 +20,7 @@ impl Threads {
         lock(&self.running).push(thread);
     }
 
-    /// Tells them to end, without waiting for that.
+    /// Tells the threads to end, without waiting for them.
     pub fn end(&self) {
         self.end.store(true, Ordering::Relaxed);
     }
@@ -33,14 +33,16 @@ impl Threads {
         lock(&self.running).iter().all(JoinHandle::is_finished)
     }
 
-    /// True if one has ended without being told to.
+    /// True if a thread has ended without being told to.
     pub fn has_lost_one(&self) -> bool {
         !self.is_ending() && lock(&self.running).iter().any(JoinHandle::is_finished)
     }
 
-    /// Blocks until all have ended.
+    /// Blocks until all threads have ended.
     pub fn join(&self) {
         let threads = std::mem::take(&mut *lock(&self.running));
-        threads.into_iter().for_each(|thread| drop(thread.join()));
+        for thread in threads {
+            let _ = thread.join();
+        }
     }
 }

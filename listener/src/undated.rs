@@ -1,4 +1,4 @@
-//! Counts, for each file and sender, the lines that got the time of reading because none could be read from them.
+//! Counts undated lines for each file and sender. An undated line has no readable time, and gets the time of reading.
 use crate::lock;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ const SENDERS_MAX: usize = 100;
 pub struct Undated {
     /// A path, or a protocol and an address.
     pub source: String,
-    /// How many; lines that were joined are one.
+    /// The number of undated lines. Lines that were joined into one message count as one.
     pub lines: u64,
     /// The setting that would help.
     pub advice: String,
@@ -57,11 +57,11 @@ impl Protocol {
 enum Sender {
     Address(IpAddr),
     UnixSocket,
-    /// Those beyond [`SENDERS_MAX`].
+    /// All senders beyond the first [`SENDERS_MAX`].
     Others,
 }
 
-/// The counts of senders.
+/// The number of undated lines for each protocol and sender.
 #[derive(Debug, Default)]
 pub struct UndatedSenders(Mutex<BTreeMap<(Protocol, Sender), u64>>);
 
@@ -76,17 +76,18 @@ impl UndatedSenders {
     }
 
     pub fn rows(&self) -> Vec<Undated> {
-        let row = |((protocol, sender), lines): (&(Protocol, Sender), &u64)| {
-            let (name, advice) = protocol.name_and_advice();
-            let source = match sender {
-                Sender::Address(address) => format!("{name} from {address}"),
-                Sender::UnixSocket => format!("{name} from the Unix socket"),
-                Sender::Others => format!("{name} from other senders"),
-            };
-            Undated { source, lines: *lines, advice: advice.to_owned() }
-        };
-        lock(&self.0).iter().map(row).collect()
+        lock(&self.0).iter().map(|((protocol, sender), lines)| row(*protocol, *sender, *lines)).collect()
     }
+}
+
+fn row(protocol: Protocol, sender: Sender, lines: u64) -> Undated {
+    let (name, advice) = protocol.name_and_advice();
+    let source = match sender {
+        Sender::Address(address) => format!("{name} from {address}"),
+        Sender::UnixSocket => format!("{name} from the Unix socket"),
+        Sender::Others => format!("{name} from other senders"),
+    };
+    Undated { source, lines, advice: advice.to_owned() }
 }
 
 #[cfg(test)]

@@ -21,12 +21,12 @@ use submit::SubmitConfig;
 /// The whole configuration of a listener.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Its name in object paths (`metlog_model::object_path::is_listener_name`). Listeners that share a warehouse
-    /// must have different names.
+    /// The listener's name in object paths (`metlog_model::object_path::is_listener_name`). Listeners that share a
+    /// warehouse must have different names.
     pub name: String,
     /// The host name in `metrics` rows.
     pub hostname: String,
-    /// Its folder: `journal`, `set_aside`, receipts. One process at a time.
+    /// The data folder, which holds `journal`, `set_aside` and the receipts. Only one process may use it at a time.
     pub data: PathBuf,
     /// Where each socket in the format registry listens.
     pub sockets: Vec<Listen>,
@@ -34,11 +34,11 @@ pub struct Config {
     pub http: Vec<SocketAddr>,
     /// TLS for all the listener's TCP addresses, including `http`, except those marked as plain.
     pub tls: Option<TlsConfig>,
-    /// Who may post to which logger at those addresses.
+    /// Who may post to which logger at the `http` addresses.
     pub submit: SubmitConfig,
     /// Where each server in the server registry listens (`intake/server`); omitted servers are disabled.
     pub servers: Vec<Serve>,
-    /// What tracing clients are told to sample.
+    /// The sampling strategies that are served to tracing clients.
     pub sampling: SamplingConfig,
     /// Receiving threads for each UDP address, with `SO_REUSEPORT`. At least 1.
     pub workers: usize,
@@ -48,18 +48,18 @@ pub struct Config {
     pub keys: Vec<SigningKey>,
     /// A signed datagram older than this is a replay.
     pub replay_window: Duration,
-    /// The journal.
+    /// The journal's budget, and when segments are synced and sealed.
     pub journal: JournalConfig,
-    /// Aggregation.
+    /// How statsd values are aggregated.
     pub statsd_windows: WindowConfig,
     /// Fields of Metlog JSON counters and timers that become tags of their series; `hostname` is the message's host.
     pub json_tags: Vec<String>,
     /// How to interpret a signed gauge value.
     pub gauge_deltas: GaugeDeltas,
-    /// Rules for what must not reach the disk, applied in order.
+    /// Rules that keep sensitive data off the disk, applied in order.
     pub privacy: Vec<Rule>,
-    /// Bytes of decoded rows kept in memory for segments that are sealed but not yet stored everywhere; beyond this,
-    /// the oldest are read back from the journal on demand. It includes the segment that the store is writing.
+    /// Bytes of decoded rows kept in memory for segments that are sealed but not yet stored everywhere, including the
+    /// segment that the store is writing. Beyond this, the oldest segments are read back from the journal on demand.
     pub memory_bytes: usize,
     /// The shared memory budget.
     pub budget: Budget,
@@ -86,25 +86,26 @@ impl Config {
     }
 }
 
-/// Settings that a listener can do without: see [`Listener::start_with`](crate::Listener::start_with).
+/// Optional settings: see [`Listener::start_with`](crate::Listener::start_with).
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Options {
     /// The log files to follow.
     pub files: Vec<metlog_logs::files::Input>,
-    /// The service of each of `files`, in their order, if it has one.
+    /// For each entry of `files`, the name of its service, if it has one.
     pub file_services: Vec<Option<String>>,
-    /// The constant fields of each of `files`, in their order.
+    /// For each entry of `files`, its constant fields.
     pub file_fields: Vec<crate::rules::Fields>,
-    /// The keys that each of `files` names, in their order.
+    /// For each entry of `files`, the keys that are configured for parsing its lines.
     pub file_keys: Vec<metlog_logs::parse::Keys>,
-    /// Where each of `files` starts, in their order.
+    /// For each entry of `files`, where reading starts.
     pub file_starts: Vec<metlog_logs::files::Start>,
-    /// The files are read to their ends once, and not followed: see [`FilesStatus::finished`](crate::FilesStatus).
+    /// True if the files are read to their ends once, and not followed: see
+    /// [`FilesStatus::finished`](crate::FilesStatus).
     pub reads_files_once: bool,
-    /// The data directory is thrown away afterwards, so the journal is not synced.
+    /// True if the data directory is thrown away afterwards, so the journal need not be synced.
     pub is_temporary: bool,
-    /// The rules, and the other constant fields.
+    /// The rules, and the constant fields other than `file_fields`.
     pub rules: crate::rules::Settings,
     /// Origins of web pages that may send to the OTLP and Zipkin addresses, such as `https://www.example.org`; `*` for
     /// any.
@@ -121,11 +122,13 @@ pub struct Options {
     pub journald: Option<JournaldConfig>,
     /// Set to describe the containers in `files` with what the Kubernetes API knows about their pods.
     pub kubernetes: Option<KubernetesConfig>,
-    /// True if segments are also sealed to keep their rows small, unless input is too fast for that. It makes more objects.
+    /// True if segments are also sealed early to keep their rows small, unless input is too fast for that. This makes
+    /// more objects.
     pub saves_memory: bool,
     /// True if idle statsd gauges keep being sent and stored, as in Etsy's statsd.
     pub repeats_gauges: bool,
-    /// With any, the listener is a gateway at its `http` addresses. A token's `loggers` are the names of its hosts.
+    /// The tokens of forwarding hosts. With any token, the listener is a gateway at its `http` addresses. A token's
+    /// `loggers` are the names of the hosts that may use the token.
     pub gateway_tokens: Vec<submit::SubmitToken>,
     /// True if requests over the network are acknowledged only once the store has their rows.
     pub acknowledges_stored: bool,
@@ -133,15 +136,15 @@ pub struct Options {
     pub stop_timeout: Option<Duration>,
 }
 
-/// What to read of systemd's journal.
+/// The settings for following systemd's journal.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct JournaldConfig {
-    /// Where its files are, unless it is this host's.
+    /// The directory of the journal files; `None` for this host's own journal.
     pub directory: Option<PathBuf>,
     /// The entries to store.
     pub selection: metlog_logs::journald::Selection,
-    /// Where it starts the first time.
+    /// Where reading starts the first time.
     pub start: metlog_logs::files::Start,
 }
 
@@ -151,11 +154,12 @@ pub struct JournaldConfig {
 pub struct KubernetesConfig {
     /// The node whose pods are watched.
     pub node: String,
-    /// The API server. By default it is that of the listener's own pod, and the two files are its service account's.
+    /// The API server's URL. The default is the cluster of the listener's own pod, with the token and CA file of the
+    /// pod's service account.
     pub url: Option<String>,
-    /// A bearer token, which is read again for each request.
+    /// A file with a bearer token, which is read again for each request.
     pub token_file: Option<PathBuf>,
-    /// PEM: the authorities to trust instead of the system's.
+    /// A PEM file with the certificate authorities to trust instead of the system's.
     pub ca_file: Option<PathBuf>,
 }
 
@@ -176,9 +180,9 @@ pub(crate) fn is_listed_origin(listed: &[String], origin: &HeaderValue) -> bool 
 /// The certificate for the TCP addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// PEM: the certificate, followed by its chain.
+    /// A PEM file with the certificate, followed by its chain.
     pub certificate: PathBuf,
-    /// PEM: its private key.
+    /// A PEM file with the certificate's private key.
     pub key: PathBuf,
     /// The `[listener]` keys whose addresses do not use TLS.
     pub plain: Vec<String>,
@@ -187,22 +191,23 @@ pub struct TlsConfig {
 /// A socket and where it listens.
 #[derive(Debug, Clone)]
 pub struct Listen {
-    /// The socket.
+    /// The socket's entry in the format registry.
     pub socket: Socket,
-    /// Its addresses.
+    /// The addresses or the path to listen on.
     pub at: At,
-    /// An optional default, not explicitly configured: an address in use by another program is skipped.
+    /// True for an optional default that was not configured explicitly. An address in use by another program is then
+    /// skipped.
     pub is_default: bool,
 }
 
 /// A server and where it listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Serve {
-    /// Its key in the server registry.
+    /// The server's key in the server registry.
     pub key: &'static str,
-    /// Its TCP addresses.
+    /// The TCP addresses to listen on.
     pub addresses: Vec<SocketAddr>,
-    /// Not explicitly configured: an address in use by another program is skipped.
+    /// True if the addresses were not configured explicitly. An address in use by another program is then skipped.
     pub is_default: bool,
 }
 
@@ -222,9 +227,9 @@ pub struct JournalConfig {
     pub sync_interval: Duration,
     /// Bytes on disk above which new messages are dropped and counted.
     pub budget_bytes: u64,
-    /// A segment is sealed, and so stored, when it is this old …
+    /// The age at which a segment is sealed, and so stored.
     pub roll_after: Duration,
-    /// … or this large in bytes.
+    /// The size at which a segment is sealed, whatever its age.
     pub roll_bytes: u64,
 }
 
@@ -242,8 +247,8 @@ pub struct WindowConfig {
     pub series_max: usize,
     /// Maximum tags per series.
     pub tags_max: usize,
-    /// Memory for series and the open window, in bytes. It is fixed, not what the budget has left, so that a replay
-    /// accepts exactly the same values. `None` in segments of versions that had no such limit.
+    /// Memory for series and the open window, in bytes. The limit is fixed, and does not depend on what the budget has
+    /// left, so that a replay accepts exactly the same values. `None` in segments of versions that had no such limit.
     #[serde(default)]
     pub memory_bytes: Option<usize>,
 }

@@ -1,4 +1,4 @@
-//! What the listener scrapes.
+//! The configuration of Prometheus scraping.
 use axum::http::HeaderValue;
 use metlog_formats::prometheus::scrape::Target;
 use metlog_logs::files::Pattern;
@@ -10,27 +10,27 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct ScrapeJob {
-    /// Each page, and the labels of its series. No two targets of a listener may have the same labels.
+    /// The URL of each page, and the labels of its series. No two targets of a listener may have the same labels.
     pub targets: Vec<(Url, Target)>,
     /// The time between two scrapes of a target.
     pub interval: Duration,
-    /// The time for the whole page to arrive.
+    /// The time allowed for the whole page to arrive.
     pub timeout: Duration,
     /// Maximum size of a page, once it is decompressed.
     pub page_bytes_max: usize,
-    /// If there are any, only the metrics with such names are stored.
+    /// If not empty, only metrics whose names match one of these patterns are stored.
     pub keep: Vec<Pattern>,
-    /// The metrics with such names are not stored.
+    /// Metrics whose names match one of these patterns are not stored.
     pub drop: Vec<Pattern>,
-    /// The header `Authorization`.
+    /// The value of the `Authorization` header.
     pub authorization: Option<HeaderValue>,
-    /// A bearer token, which is read again for each scrape.
+    /// A file with a bearer token, which is read again for each scrape.
     pub token_file: Option<PathBuf>,
-    /// PEM: the authorities to trust instead of the system's. It is read again for each scrape.
+    /// A PEM file with the certificate authorities to trust instead of the system's. Read again for each scrape.
     pub ca_file: Option<PathBuf>,
-    /// PEM: the certificate that the scraper shows, followed by its chain. It is read again too.
+    /// A PEM file with the client certificate, followed by its chain. Read again for each scrape.
     pub cert_file: Option<PathBuf>,
-    /// PEM: its private key.
+    /// A PEM file with the private key of the client certificate.
     pub key_file: Option<PathBuf>,
 }
 

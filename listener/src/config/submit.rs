@@ -21,14 +21,14 @@ pub struct LoggerPattern {
     is_prefix: bool,
 }
 
-/// A program's secret.
+/// A token that lets a program post to some loggers.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SubmitToken {
     /// The token's SHA-256.
     pub sha256: [u8; 32],
     /// Seconds since 1970 UTC; `None` if it never expires.
     pub expires: Option<i64>,
-    /// The loggers its bearer may post to.
+    /// The loggers that the token's bearer may post to.
     pub loggers: Vec<LoggerPattern>,
 }
 
@@ -46,9 +46,10 @@ impl LoggerPattern {
     /// If a `*` is not at the end, or the pattern is empty.
     pub fn parse(text: &str) -> Result<LoggerPattern, String> {
         let (begin, is_prefix) = text.strip_suffix('*').map_or((text, false), |begin| (begin, true));
-        match begin.contains('*') || text.is_empty() {
-            true => Err(format!("`{text}` must be a logger name, or a prefix followed by a single `*`")),
-            false => Ok(LoggerPattern { begin: begin.to_owned(), is_prefix }),
+        if begin.contains('*') || text.is_empty() {
+            Err(format!("`{text}` must be a logger name, or a prefix followed by a single `*`"))
+        } else {
+            Ok(LoggerPattern { begin: begin.to_owned(), is_prefix })
         }
     }
 
@@ -105,16 +106,15 @@ impl SubmitConfig {
         if has(&self.loggers) {
             return Ok(());
         }
-        self.allow_token(headers, now, has, || match self.tokens.iter().any(|token| has(&token.loggers)) {
-            true => Denied::NoToken,
-            false => Denied::UnknownLogger,
+        self.allow_token(headers, now, has, || {
+            if self.tokens.iter().any(|token| has(&token.loggers)) { Denied::NoToken } else { Denied::UnknownLogger }
         })
     }
 
     /// Whether a request may post to arbitrary loggers, named by its messages.
     ///
     /// # Errors
-    /// [`Denied`], if it needs a token for all loggers.
+    /// [`Denied`], if the origin is not allowed, or the request lacks a required token for all loggers.
     pub fn allow_any(&self, headers: &HeaderMap, now: i64) -> Result<(), Denied> {
         if !self.is_on() {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Lists the pods of a node and then watches them. It lists them again if logs wait for a pod that the watch has missed.
+//! Lists the pods of a node and then watches them. The pods are listed again if logs are waiting for a pod that the
+//! watch has missed.
 use super::client::{Client, Failure};
 use super::pods::{Metadata, Pods};
 use crate::config::KubernetesConfig;
@@ -10,15 +11,15 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The least and the most time between attempts.
+/// The shortest and longest time between attempts.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(16);
-/// How often the unknown pods are looked at.
+/// How often to check whether logs are waiting for an unknown pod.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The server ends a watch after this long.
 const WATCH: Duration = Duration::from_secs(300);
-/// Far more than the largest object that Kubernetes stores.
+/// The size limit of a watch event, which is far more than the largest object that Kubernetes stores.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Deserialize)]
@@ -39,7 +40,7 @@ struct Event {
     object: Object,
 }
 
-/// Keeps `pods` up to date, for as long as it is polled.
+/// Keeps `pods` up to date, for as long as this future is polled.
 pub async fn watch(config: KubernetesConfig, pods: Arc<Pods>) {
     tokio::join!(follow(&config, &pods), look_for_unknown(&config, &pods));
 }
@@ -52,7 +53,7 @@ async fn follow(config: &KubernetesConfig, pods: &Arc<Pods>) {
             pods.set_failure(Some(with_causes(&*failure)));
             let failed_at = Instant::now();
             let wait = backoff.next_wait();
-            // The API may be back, and know that a new pod is excluded.
+            // Retry early if logs are waiting: the API may be back, and may say that the new pod is excluded.
             while failed_at.elapsed() < wait && !pods.has_awaited() {
                 tokio::time::sleep(CHECK_EVERY).await;
             }
@@ -84,7 +85,8 @@ async fn list_again(config: &KubernetesConfig, pods: &Arc<Pods>) -> Result<(), F
     save(pods).await
 }
 
-/// Returns when the pods must be listed again. Resets `backoff` once the watch works.
+/// Lists the pods and then watches them. Returns when the pods must be listed again. Resets `backoff` once the watch
+/// works.
 async fn list_and_watch(config: &KubernetesConfig, pods: &Arc<Pods>, backoff: &mut Backoff) -> Result<(), Failure> {
     let api = Api::new(config)?;
     // Version 0 lets the server answer from its cache, and the watch catches up.
@@ -95,7 +97,7 @@ async fn list_and_watch(config: &KubernetesConfig, pods: &Arc<Pods>, backoff: &m
     let seconds = WATCH.as_secs().to_string();
     let mut version = metadata.resource_version;
     loop {
-        // A proxy that ends each watch at once must not cause a flood of them.
+        // A proxy that ends each watch at once must not cause a flood of new watches.
         let earliest = tokio::time::Instant::now() + RETRY_MIN;
         let query = [
             ("watch", "true"),
@@ -113,7 +115,8 @@ async fn list_and_watch(config: &KubernetesConfig, pods: &Arc<Pods>, backoff: &m
     }
 }
 
-/// Reads one watch, and moves `version` past its events. Breaks if another cannot resume from there.
+/// Applies the events of one watch, and advances `version` past them. Returns `Break` if the next watch cannot resume
+/// from that version.
 async fn read_events(
     mut events: Response,
     node: &str,
@@ -150,7 +153,7 @@ async fn save(pods: &Arc<Pods>) -> Result<(), Failure> {
     Ok(tokio::task::spawn_blocking(move || pods.save()).await?)
 }
 
-/// The pods of one node.
+/// A client for the pods of one node.
 struct Api {
     client: Client,
     selector: String,
@@ -161,7 +164,7 @@ impl Api {
         Ok(Api { client: Client::new(config)?, selector: format!("spec.nodeName={}", config.node) })
     }
 
-    /// Asks only for metadata, as objects of this `kind`: the rest of a pod is larger, and may hold secrets.
+    /// Requests only the pods' metadata, as objects of this `kind`. The rest of a pod is larger, and may hold secrets.
     async fn get(&self, kind: &str, query: &[(&str, &str)], timeout: Duration) -> Result<Response, Failure> {
         let accept = format!("application/json;as={kind};g=meta.k8s.io;v=v1,application/json");
         let complete = |request: RequestBuilder| {

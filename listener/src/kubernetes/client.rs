@@ -19,13 +19,15 @@ pub struct Client {
 
 impl Client {
     pub fn new(config: &KubernetesConfig) -> Result<Client, Failure> {
-        // The service account's token goes to no other server.
+        // Use the service account's files only with the pod's own API server, so that the token goes nowhere else.
         let own = |name: &str| config.url.is_none().then(|| Path::new(SERVICE_ACCOUNT).join(name));
         let server = config.url.clone().map_or_else(own_server, Ok)?;
         let mut http = reqwest::Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT);
         if let Some(path) = config.ca_file.clone().or_else(|| own("ca.crt")) {
-            let authorities = Certificate::from_pem_bundle(read(&path)?.as_bytes())?.into_iter();
-            http = authorities.fold(http.tls_built_in_root_certs(false), |http, it| http.add_root_certificate(it));
+            http = http.tls_built_in_root_certs(false);
+            for authority in Certificate::from_pem_bundle(read(&path)?.as_bytes())? {
+                http = http.add_root_certificate(authority);
+            }
         }
         Ok(Client {
             http: http.redirect(reqwest::redirect::Policy::none()).build()?,
@@ -34,7 +36,8 @@ impl Client {
         })
     }
 
-    /// Gets a resource of the core API. `permission` is what the account needs for that.
+    /// Gets a resource of the core API. `permission` names what the account needs, for the error message. `complete`
+    /// adds to the request before it is sent.
     pub async fn get(
         &self,
         resource: &str,
@@ -57,10 +60,10 @@ impl Client {
     }
 }
 
-/// The object of a node, as the API server of this process's pod has it.
+/// Fetches a node's object from the API server of the pod that this process runs in.
 ///
 /// # Errors
-/// Outside a pod, or if the server does not return it.
+/// If this process is not in a pod, or the server does not return the node.
 pub async fn node(name: &str) -> Result<serde_json::Value, Failure> {
     let config = KubernetesConfig { node: name.to_owned(), url: None, token_file: None, ca_file: None };
     let client = Client::new(&config)?;

@@ -1,7 +1,8 @@
-//! What the Kubernetes API knows about the pods of this node, for their containers' logs.
+//! Fetches the metadata of this node's pods from the Kubernetes API, to describe their containers' logs.
 //!
-//! `api` keeps `pods` up to date in the background. Log files only look there: those of an unknown pod are put off,
-//! for as long as `unknown` says, and the others go on.
+//! `api` keeps `pods` up to date in the background. The thread that reads log files only consults `pods`, and never
+//! waits for the API. The files of an unknown pod are deferred, for as long as `unknown` decides, while other files are
+//! read.
 mod api;
 mod client;
 mod pods;

@@ -11,13 +11,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The annotations. Each can be followed by `.` and the name of a container, and then wins for that one.
+/// The annotations that metlog reads. Each key can be followed by `.` and the name of a container, and then takes
+/// precedence for that container.
 const EXCLUDE: &str = "metlog/exclude";
 const FORMAT: &str = "metlog/format";
 const KEYS: [&str; 3] = ["metlog/time_key", "metlog/severity_key", "metlog/message_key"];
-/// On the copy of a static pod in the API, the UID that the kubelet uses.
+/// The annotation on a static pod's mirror in the API that holds the UID which the kubelet uses.
 const MIRROR: &str = "kubernetes.io/config.mirror";
-/// A pod is remembered for this long after it is gone, for the rest of its logs.
+/// A deleted pod is remembered for this long, so that the rest of its logs can be described.
 const KEEP_GONE: Duration = Duration::from_secs(3_600);
 const API: Subject = (Level::Failure, "kubernetes api");
 const NODE: Subject = (Level::Failure, "kubernetes node");
@@ -51,7 +52,7 @@ impl Metadata {
         format!("{}/{}", self.namespace, self.name)
     }
 
-    /// The UID in the paths of its logs.
+    /// The UID that appears in the paths of the pod's logs.
     fn uid_on_node(&self) -> &str {
         self.annotations.get(MIRROR).unwrap_or(&self.uid)
     }
@@ -61,25 +62,27 @@ impl Metadata {
         let owners = &self.owner_references;
         fields.push("node", node);
         if let Some(Owner { kind, name, .. }) = owners.iter().find(|owner| owner.controller).or(owners.first()) {
-            // A Deployment names its ReplicaSets after itself and this hash, which saves asking for them.
+            // A Deployment names its ReplicaSets after itself plus this hash, so no further request is needed.
             let hash = self.labels.get("pod-template-hash").filter(|_| kind == "ReplicaSet");
             let deployment = hash.and_then(|hash| name.strip_suffix(hash.as_str())?.strip_suffix('-'));
             fields.push("owner", deployment.unwrap_or(name));
             fields.push("owner.kind", if deployment.is_some() { "Deployment" } else { kind });
         }
-        self.labels.iter().for_each(|(key, value)| fields.push(&format!("label.{key}"), value));
+        for (key, value) in &self.labels {
+            fields.push(&format!("label.{key}"), value);
+        }
         fields
     }
 }
 
-/// Only the annotations are saved: privacy rules may cover the fields.
+/// A known pod. Its fields are not saved to disk, because privacy rules may cover them.
 #[derive(Debug, Serialize, Deserialize)]
 struct Pod {
     /// `namespace/name`
     name: String,
     uid: String,
     annotations: BTreeMap<String, String>,
-    /// `None` until this process has heard of it from the API.
+    /// The fields for the pod's messages; `None` until the API has described the pod to this process.
     #[serde(skip)]
     fields: Option<Fields>,
     #[serde(skip)]
@@ -90,7 +93,8 @@ fn exclusion(value: &str) -> Option<bool> {
     value.to_ascii_lowercase().parse().ok()
 }
 
-/// A runtime's own formats cannot be inside its lines.
+/// Parses a format annotation. The container runtime's own formats are refused, since they cannot occur inside its
+/// lines.
 fn format(value: &str) -> Option<Format> {
     value.parse().ok().filter(|format| !matches!(format, Format::Docker | Format::Cri))
 }
@@ -115,12 +119,12 @@ impl Pod {
     }
 }
 
-/// The pods that the listener knows, in which it looks up the owner of a log.
+/// The pods that the listener knows, in which the pod of each log is looked up.
 #[derive(Debug)]
 pub struct Pods {
-    /// By name; of those with one name, the latest comes last.
+    /// The pods by `namespace/name`. Among pods with the same name, the latest comes last.
     known: Mutex<BTreeMap<String, Vec<Pod>>>,
-    /// Keeps the annotations for a start while the API is away.
+    /// The file that keeps the annotations, for a start while the API is unreachable.
     file: PathBuf,
     saved: Mutex<Vec<u8>>,
     unknown: Mutex<Unknown>,
@@ -128,23 +132,28 @@ pub struct Pods {
 }
 
 impl Pods {
-    /// With the annotations that were saved in this data directory.
+    /// Starts with the annotations that were saved in this data directory.
     pub fn open(data: &Path, problems: Arc<Problems>) -> Pods {
         let file = data.join("pods.json");
         let mut known = BTreeMap::<_, Vec<_>>::new();
         let saved = std::fs::read(&file).unwrap_or_else(|_| b"[]".to_vec());
         match serde_json::from_slice::<Vec<Pod>>(&saved) {
-            Ok(pods) => pods.into_iter().for_each(|pod| known.entry(pod.name.clone()).or_default().push(pod)),
+            Ok(pods) => {
+                for pod in pods {
+                    known.entry(pod.name.clone()).or_default().push(pod);
+                }
+            }
             Err(error) => tracing::warn!("{} is ignored: {error}", file.display()),
         }
         Pods { known: known.into(), file, saved: saved.into(), unknown: Mutex::default(), problems }
     }
 
-    /// `None` if its pod is not known, and no longer waited for.
+    /// Describes a container for its log; `None` if its pod is unknown, and no longer waited for.
     pub fn describe(&self, name: ContainerName<'_>, now: Instant) -> Option<Container> {
         let full_name = format!("{}/{}", name.namespace, name.pod);
         let known = lock(&self.known);
-        let pod = known.get(&full_name).and_then(|all| all.iter().rfind(|pod| name.uid.is_none_or(|it| it == pod.uid)));
+        let pod =
+            known.get(&full_name).and_then(|all| all.iter().rfind(|pod| name.uid.is_none_or(|uid| uid == pod.uid)));
         let mut container = Container::default();
         let mut unknown = lock(&self.unknown);
         match pod.and_then(|pod| pod.fields.as_ref()) {
@@ -152,7 +161,7 @@ impl Pods {
                 unknown.has_known_a_log = true;
                 container.fields = fields.clone();
             }
-            // Saved annotations may be out of date, and come without labels.
+            // Wait for the API even if annotations were saved: they may be out of date, and come without labels.
             None => container.is_pending = unknown.is_awaited(&full_name, name.uid, now),
         }
         let Some(pod) = pod else { return container.is_pending.then_some(container) };
@@ -164,18 +173,22 @@ impl Pods {
         Some(container)
     }
 
-    /// Notes how asking the API went.
+    /// Records why the API cannot be used, or with `None` that it works.
     pub(super) fn set_failure(&self, failure: Option<String>) {
         lock(&self.unknown).set_failing(failure.is_some(), Instant::now());
         let problem = |why| format!("listener.kubernetes: the logs of new pods get no labels or annotations: {why}");
         self.problems.set(API, failure.map(problem));
     }
 
-    /// Takes the list of all pods that exist.
+    /// Applies a full list of the node's pods. Known pods that are not in the list are marked as gone.
     pub(super) fn replace(&self, all: impl Iterator<Item = Metadata>, node: &str) {
         let now = Instant::now();
-        lock(&self.known).values_mut().flatten().for_each(|pod| pod.gone_since = pod.gone_since.or(Some(now)));
-        all.for_each(|metadata| self.update(metadata, node, false));
+        for pod in lock(&self.known).values_mut().flatten() {
+            pod.gone_since.get_or_insert(now);
+        }
+        for metadata in all {
+            self.update(metadata, node, false);
+        }
     }
 
     /// True if logs wait for a pod.
@@ -188,7 +201,8 @@ impl Pods {
         lock(&self.unknown).needs_list(Instant::now())
     }
 
-    /// Takes the awaited pods from a list that was asked for at this time. Of the others, the watch may know newer versions.
+    /// Adds the awaited pods from a list that was requested at `asked_at`. Other pods are left alone, since the watch
+    /// may know newer versions of them.
     pub(super) fn complete(&self, all: impl Iterator<Item = Metadata>, node: &str, asked_at: Instant) {
         for metadata in all {
             let is_awaited = lock(&self.unknown).found(&metadata.full_name(), metadata.uid_on_node());
@@ -199,11 +213,12 @@ impl Pods {
         lock(&self.unknown).listed_at = Some(asked_at);
     }
 
-    /// Reports the pods whose logs were read although the API works and does not know them.
+    /// Reports the pods whose logs were read without metadata, because a working API did not know the pods.
     pub(super) fn report_unknown(&self, node: &str) {
         let mut unknown = lock(&self.unknown);
         let names = unknown.given_up(Instant::now());
-        // The logs of a deleted pod stay for a while, but some log should belong to a pod of this node.
+        // The logs of a deleted pod stay for a while, so unknown pods are normal. But if no log has ever belonged to a
+        // known pod, the node's name is probably wrong.
         let is_wrong_node = !unknown.has_known_a_log;
         drop(unknown);
         let problem = names.first().map(|first| {
@@ -230,7 +245,7 @@ impl Pods {
         pods.push(Pod { name, uid, annotations: metadata.annotations, fields, gone_since: is_gone.then(Instant::now) });
     }
 
-    /// Forgets old pods, reports an invalid annotation, and saves the annotations if they have changed. This blocks.
+    /// Forgets old pods, reports an invalid annotation, and saves the annotations if they have changed. Blocking.
     pub(super) fn save(&self) {
         let mut saved = lock(&self.saved);
         let mut known = lock(&self.known);

@@ -1,43 +1,45 @@
-//! Decides how long the logs of a pod wait for the API to describe it, since it may be excluded.
+//! Decides how long the logs of an unknown pod wait for the API to describe the pod. Logs wait because an annotation
+//! may exclude them.
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// A watch that has not reported a pod by then is checked with a list.
+/// If the watch has not reported a pod after this long, the pods are listed again.
 const LIST_AFTER: Duration = Duration::from_secs(2);
-/// The wait for a pod that a list lacks: the kubelet starts a static pod before it tells the API.
+/// How long logs wait for a pod that a fresh list lacks. The kubelet starts a static pod before it tells the API.
 const WAIT_MIN: Duration = Duration::from_secs(10);
-/// The wait for an API that neither responds nor fails.
+/// How long logs wait for an API that neither responds nor fails.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Once the API has failed for this long, a pod waits for only one more attempt.
 const OUTAGE: Duration = Duration::from_secs(5);
 /// A pod is forgotten this long after its logs last had new lines.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
+/// The wait for one unknown pod. `first` and `last` are when its logs first and last had new lines.
 #[derive(Debug)]
 struct Asked {
     first: Instant,
     last: Instant,
     is_given_up: bool,
-    /// Some of its lines were read although the API worked.
+    /// True if some of the pod's lines were read without metadata although the API worked.
     is_unexplained: bool,
 }
 
 /// The pods that have logs, and that the API has not described.
 #[derive(Debug, Default)]
 pub struct Unknown {
-    /// By `namespace/name` and UID.
+    /// The unknown pods by `namespace/name` and UID.
     pods: BTreeMap<(String, Option<String>), Asked>,
     is_watching: bool,
     /// The first and the last failure of the current outage.
     failures: Option<(Instant, Instant)>,
-    /// When the last list was asked for that did not come from a cache.
+    /// When the last uncached list of pods was requested.
     pub listed_at: Option<Instant>,
-    /// Some log has belonged to a pod that the API described.
+    /// True once any log has belonged to a pod that the API described.
     pub has_known_a_log: bool,
 }
 
 impl Unknown {
-    /// Notes that an unknown pod has new lines; true if they are to wait.
+    /// Notes that an unknown pod has new lines. Returns true if the lines must wait.
     pub fn is_awaited(&mut self, name: &str, uid: Option<&str>, now: Instant) -> bool {
         let key = (name.to_owned(), uid.map(str::to_owned));
         let asked =
@@ -51,7 +53,7 @@ impl Unknown {
         !asked.is_given_up
     }
 
-    /// Notes that the API has described a pod; true if it was unknown.
+    /// Notes that the API has described a pod. Returns true if the pod was unknown.
     pub fn found(&mut self, name: &str, uid: &str) -> bool {
         let mut remove = |uid| self.pods.remove(&(name.to_owned(), uid)).is_some();
         let was_unknown = remove(Some(uid.to_owned())) | remove(None);
@@ -69,7 +71,8 @@ impl Unknown {
         self.pods.values().any(|asked| !asked.is_given_up && now.duration_since(asked.first) < WAIT_MAX)
     }
 
-    /// True if the watch works, and a pod is overdue that no list has ruled out.
+    /// True if the watch works, but has not reported a pod in time, and no list has been requested since that pod
+    /// appeared.
     pub fn needs_list(&self, now: Instant) -> bool {
         let is_overdue = |asked: &Asked| {
             let waited = now.duration_since(asked.first);
@@ -78,7 +81,7 @@ impl Unknown {
         self.is_watching && self.pods.values().any(is_overdue)
     }
 
-    /// The names of those whose logs were read, unless an outage explains that.
+    /// The names of the unknown pods whose logs were read without metadata, unless an outage of the API explains that.
     pub fn given_up(&mut self, now: Instant) -> Vec<String> {
         self.pods.retain(|_, asked| now.duration_since(asked.last) < FORGET_AFTER);
         let given_up = self.pods.iter().filter(|(_, asked)| self.is_watching && asked.is_unexplained);

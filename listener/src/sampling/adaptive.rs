@@ -1,10 +1,15 @@
 //! Adaptive sampling: probabilities that track the traffic, so that each operation of each service yields about the
-//! target number of traces per second. Pure: the caller supplies the time.
+//! target number of traces per second. This module reads no clock: the caller decides when a step ends. For example:
+//!
+//! ```text
+//! 20 root spans in 10 s, sampled with probability 0.1   an estimate of 20 traces per second
+//! target of 1 trace per second                          the next probability is 0.05
+//! ```
 //!
 //! Every [`STEP_SECONDS`], an operation's traffic is estimated from the root spans received. A span that reports its
-//! sampling probability is weighted by its inverse. One that does not, like OpenTelemetry's, is weighted by the inverse
-//! of the probability clients were using: the mean of those served over the last [`POLL_SECONDS`], weighted by the
-//! number of polls. So nothing depends on tags that only Jaeger's clients send.
+//! sampling probability is weighted by the inverse of that probability. A span that does not, like OpenTelemetry's, is
+//! weighted by the inverse of the probability that clients were using: the mean of the probabilities served over the
+//! last [`POLL_SECONDS`], weighted by the number of polls. So nothing depends on tags that only Jaeger's clients send.
 //!
 //! A pause says nothing about the traffic that follows it, and clients keep a probability until their next poll. So the
 //! estimate changes only when something arrives.
@@ -22,17 +27,18 @@ pub const POLL_SECONDS: f64 = 60.0;
 const POLL_STEPS: usize = 6;
 /// Weight of the previous estimate in the moving average of traffic; the newest step weighs most.
 const MEMORY: f64 = 0.5;
-/// A probability is left unchanged if its traffic is this close to the target.
+/// A probability is left unchanged if the sampled traffic is within this fraction of the target.
 const TOLERANCE: f64 = 0.15;
-/// Maximum increase per step; decreases are unbounded, since they are urgent.
+/// The maximum factor by which a probability rises per step. Decreases are unbounded, since they are urgent.
 const RISE_MAX: f64 = 3.0;
-/// Chance explains a gap in which up to this many traces were expected. The rest of a longer one is a pause.
+/// A gap in which up to this many traces were expected is put down to chance. The rest of a longer gap is a pause, and
+/// does not lower the estimate.
 const GAP_TRACES_MAX: f64 = 3.0;
 /// A step is low if its traffic is below this share of the estimate.
 const LOW: f64 = 2.0 / 3.0;
 /// This many low steps in a row are ignored: the one in which a pause begins, and the one in which it ends.
 const LOW_STEPS_IGNORED: u32 = 2;
-/// From this many traces in a step, a sudden rise is no noise.
+/// A sudden rise is believed at once if the step has at least this many sampled traces, which rules out noise.
 const CERTAIN_TRACES: f64 = 10.0;
 /// Maximum operations per service, as many as Jaeger's clients track.
 const OPERATIONS_MAX: usize = 2_000;
@@ -71,7 +77,7 @@ pub struct Adaptive {
     goal: Goal,
     services: BTreeMap<String, Service>,
     step: u64,
-    /// Root spans not counted because there are too many names.
+    /// The number of root spans that were not counted, because there are too many services or operations.
     pub uncounted: u64,
 }
 
@@ -79,9 +85,9 @@ pub struct Adaptive {
 #[serde(default)]
 struct Service {
     operations: BTreeMap<String, Operation>,
-    /// Requests for its strategy in this and previous steps, newest first.
+    /// The number of requests for the service's strategy in this and previous steps, newest first.
     polls: [u32; POLL_STEPS + 1],
-    /// The last step in which it was heard from.
+    /// The last step in which the service sent a span or polled.
     heard: u64,
 }
 
@@ -98,12 +104,12 @@ struct Operation {
     empty_steps: u32,
     /// Consecutive [`LOW`] steps, not counting empty ones.
     low_steps: u32,
-    /// Traces represented by this step's spans, based on their reported probabilities.
+    /// The number of traces that this step's spans represent, for the spans that report their probability.
     #[serde(skip)]
-    told: f64,
+    reported_traces: f64,
     /// Root spans in this step that report no probability.
     #[serde(skip)]
-    untold: f64,
+    unreported_spans: f64,
 }
 
 /// The state kept across restarts.
@@ -138,8 +144,8 @@ impl Adaptive {
         }
         let Some(found) = service.operations.get_mut(operation) else { return };
         match probability {
-            Some(probability) if probability > 0.0 => found.told += spans as f64 / probability.min(1.0),
-            _ => found.untold += spans as f64,
+            Some(probability) if probability > 0.0 => found.reported_traces += spans as f64 / probability.min(1.0),
+            _ => found.unreported_spans += spans as f64,
         }
     }
 
@@ -190,14 +196,14 @@ impl Adaptive {
 
     /// Service, operation, probability and estimated traces per second, for an operator.
     pub fn rows(&self) -> impl Iterator<Item = (&str, &str, f64, Option<f64>)> {
-        self.services.iter().flat_map(|(service, of)| {
-            of.operations.iter().map(move |(name, operation)| {
+        self.services.iter().flat_map(|(service, state)| {
+            state.operations.iter().map(move |(name, operation)| {
                 (service.as_str(), name.as_str(), operation.probability(), operation.traffic)
             })
         })
     }
 
-    /// State as JSON.
+    /// Encodes the state as JSON.
     ///
     /// # Errors
     /// Only if a number cannot be serialised, which would be a bug.
@@ -208,12 +214,14 @@ impl Adaptive {
     /// Resumes from the output of [`Adaptive::save`].
     ///
     /// # Errors
-    /// If the input is anything else.
+    /// If the input is not a saved state.
     pub fn load(goal: Goal, saved: &[u8]) -> serde_json::Result<Adaptive> {
         let Saved { step, mut services } = serde_json::from_slice(saved)?;
         for operation in services.values_mut().flat_map(|service| service.operations.values_mut()) {
             operation.served.truncate(POLL_STEPS + 1);
-            operation.served.iter_mut().for_each(|probability| *probability = goal.clamped(*probability));
+            for probability in &mut operation.served {
+                *probability = goal.clamped(*probability);
+            }
             if operation.served.is_empty() {
                 operation.served.push(goal.initial_probability);
             }
@@ -237,17 +245,19 @@ impl Operation {
         self.served.first().copied().unwrap_or(1.0)
     }
 
-    /// The probability that clients are using now: each keeps the one from its last poll.
+    /// The mean probability that clients are using now. Each client keeps the probability from its last poll.
     fn effective(&self, polls: &[u32; POLL_STEPS + 1]) -> f64 {
-        let mut sum = (0.0, 0.0);
+        let mut weighted_sum = 0.0;
+        let mut all_polls = 0.0;
         for (at, polls) in polls.iter().enumerate() {
             let served = self.served.get(at).or(self.served.last()).copied().unwrap_or(1.0);
-            sum = (sum.0 + f64::from(*polls) * served, sum.1 + f64::from(*polls));
+            weighted_sum += f64::from(*polls) * served;
+            all_polls += f64::from(*polls);
         }
-        if sum.1 > 0.0 {
-            return sum.0 / sum.1;
+        if all_polls > 0.0 {
+            return weighted_sum / all_polls;
         }
-        // No polls in that whole period, so any sender has an older strategy.
+        // No client has polled in all remembered steps, so any sender has an older strategy.
         self.served.last().copied().unwrap_or(1.0)
     }
 
@@ -263,22 +273,22 @@ impl Operation {
 
     /// Updates the traffic with the spans of this step, which clients sampled with the probability `effective`.
     fn estimate(&mut self, effective: f64) {
-        let traces = std::mem::take(&mut self.told) + std::mem::take(&mut self.untold) / effective;
+        let traces = std::mem::take(&mut self.reported_traces) + std::mem::take(&mut self.unreported_spans) / effective;
         if traces == 0.0 {
             self.empty_steps = self.empty_steps.saturating_add(1);
             return;
         }
         let gap = f64::from(std::mem::take(&mut self.empty_steps)) * STEP_SECONDS;
-        let came = traces / STEP_SECONDS;
-        let is_sudden_rise = |before: f64| came >= 2.0 * before && traces * effective >= CERTAIN_TRACES;
+        let observed = traces / STEP_SECONDS;
+        let is_sudden_rise = |before: f64| observed >= 2.0 * before && traces * effective >= CERTAIN_TRACES;
         let Some(before) = self.traffic.filter(|before| *before > 0.0 && !is_sudden_rise(*before)) else {
-            self.traffic = Some(came);
+            self.traffic = Some(observed);
             self.seconds = STEP_SECONDS;
             self.low_steps = 0;
             return;
         };
         let expected_per_second = before * effective;
-        let is_low = came < LOW * before && expected_per_second * STEP_SECONDS >= GAP_TRACES_MAX;
+        let is_low = observed < LOW * before && expected_per_second * STEP_SECONDS >= GAP_TRACES_MAX;
         self.low_steps = if is_low { self.low_steps.saturating_add(1) } else { 0 };
         if is_low && self.low_steps <= LOW_STEPS_IGNORED {
             return;

@@ -1,4 +1,4 @@
-//! The strategies in force: those of the file, and the adapted ones.
+//! The sampling strategies in force, which come from the strategies file or from adaptive sampling.
 use super::adaptive::{Adaptive, Goal};
 use super::file::{Strategies, StrategiesError};
 use super::strategy::Strategy;
@@ -16,7 +16,7 @@ pub struct SamplingConfig {
     pub strategies: Option<PathBuf>,
     /// The probability for services not listed in the file.
     pub probability: f64,
-    /// Services not listed in the file adapt to their traffic.
+    /// If set, the probabilities of services not listed in the file adapt to their traffic.
     pub adaptive: Option<Goal>,
 }
 
@@ -45,12 +45,15 @@ impl Sampling {
             Some(file) => read(file, config.probability).map_err(|error| error.to_string())?,
             None => Strategies::of_probability(config.probability),
         };
-        strategies.warnings.iter().for_each(|warning| tracing::warn!("sampling.strategies: {warning}"));
+        for warning in &strategies.warnings {
+            tracing::warn!("sampling.strategies: {warning}");
+        }
         let state_file = data.join(STATE_FILE);
         let adaptive = config.adaptive.map(|goal| Mutex::new(load(goal, &state_file)));
         if adaptive.is_some() {
             tracing::info!(
-                "sampling.adaptive: probabilities are based on this listener's spans only and are not coordinated with other listeners"
+                "sampling.adaptive: probabilities are based on this listener's spans only and are not coordinated with \
+                 other listeners"
             );
         }
         Ok(Sampling { config: config.clone(), state_file, strategies: Mutex::new(strategies), adaptive })

@@ -1,8 +1,8 @@
 //! Strategies from a file in the format of Jaeger's `strategies.json`.
 //!
-//! As in Jaeger, a service without operations inherits the default's, with its own rate for the rest; a service's
-//! operations are merged with the default's, its own first; an operation whose type is not `probabilistic` is ignored
-//! and reported. Unlike in Jaeger, a probability outside 0 to 1 is an error.
+//! As in Jaeger, a service inherits the default strategy's operations, after any of its own, and uses its own rate for
+//! all other operations. An operation whose type is not `probabilistic` is ignored and reported. Unlike in Jaeger, a
+//! probability outside 0 to 1 is an error.
 use super::strategy::{Operations, Pick, Strategy};
 use serde::Deserialize;
 use std::collections::HashMap;
@@ -34,9 +34,9 @@ pub(super) enum StrategiesError {
 /// The contents of a strategies file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Strategies {
-    /// For unlisted services.
+    /// The strategy for services that the file does not list.
     pub default: Strategy,
-    /// For listed services.
+    /// The strategies of the listed services, by name.
     pub services: HashMap<String, Strategy>,
     /// Descriptions of ignored entries.
     pub warnings: Vec<String>,
@@ -67,7 +67,7 @@ struct OperationEntry {
 }
 
 impl Strategies {
-    /// One probability for all.
+    /// The same probability for every service.
     pub fn of_probability(probability: f64) -> Strategies {
         Strategies { default: Strategy::of_probability(probability), services: HashMap::new(), warnings: Vec::new() }
     }
@@ -80,13 +80,13 @@ impl Strategies {
     /// Parses a file; `probability` is used if it has no default strategy. As in Jaeger, `null` is an empty file.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Describes what is wrong with the file.
     pub fn parse(text: &str, probability: f64) -> Result<Strategies, String> {
         Strategies::from_json(text, probability).map_err(|error| error.to_string())
     }
 
     pub(super) fn from_json(text: &str, probability: f64) -> Result<Strategies, StrategiesError> {
-        // An array would be deserialised as an object's members, in order.
+        // serde would accept an array, and read its items as the struct's fields in order.
         if text.trim_start().starts_with('[') {
             return Err(StrategiesError::List);
         }
@@ -101,7 +101,7 @@ impl Strategies {
         if let Some(entry) = &file.default_strategy {
             let pick = pick("default_strategy", &entry.r#type, entry.param, warnings)?;
             let listed = operations("default_strategy", &entry.operation_strategies, warnings)?;
-            strategies.default = Strategy { pick, operations: with(pick, listed) };
+            strategies.default = Strategy { pick, operations: per_operation(pick, listed) };
         }
         for entry in &file.service_strategies {
             if entry.service.is_empty() {
@@ -110,19 +110,22 @@ impl Strategies {
             let name = format!("service `{}`", entry.service);
             let pick = pick(&name, &entry.r#type, entry.param, warnings)?;
             let mut listed = operations(&name, &entry.operation_strategies, warnings)?;
-            let of_default = strategies.default.operations.iter().flat_map(|operations| &operations.listed);
-            for (operation, probability) in of_default {
+            let inherited = strategies.default.operations.iter().flat_map(|operations| &operations.listed);
+            for (operation, probability) in inherited {
                 if listed.iter().all(|(own, _)| own != operation) {
                     listed.push((operation.clone(), *probability));
                 }
             }
-            strategies.services.insert(entry.service.clone(), Strategy { pick, operations: with(pick, listed) });
+            strategies
+                .services
+                .insert(entry.service.clone(), Strategy { pick, operations: per_operation(pick, listed) });
         }
         Ok(strategies)
     }
 }
 
-fn with(pick: Pick, listed: Vec<(String, f64)>) -> Option<Operations> {
+/// The per-operation part of a strategy; `None` if no operation is listed.
+fn per_operation(pick: Pick, listed: Vec<(String, f64)>) -> Option<Operations> {
     let default_probability = match pick {
         Pick::Probability(probability) => probability,
         Pick::TracesPerSecond(_) => PROBABILITY_OF_UNKNOWN,

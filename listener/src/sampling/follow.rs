@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 type Roots = HashMap<(String, String, Option<u64>), u64>;
 
 impl Sampling {
-    /// Follows until the pipeline is gone.
+    /// Counts incoming root spans and updates the strategies at each step, until the pipeline is gone.
     pub(crate) async fn follow(self: Arc<Self>, subscribe: impl FnOnce() -> Live) {
         let mut ticks = interval(Duration::from_secs_f64(STEP_SECONDS));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -25,7 +25,7 @@ impl Sampling {
         let mut step = Step::default();
         loop {
             tokio::select! {
-                event = async { match &mut live { Some(live) => live.next().await, None => std::future::pending().await } } => match event {
+                event = next_event(&mut live) => match event {
                     Some(LiveEvent::Rows(rows)) if rows.table == Table::Spans => step.count(&rows.batch),
                     Some(LiveEvent::Rows(_)) => (),
                     Some(LiveEvent::Missed { rows, .. }) => step.missed += rows[Table::Spans],
@@ -64,7 +64,9 @@ impl Sampling {
                 Ok(strategies) => {
                     let mut held = lock(&self.strategies);
                     if *held != strategies {
-                        strategies.warnings.iter().for_each(|warning| tracing::warn!("sampling.strategies: {warning}"));
+                        for warning in &strategies.warnings {
+                            tracing::warn!("sampling.strategies: {warning}");
+                        }
                         tracing::info!("sampling.strategies: reloaded");
                         *held = strategies;
                     }
@@ -75,7 +77,15 @@ impl Sampling {
     }
 }
 
-/// What arrived during a step.
+/// The next event of a subscription. Never completes if there is no subscription.
+async fn next_event(live: &mut Option<Live>) -> Option<LiveEvent> {
+    match live {
+        Some(live) => live.next().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// The spans that arrived during a step, and the number that the subscription missed.
 #[derive(Debug, Default)]
 struct Step {
     roots: Roots,
@@ -84,7 +94,7 @@ struct Step {
 }
 
 impl Step {
-    /// Assumes that missed spans have the same share of roots as those seen.
+    /// The factor that corrects the counts for missed spans, assuming that those have the same share of root spans.
     fn scale(&self) -> f64 {
         if self.spans == 0 { 1.0 } else { (self.spans + self.missed) as f64 / self.spans as f64 }
     }
@@ -96,7 +106,7 @@ impl Step {
             text("parent_span_id"),
             text("service"),
             text("name"),
-            batch.column_by_name("sampling_probability").and_then(|of| of.as_primitive_opt::<Float64Type>()),
+            batch.column_by_name("sampling_probability").and_then(|column| column.as_primitive_opt::<Float64Type>()),
         ) else {
             return;
         };

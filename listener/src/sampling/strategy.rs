@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 /// A probability for each operation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Operations {
-    /// For unlisted operations.
+    /// The probability for operations that are not listed.
     pub default_probability: f64,
     /// Traces per second that a client samples for each operation, regardless of the probability.
     pub lower_bound_per_second: f64,
@@ -26,7 +26,7 @@ pub enum Pick {
 pub struct Strategy {
     /// Used if no per-operation setting applies.
     pub pick: Pick,
-    /// By operation.
+    /// The probabilities of individual operations, if any.
     pub operations: Option<Operations>,
 }
 
@@ -56,11 +56,10 @@ impl Strategy {
             }
         };
         if let Some(operations) = &self.operations {
-            let of_each = |(operation, probability): &(String, f64)| json!({"operation": operation, "probabilisticSampling": {"samplingRate": number(*probability)}});
             body["operationSampling"] = json!({
                 "defaultSamplingProbability": number(operations.default_probability),
                 "defaultLowerBoundTracesPerSecond": number(operations.lower_bound_per_second),
-                "perOperationStrategies": operations.listed.iter().map(of_each).collect::<Vec<_>>(),
+                "perOperationStrategies": operations.listed.iter().map(operation_json).collect::<Vec<_>>(),
                 "defaultUpperBoundTracesPerSecond": 0,
             });
         }
@@ -68,7 +67,11 @@ impl Strategy {
     }
 }
 
-/// Whole numbers without a fraction, as Jaeger writes them.
+fn operation_json((operation, probability): &(String, f64)) -> Value {
+    json!({"operation": operation, "probabilisticSampling": {"samplingRate": number(*probability)}})
+}
+
+/// A JSON number. Whole numbers have no fraction, as Jaeger writes them.
 fn number(value: f64) -> Value {
     if value.fract() == 0.0 && value.abs() < 1e9 { (value as i64).into() } else { value.into() }
 }
