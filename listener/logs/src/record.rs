@@ -219,7 +219,7 @@ impl Fields {
         self.spans.swap(same.unwrap_or(last), last);
     }
 
-    /// The keys and values, in the order in which they were added.
+    /// The keys and values, in the order in which they were added, except as `push_preferred` changed it.
     #[inline]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
         Pairs { fields: self, indexes: 0..self.len() }

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Retry delay while the listener is stopping, or cannot store.
 const OUTAGE_WAIT: Duration = Duration::from_secs(5);
 
-/// Why no part of a request was accepted for now. The request can be retried.
+/// Why no part of a request was accepted. The request can be retried, unless it is too large.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unavailable {
     /// Too many concurrent requests. If the wait is [`Duration::MAX`], the request is too large for the memory budget.

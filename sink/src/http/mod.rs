@@ -10,7 +10,7 @@
 //!
 //! The probe is an OPTIONS request, with the same headers and token.
 //!
-//! `Ok` means that every message is in a document that the server accepted or that is in the folder. A document's
+//! `Ok` means that every message is in a document that the server accepted or that is set aside. A document's
 //! uuid is derived from its content, so that a retry is the same document. Documents of the current batch that were
 //! already delivered are remembered, so that a retry resumes where it stopped.
 pub mod config;

@@ -150,7 +150,8 @@ pub fn adopt<'l>(
     }
 }
 
-/// Sets a column to `value` if the column is still empty. Returns whether the column now has that value.
+/// Sets a column to `value` if the column is still empty. The severity is replaced, unless `keeps_severity` is set.
+/// Returns whether the column now has that value.
 fn fill(record: &mut Record, column: Column, value: &str, keeps_severity: bool) -> bool {
     let fill_name = |name: &mut String| {
         if name.is_empty() {

@@ -2,7 +2,8 @@
 //!
 //! - Field rules apply to all attributes of spans, events, links, log records, scopes and resources, and to data point
 //!   tags. A resource's `service.name` and `host.name` do not count as fields.
-//! - Payload rules apply to span and event names, status messages, bodies, and the text of every attribute.
+//! - Payload rules apply to span and event names, status messages, bodies, and the text of those fields, but not to
+//!   the tags of metrics.
 //! - A rule that names a type (a span name or a record's event name) applies only to the item's own data, because
 //!   resources and scopes are shared.
 //! - A protobuf field that is not in the schemas is omitted, because no rule could inspect it.

@@ -37,7 +37,7 @@ impl Copies {
         Ok(Copies { finder: Some(finder), replacements })
     }
 
-    /// Replaces each occurrence of a changed value in `text`.
+    /// Replaces each occurrence of a changed value in `text`. Values under `DISTINCT_BYTES_MIN` are not searched for.
     pub fn replace<'t>(&self, text: &'t str) -> Cow<'t, str> {
         self.finder.as_ref().map_or(text.into(), |finder| finder.replace_all(text, &self.replacements).into())
     }
