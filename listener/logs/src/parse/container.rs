@@ -108,7 +108,7 @@ pub fn kubernetes_fields(path: &Path) -> Fields {
             r"(^|/)pods/(?<namespace>[^_/]+)_(?<pod>[^_/]+)_[^_/]+/(?<container>[^/]+)/[0-9]+\.log[^/]*$",
             r"(^|/)(?<pod>[^_/]+)_(?<namespace>[^_/]+)_(?<container>[^_/]+)-[0-9a-f]{64}\.log$",
         ];
-        layouts.into_iter().filter_map(|layout| Regex::new(layout).ok()).collect()
+        layouts.into_iter().map(|layout| Regex::new(layout).expect("a constant pattern is valid")).collect()
     });
     let mut fields = Fields::default();
     let path = path.to_string_lossy();
