@@ -227,7 +227,7 @@ impl Compactor {
     ///
     /// # Errors
     /// If the store fails or lacks conditional writes. Failures of single days are in [`Report::errors`].
-    #[boxed]
+    #[boxed(?Send)]
     pub async fn run_in_turn(&mut self, interval: Duration) -> Result<Option<Report>> {
         let pass = async |this: &mut Compactor| this.run_tables_in_turn(interval, &Table::ALL).await;
         let outcome = self.with_room(None, pass).await;
@@ -239,7 +239,7 @@ impl Compactor {
     ///
     /// # Errors
     /// If the store fails or lacks conditional writes. Failures of single days are in [`Report::errors`].
-    #[boxed]
+    #[boxed(?Send)]
     pub async fn run(&mut self, mode: Mode) -> Result<Report> {
         let pass = async |this: &mut Compactor| this.run_tables(mode, &Table::ALL).await.map(Some);
         self.with_room(None, pass).await.map(Option::unwrap_or_default)
@@ -249,7 +249,7 @@ impl Compactor {
     ///
     /// # Errors
     /// If the store fails.
-    #[boxed]
+    #[boxed(?Send)]
     pub async fn help(&mut self) -> Result<usize> {
         self.job_runner().help().await
     }

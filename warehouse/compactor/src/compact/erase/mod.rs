@@ -34,7 +34,7 @@ impl Compactor {
     ///
     /// # Errors
     /// If the store or the filter fails.
-    #[boxed]
+    #[boxed(?Send)]
     pub async fn count(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         let view = self.context.verified_view(table).await?;
         let days = view.days().await?;
@@ -55,7 +55,7 @@ impl Compactor {
     ///
     /// # Errors
     /// If the store or the filter fails, or the store lacks conditional writes.
-    #[boxed]
+    #[boxed(?Send)]
     pub async fn erase(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         let pass = async |compactor: &mut Compactor| compactor.run_erasure(table, filter).await.map(Some);
         self.with_room(Some((table, filter)), pass).await.map(Option::unwrap_or_default)
