@@ -104,7 +104,7 @@ impl Forward {
     /// # Errors
     /// If the data directory cannot be read or written.
     #[boxed]
-    pub async fn settle(&mut self, data: &Path, last_segment: Option<u64>) -> io::Result<&str> {
+    pub async fn settle<'s>(&'s mut self, data: &Path, last_segment: Option<u64>) -> io::Result<&'s str> {
         let owner = Owner::settle_in(&self.name, data, last_segment, &self.gateways).await?;
         self.reported.send_replace(Some(owner.clone()));
         Ok(self.owner.insert(owner).name())
@@ -154,7 +154,7 @@ impl Forward {
     /// If the name is not settled, or the data directory cannot be written.
     #[doc(hidden)]
     #[boxed]
-    pub async fn rename(&mut self, last_segment: u64) -> Result<&str, SinkError> {
+    pub async fn rename<'s>(&'s mut self, last_segment: u64) -> Result<&'s str, SinkError> {
         let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(NOT_SETTLED))?;
         owner.rename(last_segment).await?;
         // Withdraw the former name's announcement, which would otherwise look like a host that is down. A twin that is

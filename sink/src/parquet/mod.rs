@@ -179,7 +179,7 @@ impl Parquet {
     /// If there is no owner, or its data directory cannot be written.
     #[doc(hidden)]
     #[boxed]
-    pub async fn rename(&mut self, last_segment: u64) -> Result<&str, SinkError> {
+    pub async fn rename<'s>(&'s mut self, last_segment: u64) -> Result<&'s str, SinkError> {
         let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(Unstored::Reused))?;
         owner.rename(last_segment).await?;
         self.probe = Probe::new(owner.name());
