@@ -78,7 +78,7 @@ impl<'a> Tagged<'a> {
     }
 
     fn emitter(&self) -> Option<&'a Emitter> {
-        self.emitter.or_else(|| Emitter::global())
+        self.emitter.or(Emitter::global())
     }
 
     fn on_statsd(&self, call: impl FnOnce(&Statsd) -> Outcome) -> Outcome {
