@@ -17,13 +17,18 @@ def is_listening(port: int) -> bool:
 
 
 class CarbonCache:
-    """carbon-cache with a directory of its own. It runs within a `with` statement."""
+    """carbon-cache with a directory of its own. It runs within a `with` statement.
 
-    def __init__(self, directory: Path, step: str) -> None:
+    Its limits are Debian's, except that `MAX_CREATES_PER_MINUTE` is lifted as the manual advises. Debian's is 50.
+    """
+
+    def __init__(self, directory: Path, step: str, creates_per_minute: str = "inf") -> None:
         self.programs = Path(os.environ["METLOG_CACHE"]) / "python/graphite/bin"
         self.directory = directory
         self.ports = {"plaintext": free_port(), "pickle": free_port()}
-        settings: dict[str, object] = {"ENABLE_TAGS": False, "MAX_CREATES_PER_MINUTE": "inf"}
+        # Tags need a graphite-web to register them with.
+        settings: dict[str, object] = {"ENABLE_TAGS": False, "MAX_CREATES_PER_MINUTE": creates_per_minute}
+        settings |= {"MAX_CACHE_SIZE": "inf", "MAX_UPDATES_PER_SECOND": 500, "USE_FLOW_CONTROL": True}
         settings |= {f"{name}_DIR": directory for name in ["STORAGE", "LOCAL_DATA", "CONF", "LOG", "PID"]}
         receivers = {"LINE_RECEIVER": self.ports["plaintext"], "PICKLE_RECEIVER": self.ports["pickle"]}
         for name, port in (receivers | {"CACHE_QUERY": free_port()}).items():

@@ -1,6 +1,7 @@
-"""A TCP proxy on loopback that fails in the way that a test chooses."""
+"""A TCP proxy or balancer on loopback that fails in the way that a test chooses."""
 
 import contextlib
+import itertools
 import socket
 import struct
 import threading
@@ -9,13 +10,18 @@ import time
 from metlog_process import free_port
 
 FAULTS = ["refuse", "close", "stall", "slow", "reset"]
+# With Debian's settings, HAProxy tries to reach a silent host for this long. The fault "silent" does the same.
+SILENT_SECONDS = 20
 
 
 class FaultyProxy:
-    """Use it in a `with` statement. Without a fault, it passes everything on, including the end of one direction."""
+    """Use it in a `with` statement. Connections take turns among the targets.
 
-    def __init__(self, target_port: int) -> None:
-        self.target_port = target_port
+    Without a fault, the proxy passes everything on, including the end of one direction and a reset.
+    """
+
+    def __init__(self, *target_ports: int) -> None:
+        self.target_ports = itertools.cycle(target_ports)
         self.port = free_port()
         self.fault: str | None = None
         self.amount = 0.0
@@ -24,10 +30,12 @@ class FaultyProxy:
         self.set(None)
 
     def set(self, fault: str | None, amount: float = 0.0, *, restarts: bool = False) -> None:
-        """`amount`, from 0 to 1, varies the fault. `restarts` ends all connections, and loses what they hold."""
+        """`amount`, from 0 to 1, varies the fault. `restarts` resets all connections, and loses what they hold."""
         if restarts or fault in ("refuse", "close"):
             while self.clients:
-                end(self.clients.pop())
+                # This only wakes the connection's thread, which then resets the connection.
+                with contextlib.suppress(OSError):
+                    self.clients.pop().shutdown(socket.SHUT_RD)
         self.fault = fault
         self.amount = amount
         if fault == "refuse" and self.server:
@@ -46,13 +54,10 @@ class FaultyProxy:
 
     def serve(self, client: socket.socket) -> None:
         with contextlib.suppress(OSError), client:
-            if self.fault == "close":
-                # Like HAProxy without its server, it takes the data, tries for a while, and closes without a reset.
-                time.sleep(self.amount)
-                while client.recv(1 << 20, socket.MSG_DONTWAIT):
-                    pass
+            if self.fault in ("close", "silent"):
+                self.swallow(client, self.amount if self.fault == "close" else SILENT_SECONDS)
                 return
-            with socket.create_connection(("127.0.0.1", self.target_port)) as target:
+            with socket.create_connection(("127.0.0.1", next(self.target_ports))) as target:
                 has_failed = threading.Event()
                 responses = threading.Thread(target=respond, args=(target, client, has_failed), daemon=True)
                 responses.start()
@@ -62,6 +67,19 @@ class FaultyProxy:
                     has_failed.set()
                     end(target)
                 responses.join()
+                if has_failed.is_set():
+                    reset_on_close(client)
+
+    def swallow(self, client: socket.socket, seconds: float) -> None:
+        """Like HAProxy without its server: takes the data, tries for a while, and closes without a reset."""
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            if client not in self.clients:
+                reset_on_close(client)
+                return
+            time.sleep(0.01)
+        while client.recv(1 << 20, socket.MSG_DONTWAIT):
+            pass
 
     def forward(self, client: socket.socket, target: socket.socket) -> None:
         passed = 0
@@ -72,7 +90,6 @@ class FaultyProxy:
             if self.fault == "slow":
                 time.sleep(self.amount / 5)
             if client not in self.clients or (self.fault == "reset" and passed > self.amount * 3000):
-                client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 raise ConnectionResetError
             if not data:
                 target.shutdown(socket.SHUT_WR)
@@ -88,11 +105,17 @@ class FaultyProxy:
 
 
 def respond(target: socket.socket, client: socket.socket, has_failed: threading.Event) -> None:
-    with contextlib.suppress(OSError):
+    try:
         while data := target.recv(1 << 16):
             client.sendall(data)
-    if not has_failed.is_set():
-        end(client)
+    except OSError:
+        has_failed.set()
+    with contextlib.suppress(OSError):
+        client.shutdown(socket.SHUT_RD if has_failed.is_set() else socket.SHUT_RDWR)
+
+
+def reset_on_close(connection: socket.socket) -> None:
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 def end(connection: socket.socket) -> None:

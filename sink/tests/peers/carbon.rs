@@ -224,8 +224,7 @@ async fn legacy_namespace() {
     check(Protocol::Plaintext, true, &LEGACY_COUNTERS).await;
 }
 
-/// Guarantees: after carbon is killed and restarted, every window is present with its own timestamp, including the one
-/// written successfully just before.
+/// Guarantees: after carbon is killed and restarted, the same sink delivers the window that failed meanwhile.
 #[tokio::test]
 #[ignore = "needs carbon and whisper in the Python environment METLOG_TEST_VENV"]
 async fn windows_survive_an_outage() {
@@ -234,13 +233,14 @@ async fn windows_survive_an_outage() {
         let mut sink = carbon.sink(protocol, false);
         let [first, second] = batches();
         sink.write(&first).await.expect("written");
-        // Carbon may or may not have read it; the outcome must be the same.
+        // A kill loses what carbon has read but still holds in memory.
+        let counters = &COUNTERS[..3];
+        carbon.until_stored(&first.windows[0], counters);
         carbon.kill();
         let error = sink.write(&second).await.expect_err("carbon is down");
         assert_eq!(error.next, Next::Retry(None));
         carbon.run();
         sink.write(&second).await.expect("written");
-        let counters = &COUNTERS[..3];
         for batch in [first, second] {
             carbon.until_stored(&batch.windows[0], counters);
         }
