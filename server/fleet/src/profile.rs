@@ -1,5 +1,4 @@
 //! What a listener announces about its metrics, and which listeners therefore overwrite each other in carbon.
-use crate::announcement::now;
 use crate::carbon::CarbonTarget;
 use metlog_model::fleet::{ListenerRow, State};
 use serde::{Deserialize, Serialize};
@@ -27,7 +26,8 @@ pub struct Profile {
 impl Profile {
     /// The profile of a listener that starts now.
     pub fn new(hostname: &str, data: &Path, carbon: Option<CarbonTarget>) -> Profile {
-        Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at: now(), carbon }
+        let started_at = chrono::Utc::now().timestamp_micros();
+        Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at, carbon }
     }
 }
 
