@@ -7,14 +7,20 @@ import tempfile
 import time
 from pathlib import Path
 
+import record_fleet
+import record_graphite
 import record_senders
+import record_shop
 import record_stored
 
-KEPT = ["site/data", "site/warehouse", "opened", "recorded.json"]
+SERVERS = ["site", "feeder", "shop"]
+KEPT = [*(f"{name}/{part}" for name in SERVERS for part in ["data", "warehouse"]), "bucket", "opened", "recorded.json"]
 
 
-def without_reserve(member):
-    """The reserve only takes up space, and a listener makes it again."""
+def as_archived(member):
+    """Leaves out the user who records, and the reserve, which only takes up space and which a listener makes again."""
+    member.uid = member.gid = 0
+    member.uname = member.gname = ""
     return None if member.name.endswith("/reserve") else member
 
 
@@ -22,17 +28,20 @@ def main(checkout, programs, archive):
     with tempfile.TemporaryDirectory() as temporary:
         directory = Path(temporary)
         recorded = {
+            "bucket": record_fleet.bucket(programs / "metlog", directory / "hosts", directory / "bucket"),
             "clients": record_senders.clients(checkout, programs),
             "browser": record_senders.browser(checkout, programs, directory),
             "forwarded": record_senders.forwarding_agent(programs, directory),
             "peer": record_senders.agent_as_peer(programs, directory),
             "results": record_stored.site(checkout, programs / "metlog", directory / "site"),
+            "unsent": record_graphite.queue(programs / "metlog", directory / "feeder"),
+            "charts": record_shop.shop(programs / "metlog", directory / "shop"),
         }
         record_stored.opened(programs / "metlog", directory / "opened")
         (directory / "recorded.json").write_text(json.dumps(recorded | {"at": time.time()}))
         with tarfile.open(archive, "w:xz") as opened:
             for name in KEPT:
-                opened.add(directory / name, name, filter=without_reserve)
+                opened.add(directory / name, name, filter=as_archived)
 
 
 if __name__ == "__main__":

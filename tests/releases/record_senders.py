@@ -95,7 +95,7 @@ def forwarding_agent(programs, directory):
         listener(programs / "metlog", directory / "gateway", extra=GATEWAY) as gateway,
         contextlib.closing(Recorder(gateway.intake)) as recorder,
     ):
-        # The agent then sends the segment again, in another form if it has one.
+        # The agent then sends the segment again, in another encoding if the release has one.
         recorder.refusal = (422, b'{"error": {"kind": "undecodable", "message": "try again"}}')
         options = {"name": "web", "command": "listen", "roll": "10s"}
         options["forward"] = f'gateways = ["{recorder.url}"]\ntoken = "{KEY}"\n'
@@ -128,10 +128,11 @@ def agent_as_peer(programs, directory):
         options["extra"] = f'{FLEET}listen = "{own_address}"\nadvertise = "{address}"\n'
         with listener(programs / "metlog-agent", directory / "peer", **options) as agent:
             feed(agent)
-            until("it is announced", announcement.exists)
+            until("the agent is announced", announcement.exists)
             with listener(programs / "metlog", directory / "server", warehouse=warehouse, extra=FLEET) as server:
                 until("the window closes", lambda: server.sql("select 1 from metrics where name = 'hits'"))
                 server.get("/api/fleet")
                 for query in AGENT_QUERIES:
                     server.sql(query)
-                return {"announcement": json.loads(announcement.read_text()), "calls": calls}
+                # `host` identifies the recording machine, and the test fills in its own.
+                return {"announcement": json.loads(announcement.read_text()) | {"host": ""}, "calls": calls}

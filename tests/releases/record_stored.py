@@ -10,12 +10,12 @@ from release_archives import MIDNIGHT, NO_COMPACTOR, listener, run
 from saved_reports import NEW, dashboard, save
 
 HOUR = 3600
-# A row group needs 2,048 rows for an index, and a day six objects for a daily one.
+# A row group needs 2,048 rows for an index, and a day needs six objects for a daily object.
 BUSY_ROWS = 2_100
 HOURS = 8
 # A segment with so many hours leaves some of its rows in the unknown partition.
 IMPORTED_HOURS = 70
-# All columns of each table; of the large ones, only some rows.
+# All columns of each table; of the large tables, only some rows.
 QUERIES = [
     "select * from messages where type <> 'order' or payload like '%00 %'",
     "select * from spans where trace_id like '%00'",
@@ -31,7 +31,7 @@ def message(kind, second, payload, **more):
 
 
 def order(number):
-    """Every third is from `mail`, and every tenth an error. There are 20 users, and 600 orders a minute."""
+    """Every third order is from `mail`, and every tenth is an error. There are 20 users, and 600 orders a minute."""
     logger = "shop" if number % 3 else "mail"
     severity = 6 if number % 10 else 3
     fields = {"user": f"u{number % 20}"}
@@ -39,7 +39,7 @@ def order(number):
 
 
 def span(number, second):
-    """Each trace has two, and every tenth span has failed."""
+    """Each trace has two spans, and every tenth span has failed."""
     is_child = number % 2 == 1
     return {
         "traceId": f"{number // 2 + 1:032x}",
@@ -80,7 +80,7 @@ def send_hours(checkout, metlog, half):
 
     counters = [f"shop.orders:2|c|#zone:a|T{MIDNIGHT + second + later}" for second in seconds for later in range(20)]
     metlog.send(metlog.statsd, [*counters, "shop.query:10|ms\nshop.query:30|ms\nshop.queue:7|g\nshop.users:ann|s"])
-    # Pings and probes, and two messages of the type `login`. Sent again, it is a duplicate.
+    # Pings and probes, and two messages of the type `login`. The second call's datagram is a duplicate.
     metlog.send(metlog.metlog, [bytes.fromhex((checkout / "schemas/examples/wire.v1.pings.pass.hex").read_text())])
     until("the pings", lambda: metlog.sql("select 1 from pings"))
     until("the metrics", lambda: metlog.one("select count(*) from metrics where name = 'shop.users'") > half)
@@ -136,3 +136,5 @@ def opened(binary, directory):
     directory.mkdir()
     (directory / "app.log").write_text("2025-03-04T05:06:07Z INFO one\n2025-03-04T05:06:08Z ERROR two\n")
     run(binary, "query", "--from-files", "app.log", "--data", "kept", "select count(*) from messages", cwd=directory)
+    [source] = json.loads((directory / "kept/sources.json").read_text())["files"]["files"]
+    assert source.endswith("app.log")

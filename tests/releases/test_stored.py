@@ -2,13 +2,12 @@
 
 import json
 import shutil
-import tarfile
 
 import duckdb
 import pytest
 import remote_write
 from metlog_process import Receiver, all_stored, until
-from release_archives import ARCHIVES, MIDNIGHT, NO_COMPACTOR, listener, recording, run
+from release_archives import ARCHIVES, MIDNIGHT, NO_COMPACTOR, listener, run
 from saved_reports import save
 from web_pages import card, rows, text
 
@@ -28,21 +27,9 @@ EXPECTED = {
     "select count(*) from messages where fields['user'] = 'u7'": [(105,)],
     f"select service from spans where trace_id = '{7:032x}' order by 1": [("shop",), ("stock",)],
     "select sum(spans), sum(errors) from trace_summaries": [(2_116, 210)],
-    # Moved rows have their partitions, and the erased one stays away.
+    # Moved rows have their partitions, and the erased row stays away.
     "select count(*) from messages where dt between '2025-03-01' and '2025-03-03'": [(69,)],
 }
-
-
-@pytest.fixture
-def recorded(archive, tmp_path, clock):
-    with tarfile.open(archive) as opened:
-        opened.extractall(tmp_path)
-    # This is an upgrade in place, but the file's new inode would mark the directory as a clone.
-    owner = tmp_path / "site/data/owner.json"
-    owner.write_text(json.dumps(json.loads(owner.read_text()) | {"file": {"inode": owner.stat().st_ino}}))
-    recorded = recording(archive)
-    clock.set(recorded["at"] + 60)
-    return recorded
 
 
 def check_rows(metlog, recorded):
@@ -85,7 +72,7 @@ def test_rows_open_whole_and_can_be_merged_and_erased(binary, recorded, tmp_path
 
         added = {"type": "added", "timestamp": "2025-03-04T00:01:00Z"}
         metlog.send(metlog.metlog, [json.dumps(added)])
-        until("it arrives", lambda: metlog.sql("select 1 from messages where type = 'added'"))
+        until("the message arrives", lambda: metlog.sql("select 1 from messages where type = 'added'"))
         metlog.stop()
         command("compact")
         command("delete", "--table", "messages", "--where", "type = 'added'", "--yes")
@@ -141,6 +128,8 @@ def test_alerts_silences_dashboards_and_decisions_are_kept(binary, recorded, tmp
 def test_rows_that_open_has_kept_are_joined_by_new_ones(binary, recorded, tmp_path, clock):
     directory = tmp_path / "opened"
     (directory / "app.log").unlink()
+    # Kept rows are only added to if there is no record of their files.
+    (directory / "kept/sources.json").unlink(missing_ok=True)
     query = "select logger, severity from messages order by timestamp"
     expected = ["app.log,6", "app.log,3"]
     for second, name in enumerate(["new.log", "other.log"], 10):
