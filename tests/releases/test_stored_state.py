@@ -1,6 +1,5 @@
 """A fleet's catalog, Graphite's queue, baselines, charts and `sources.json` open whole, as each release stored them."""
 
-import re
 from collections import Counter
 
 import pytest
@@ -53,8 +52,8 @@ def values(metlog, query):
     return [tuple(row.values()) for row in metlog.sql(query)]
 
 
-def fetched(store, pattern):
-    return {key_of(it) for it in list(store.requests) if it.method == "GET" and re.search(pattern, key_of(it))}
+def fetched(store, directory):
+    return {key_of(it) for it in list(store.requests) if it.method == "GET" and directory in key_of(it)}
 
 
 # Once the hours' seals have expired, a reader needs the split's other parts, which have the covers.
@@ -76,7 +75,7 @@ def test_shards_lead_to_each_trace(store, reader):
             spans = f"select service from spans where trace_id = '{trace:032x}' order by 1"
             assert values(metlog, spans) == [("cart",), ("pay",), ("stock",)]
             # A reader that cannot open the shards finds the same spans, but looks into other hours too.
-            assert {re.search(r"hour=(\d+)", key)[1] for key in fetched(store, "spans/dt=")} == {f"{trace:02}"}
+            assert {key.split("/")[-2] for key in fetched(store, "spans/dt=")} == {f"hour={trace:02}"}
 
 
 def test_fleet_warehouse_is_whole_and_a_trace_can_be_erased(store, reader):
