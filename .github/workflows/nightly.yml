@@ -30,7 +30,7 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - tidy lint dependencies rust advisories promql
+          - tidy lint dependencies rust simulations advisories promql
           - cases toy crates targets
     uses: ./.github/workflows/ci.yml
     with:

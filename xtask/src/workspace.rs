@@ -1,6 +1,7 @@
 //! How Cargo and git are called on the workspace.
-use crate::command::run;
+use crate::command::{output, run};
 use crate::paths::{root, target};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -31,7 +32,7 @@ pub fn checks_binaries() -> Result<PathBuf, String> {
 
 /// Builds `metlog` as packages have it, with `metlog-agent` beside it.
 pub fn packaged_binaries() -> Result<PathBuf, String> {
-    // One after the other, so that the agent gets none of the features that only the other needs.
+    // The packages are built separately, so that the agent gets none of the features that only `metlog` needs.
     for package in ["metlog-cli", "metlog-agent"] {
         run(&mut cargo(&["build", "--profile", "dist", "--locked", "--package", package]))?;
     }
@@ -44,10 +45,26 @@ pub fn example(name: &str) -> Result<PathBuf, String> {
     Ok(target().join("debug/examples").join(name))
 }
 
-/// Files that git tracks, plus new ones that it does not ignore, so that checks see them before they are committed.
+/// Files that git tracks, plus new ones that it does not ignore, so that checks also see uncommitted files.
 pub fn files() -> Result<Vec<PathBuf>, String> {
     let mut list = Command::new("git");
-    let names = crate::command::output(list.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]))?;
+    let names = output(list.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]))?;
     let root = root();
     Ok(names.split('\0').map(PathBuf::from).filter(|file| root.join(file).is_file()).collect())
+}
+
+/// Git's hash of each file's content.
+pub fn content_hashes(files: &[PathBuf]) -> Result<Vec<String>, String> {
+    let hashes = output(Command::new("git").args(["hash-object", "--no-filters", "--"]).args(files))?;
+    Ok(hashes.lines().map(str::to_owned).collect())
+}
+
+/// A hash of the names and contents of all [`files`].
+pub fn tree_hash() -> Result<String, String> {
+    let mut files = files()?;
+    // Git lists new files first, and committing a file must not change the hash.
+    files.sort();
+    let mut hasher = DefaultHasher::new();
+    (&files, content_hashes(&files)?).hash(&mut hasher);
+    Ok(format!("{:016x}", hasher.finish()))
 }

@@ -1,4 +1,4 @@
-//! The stages of `cargo xtask test`: what each needs, and what it runs. `CONTRIBUTING.md` describes them.
+//! The stages of `cargo xtask test`: what each needs, and what it runs. `tests/README.md` describes each stage.
 mod attack;
 mod clients;
 pub mod deploy;
@@ -13,6 +13,7 @@ mod prometheus;
 mod promql;
 pub mod pytest;
 pub mod site;
+pub mod subjects;
 mod tracing;
 
 use crate::TaskResult;
@@ -33,14 +34,14 @@ pub struct Stage {
     pub tier: Tier,
     pub lane: Lane,
     pub needs: &'static [Tool],
-    /// Why it can check nothing on this machine, if so. It is then reported as skipped.
+    /// Returns why the stage can check nothing on this machine, if so. The stage is then reported as skipped.
     pub obstacle: fn() -> Option<String>,
     pub run: fn(&Context) -> TaskResult,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Tier {
-    /// Deterministic, and needs no root. Some run only after certain changes: see `suite/change.rs`.
+    /// Deterministic, and needs no root. A stage with a [subject](subjects) runs only after a change to that subject.
     Ci,
     /// Needs root, a quiet machine, another build or minutes of waiting.
     Full,
@@ -49,30 +50,30 @@ pub enum Tier {
 /// When a stage runs. The stages of a lane start in the order of [`STAGES`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// First, before anything is built. If one fails, the other lanes do not run.
+    /// First, before anything is built. If a stage fails here, the other lanes do not run.
     Static,
-    /// Compiles what it tests.
+    /// For stages that compile what they test.
     Source,
-    /// Several at a time, so they must share no port or directory.
+    /// Several stages run at a time, so they must share no port or directory.
     System,
     /// Last, with the machine to itself.
     Alone,
 }
 
 impl Lane {
-    /// How many of its stages run at a time. Many run several tests at once themselves.
+    /// How many of the lane's stages run at a time. Many stages also run several tests at once.
     pub fn width(self) -> usize {
         if self == System { 2 } else { 1 }
     }
 }
 
 impl Stage {
-    /// Whether it tests the binary rather than the source.
+    /// Whether the stage tests the binary rather than the source.
     pub fn needs_binary(&self) -> bool {
         !matches!(self.lane, Static | Source)
     }
 
-    /// After this long it is taken to hang.
+    /// A stage that runs for longer is taken to hang, and is ended.
     pub fn time_limit(&self) -> Duration {
         Duration::from_mins(if self.tier == Tier::Ci { 30 } else { 60 })
     }
@@ -135,14 +136,15 @@ pub const STAGES: &[Stage] = &[
     ci("dependencies", Static, &[lint::CARGO_DENY], |_| lint::dependencies()),
     ci("lint", Static, lint::NEEDS, |_| lint::check()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
+    ci("simulations", Source, &[], |_| simulations()),
     Stage { obstacle: lint::missing_advisories, ..full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()) },
     Stage { obstacle: promql::missing_scripts, ..full("promql", Source, &[], |_| promql::test()) },
-    full("cases", Source, &[], |_| run(cargo_test(&["--lib"]).envs(MORE_CASES))),
+    full("cases", Source, &[], |_| cases()),
     full("toy", Source, &[], |_| toy()),
     full("crates", Source, &[], |_| packages::check()),
     full("targets", Source, &[], |_| packages::check_targets()),
 
-    // The longest first, so that none is left to run by itself at the end.
+    // The longest stages come first, so that no stage is left to run by itself at the end.
     ci("page", System, page::NEEDS, page::test),
     ci("clients", System, clients::NEEDS, clients::test),
     ci(VIEWS.stage, System, VIEWS.needs, |it| VIEWS.test(it)),
@@ -187,8 +189,17 @@ fn formatting() -> TaskResult {
     output(&mut cargo(&["fmt", "--all", "--check"])).map(drop)
 }
 
-/// Turns on the random cases that CI has no time for.
-const MORE_CASES: [(&str, &str); 2] = [("METLOG_CASES_FACTOR", "4"), ("METLOG_SCENARIO_SEEDS", "0..300")];
+/// The tests that run only their first few random cases in the stage `rust`, here with all cases.
+fn simulations() -> TaskResult {
+    run(cargo_test(&["--lib", "--no-fail-fast", "--", "random", "simulation"]).env("METLOG_CASES_FACTOR", "1"))
+}
+
+/// The unit tests, with more random cases than CI has time for.
+fn cases() -> TaskResult {
+    // Unoptimised, the incidents' 300 seeds would take too long.
+    let mut test = cargo_test(&["--lib", "--config", "profile.dev.package.metlog-incidents.opt-level=1"]);
+    run(test.env("METLOG_CASES_FACTOR", "4").env("METLOG_SCENARIO_SEEDS", "0..300"))
+}
 
 /// The tests with one more table and format than users get; see `xtask/src/tidy/registries.rs`.
 fn toy() -> TaskResult {
@@ -212,7 +223,7 @@ fn carbon() -> TaskResult {
     run(cargo_test(&["--test", "peers", "carbon::", "--", "--ignored"]).env("METLOG_TEST_VENV", GRAPHITE.path()))
 }
 
-/// The Rust tests that need the S3 server in `sink/s3`. The first command also builds it as a program.
+/// The Rust tests that need the S3 server in `sink/s3`. The first command also builds the server as a program.
 fn s3() -> TaskResult {
     run(&mut cargo_test(&["--features", "metlog-s3-tests/run", "--test", "s3"]))?;
     run(&mut cargo_test(&["--test", "binary", "s3::", "--", "--ignored"]))

@@ -1,26 +1,21 @@
-//! The system tests named `test_*.py`: which stage runs which directories, and what these need.
-use super::{Context, FAKETIME, JOURNAL_REMOTE, OPENSSL, PYTEST, page, pytest_command};
+//! The system tests named `test_*.py`: how pytest is called for each stage, and which tools the stage needs.
+use super::{Context, FAKETIME, JOURNAL_REMOTE, OPENSSL, PYTEST, page, pytest_command, subjects};
 use crate::TaskResult;
 use crate::command::run;
 use crate::tools::Tool::{self, Jars, Node, Python, System};
 use crate::tools::{self, CHROMIUM};
 use std::path::Path;
 
-/// Directories of tests that are a stage of their own. The stage `pytest` runs all others.
+/// A stage that runs pytest on the test directories of its [subject](subjects). The stage `pytest` runs the rest.
 pub struct Area {
     pub stage: &'static str,
-    directories: &'static [&'static str],
     pub needs: &'static [Tool],
 }
 
-pub const VIEWS: Area = Area {
-    stage: "views",
-    directories: &["tests/page"],
-    needs: &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM],
-};
+pub const VIEWS: Area =
+    Area { stage: "views", needs: &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM] };
 pub const LOGS: Area = Area {
     stage: "logs",
-    directories: &["tests/logs", "tests/rules", "tests/tracing"],
     needs: &[
         PYTEST,
         System("logrotate", "logrotate"),
@@ -38,31 +33,28 @@ pub const LOGS: Area = Area {
         CHROMIUM,
     ],
 };
-pub const FLEET: Area = Area {
-    stage: "fleet",
-    directories: &["tests/fleet", "tests/reload"],
-    needs: &[PYTEST, OPENSSL, System("systemd-socket-activate", "systemd")],
-};
-pub const WAREHOUSE: Area =
-    Area { stage: "warehouse", directories: &["tests/warehouse", "tests/stores"], needs: &[PYTEST, FAKETIME] };
-pub const QUERIES: Area = Area {
-    stage: "queries",
-    directories: &["tests/query", "tests/graphite"],
-    needs: &[PYTEST, OPENSSL, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")],
-};
-pub const METRICS: Area = Area {
-    stage: "metrics",
-    directories: &["tests/metrics", "tests/prometheus"],
-    needs: &[PYTEST, OPENSSL, Node("otlp")],
-};
+pub const FLEET: Area =
+    Area { stage: "fleet", needs: &[PYTEST, OPENSSL, System("systemd-socket-activate", "systemd")] };
+pub const WAREHOUSE: Area = Area { stage: "warehouse", needs: &[PYTEST, FAKETIME] };
+pub const QUERIES: Area =
+    Area { stage: "queries", needs: &[PYTEST, OPENSSL, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")] };
+pub const METRICS: Area = Area { stage: "metrics", needs: &[PYTEST, OPENSSL, Node("otlp")] };
 const AREAS: [Area; 6] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS];
 
 impl Area {
+    fn directories(&self) -> impl Iterator<Item = &'static str> {
+        subjects::test_paths(self.stage)
+    }
+
+    fn contains(&self, path: &Path) -> bool {
+        self.directories().any(|directory| path.starts_with(directory))
+    }
+
     pub fn test(&self, context: &Context) -> TaskResult {
         run(pytest_command(context, PYTEST)
             .args(in_parallel(self.stage))
             .args(["-m", "not full"])
-            .args(self.directories))
+            .args(self.directories()))
     }
 }
 
@@ -71,17 +63,11 @@ fn in_parallel(stage: &str) -> [&'static str; 3] {
     ["--dist=worksteal", "--numprocesses", if stage == VIEWS.stage { "2" } else { "3" }]
 }
 
-/// The stage of CI that runs a file of tests.
-pub fn stage_of(file: &Path) -> &'static str {
-    let has_file = |area: &&Area| area.directories.iter().any(|directory| file.starts_with(directory));
-    AREAS.iter().find(has_file).map_or("pytest", |area| area.stage)
-}
-
-/// The areas in which pytest may find tests, given these arguments. Without a path, it looks everywhere.
+/// The areas in which pytest may find tests, given these arguments. Without a path, pytest looks everywhere.
 fn selected_areas(arguments: &[String]) -> impl Iterator<Item = &'static Area> {
     let paths: Vec<&Path> = arguments.iter().map(Path::new).filter(|path| path.starts_with("tests")).collect();
     let is_everywhere = paths.is_empty() || paths.contains(&Path::new("tests"));
-    AREAS.iter().filter(move |area| is_everywhere || paths.iter().any(|path| stage_of(path) == area.stage))
+    AREAS.iter().filter(move |area| is_everywhere || paths.iter().any(|path| area.contains(path)))
 }
 
 /// The tests outside all areas, or any that the arguments select.
@@ -92,7 +78,7 @@ pub fn others(context: &Context) -> TaskResult {
         selected_areas(&context.arguments.names).try_for_each(|area| tools::install(area.needs))?;
         return run(pytest.args(&context.arguments.names));
     }
-    let elsewhere = AREAS.iter().flat_map(|area| area.directories).map(|directory| format!("--ignore={directory}"));
+    let elsewhere = AREAS.iter().flat_map(Area::directories).map(|directory| format!("--ignore={directory}"));
     run(pytest.args(in_parallel("pytest")).args(elsewhere).arg("tests"))
 }
 

@@ -1,10 +1,9 @@
 //! Which build of metlog a stage tests.
-use super::inputs::content_hashes;
 use crate::arguments::Arguments;
 use crate::command::run;
 use crate::paths::target;
 use crate::stages::{Stage, Tier};
-use crate::workspace::{cargo, checks_binaries};
+use crate::workspace::{cargo, checks_binaries, content_hashes};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +14,7 @@ pub enum Build {
     Development,
     /// As fast as a release, but rebuilt in minutes.
     Checks,
-    /// The one that `--binary` names.
+    /// The binary that `--binary` names.
     Given(PathBuf),
 }
 
@@ -51,7 +50,7 @@ impl Build {
         Ok(self.binary())
     }
 
-    /// Identifies it, together with the source. A given binary may be of any source, so its content counts.
+    /// Identifies the build of a given source. A binary from `--binary` may be of any source, so its content counts.
     pub fn name(&self) -> Result<String, String> {
         Ok(match self {
             Build::Source => "source".to_owned(),

@@ -1,7 +1,7 @@
-//! `cargo xtask test`: selects stages, installs what they need, and runs those that have not passed with the same inputs.
+//! `cargo xtask test`: selects stages, installs their tools, and runs each unless it has passed with the same files
+//! and build.
 mod build;
 mod change;
-mod inputs;
 mod limit;
 mod record;
 
@@ -9,12 +9,11 @@ use crate::arguments::Arguments;
 use crate::command::run;
 use crate::parallel::{both, in_parallel};
 use crate::paths::cache;
-use crate::stages::{Context, Lane, STAGES, Stage, Tier};
-use crate::workspace::cargo_test;
+use crate::stages::{Context, Lane, STAGES, Stage, Tier, subjects};
+use crate::workspace::{cargo_test, tree_hash};
 use crate::{TaskResult, tools};
 use build::Build;
 use change::Change;
-use inputs::Tree;
 use record::{Record, Records, Verdict};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -27,19 +26,23 @@ struct Job {
     stage: &'static Stage,
     build: Build,
     build_name: String,
-    fingerprint: String,
+    tree_hash: String,
 }
 
 impl Job {
+    fn fingerprint(&self) -> String {
+        format!("{}-{}", self.tree_hash, self.build_name)
+    }
+
     fn record(&self) -> Option<Record> {
-        records().get(self.stage.name, &self.fingerprint)
+        records().get(self.stage.name, &self.fingerprint())
     }
 
     fn is_proven(&self) -> bool {
         self.record().is_some_and(|record| record.verdict == Verdict::Passed)
     }
 
-    /// This program again, for [`run_with_limit`]. Cargo may have replaced its file by now.
+    /// Starts xtask again, for [`run_with_limit`], through `/proc`: Cargo may have replaced the program's file.
     fn command(&self) -> Command {
         let mut command = Command::new("/proc/self/exe");
         command.args(["stage", self.stage.name]);
@@ -63,15 +66,15 @@ impl Job {
         let record =
             Record { verdict: *result.as_ref().unwrap_or(&Verdict::Failed), seconds: start.elapsed().as_secs() };
         eprintln!("stage {name}: {} after {} s", record.verdict.word(), record.seconds);
-        if Tree::read()?.fingerprint(name, &self.build_name) == self.fingerprint {
-            records().put(name, &self.fingerprint, record)?;
+        if tree_hash()? == self.tree_hash {
+            records().put(name, &self.fingerprint(), record)?;
             let is_built_here = !matches!(self.build, Build::Given(_));
             if let Some(commit) = change::clean_commit().filter(|_| is_built_here && record.verdict == Verdict::Passed)
             {
                 change::remember_base(name, Some(&commit))?;
             }
         } else {
-            eprintln!("stage {name}: not recorded, because its files changed meanwhile");
+            eprintln!("stage {name}: not recorded, because files changed meanwhile");
         }
         if record.verdict == Verdict::Failed {
             change::remember_base(name, None)?;
@@ -80,7 +83,7 @@ impl Job {
     }
 }
 
-/// Runs the named stages, or those that the change calls for. Without `--again`, it leaves out those that are proven.
+/// Runs the named stages, or the stages that the change calls for. Proven stages run only with `--again`.
 ///
 /// # Errors
 /// The stages that failed or could not run, or a name that no stage has.
@@ -111,7 +114,7 @@ fn called_for(arguments: &Arguments) -> Result<Vec<Job>, String> {
     for job in jobs {
         let name = job.stage.name;
         match Change::read(name, arguments.option("--since"))? {
-            Some(change) if !change.calls_for(name) => {
+            Some(change) if !subjects::is_called_for(name, &change.files) => {
                 eprintln!("stage {name}: left out, as its subject has not changed since {:.8}", change.base);
             }
             _ => called_for.push(job),
@@ -131,7 +134,7 @@ fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
         }
     }
     let preparing = limit::enforce("building and installing".to_owned(), PREPARATION_LIMIT);
-    // Installing mostly waits for the network, so it runs while the compiler does.
+    // Installing mostly waits for the network, so tools are installed during the build.
     let (installed, compiled) =
         both(|| tests.iter().map(|job| tools::install(job.stage.needs)).collect::<Vec<_>>(), || compile(jobs));
     drop(preparing);
@@ -170,7 +173,7 @@ pub fn proven(arguments: &Arguments) -> TaskResult {
     }
 }
 
-/// Runs one stage, which interprets the arguments itself. They may select a part of it, so nothing is recorded.
+/// Runs one stage, which interprets the arguments itself. Arguments may select only some tests, so nothing is recorded.
 pub fn run_one(name: &str, arguments: Arguments) -> TaskResult {
     let stage = find(name)?;
     tools::install(stage.needs)?;
@@ -196,14 +199,14 @@ fn select(arguments: &Arguments) -> Result<Vec<&'static Stage>, String> {
 }
 
 fn jobs(arguments: &Arguments) -> Result<Vec<Job>, String> {
-    let tree = Tree::read()?;
+    let tree_hash = tree_hash()?;
     let mut jobs: Vec<Job> = Vec::new();
     for stage in select(arguments)? {
         let build = Build::new(stage, arguments)?;
         // Hashing a given binary takes seconds, so it is done once.
         let known = jobs.iter().find(|job| job.build == build).map(|job| job.build_name.clone());
         let build_name = known.map_or_else(|| build.name(), Ok)?;
-        jobs.push(Job { stage, build, fingerprint: tree.fingerprint(stage.name, &build_name), build_name });
+        jobs.push(Job { stage, build, build_name, tree_hash: tree_hash.clone() });
     }
     Ok(jobs)
 }
@@ -214,8 +217,8 @@ fn records() -> Records {
 
 /// Builds what the stages share.
 fn compile(jobs: &[Job]) -> TaskResult {
-    if jobs.iter().any(|job| job.stage.name == "rust") {
-        // This builds the development binary too, whose chain of crates alone leaves cores idle.
+    if jobs.iter().any(|job| ["rust", "simulations"].contains(&job.stage.name)) {
+        // Building the tests also builds the development binary, whose chain of crates alone would leave cores idle.
         run(&mut cargo_test(&["--no-run"]))?;
     }
     let shared = [Build::Development, Build::Checks];
@@ -260,8 +263,8 @@ mod tests {
     }
 
     #[test]
-    fn contributing_guide_lists_every_stage() {
-        let guide = crate::paths::read("CONTRIBUTING.md").unwrap();
+    fn readme_of_the_tests_lists_every_stage() {
+        let guide = crate::paths::read("tests/README.md").unwrap();
         let missing: Vec<_> =
             STAGES.iter().map(|stage| stage.name).filter(|name| !guide.contains(&format!("| `{name}` |"))).collect();
         assert_eq!(missing, [""; 0]);

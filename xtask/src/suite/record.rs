@@ -1,4 +1,5 @@
 //! The stored results of stages: a file for each stage and fingerprint, with a line such as `passed 312`.
+//! A fingerprint is the hash of the whole tree, followed by the name of the build.
 use crate::TaskResult;
 use std::path::PathBuf;
 
@@ -6,7 +7,7 @@ use std::path::PathBuf;
 pub enum Verdict {
     Passed,
     Failed,
-    /// It could check nothing on this machine. That is no failure, and no proof either.
+    /// The stage could check nothing on this machine, which is neither a failure nor a proof.
     Skipped,
 }
 
