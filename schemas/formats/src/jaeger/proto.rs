@@ -58,7 +58,7 @@ fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
             None if !uses_batch_process => read_process(process, rows(out)),
             None => Ok(()),
         };
-        uses_batch_process = own.is_none();
+        uses_batch_process = own.is_none() && is_readable.is_ok();
         let mut row = rows(out).begin();
         match is_readable.and_then(|()| read_span(span, &mut row)) {
             Ok(true) => match row.commit(at.received_at) {

@@ -179,6 +179,12 @@ fn post_spans_in_protobuf() {
     assert_eq!(span.resource_attributes().text("n"), Some("3"));
     assert_eq!(span.events().next().unwrap().name, "sent");
     assert!(request::is_post_spans(b"") && !request::is_post_spans(b"\x0a\x05"));
+
+    // A process with a tag that is cut off must not give any of its spans half a resource.
+    let damaged = [field(1, b"shop"), field(2, b"\x0a\x05")].concat();
+    let bare = field(1, &[field(1, &trace), field(2, &id(8)), field(6, &number(1, 1))].concat());
+    let accepted = |process: &[u8]| decode(&field(1, &[&bare[..], &bare, &field(2, process)].concat())).counts.facts;
+    assert_eq!((accepted(&process), accepted(&damaged)), (2, 0));
 }
 
 #[test]
