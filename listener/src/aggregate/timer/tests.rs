@@ -4,7 +4,7 @@ use crate::aggregate::{State, Windows};
 use crate::config::WindowConfig;
 use crate::journal::state_file::{self, StateAt};
 use metlog_formats::statsd::{Annotation, Lines, Reason, Sample, parse};
-use metlog_model::sent::sketch::Bins;
+use metlog_model::sent::sketch::{Bins, weighted_sum};
 use metlog_model::window::MetricData;
 use proptest::prelude::*;
 use std::time::Duration;
@@ -72,6 +72,31 @@ fn a_sketch_weighs_samples_by_their_rate() {
     let sketch = DDSketch::from_java_bytes(&timer.sketch).unwrap();
     assert_eq!(sketch.count(), 20);
     assert!((sketch.quantile(0.99).unwrap().unwrap() / 20.0 - 1.0).abs() < 0.02);
+}
+
+/// The weighted sum that PromQL reads from the row of these values and rates.
+fn sum_from_row(sent: &[(f64, f64)]) -> f64 {
+    let mut samples = Samples::default();
+    for (value, rate) in sent {
+        samples.add(*value, *rate);
+    }
+    let timer = samples.statistics(&[]).unwrap();
+    weighted_sum(timer.sum, timer.count, timer.samples as f64, Some(&timer.sketch))
+}
+
+#[test]
+fn a_sum_follows_each_sample_rate() {
+    let sent = [vec![(5.0, 0.01); 10], vec![(900.0, 1.0); 20]].concat();
+    assert!(close(sum_from_row(&sent), 1_000.0 * 5.0 + 20.0 * 900.0));
+}
+
+proptest! {
+    #[test]
+    fn a_sum_with_one_rate_is_exact(values in prop::collection::vec(-50i32..900, 1..40), percent in 1u8..=100) {
+        let rate = f64::from(percent) / 100.0;
+        let sent: Vec<(f64, f64)> = values.iter().map(|value| (f64::from(*value), rate)).collect();
+        prop_assert!(close(sum_from_row(&sent), f64::from(values.iter().sum::<i32>()) / rate));
+    }
 }
 
 fn windows(state: State) -> Windows {

@@ -96,9 +96,47 @@ impl Bins {
     }
 }
 
+/// A timer's sum as if no sample had been left out, from the columns `sum`, `count`, `samples` and `sketch` of its row.
+///
+/// If all samples had the same rate, that is exactly `sum * count / samples`. Only the sketch knows of different rates,
+/// but it rounds the weights. Its mean is therefore used only if rounding cannot explain the difference.
+pub fn weighted_sum(sum: f64, count: f64, samples: f64, sketch: Option<&[u8]>) -> f64 {
+    let scaled = sum * (count / samples);
+    if count == samples {
+        return scaled;
+    }
+    let Some(totals) = sketch.and_then(|sketch| Reader(sketch).totals()) else { return scaled };
+    let from_sketch = totals.sum / totals.count * count;
+    let rounding = 1.5 * (totals.max - totals.min) + 1e-9 * scaled.abs();
+    if (from_sketch - scaled).abs() > rounding { from_sketch } else { scaled }
+}
+
+/// The exact statistics that precede a sketch's bins.
+#[derive(Default)]
+struct Totals {
+    count: f64,
+    sum: f64,
+    min: f64,
+    max: f64,
+}
+
 struct Reader<'s>(&'s [u8]);
 
 impl Reader<'_> {
+    /// `None` if the sketch is empty or damaged.
+    fn totals(&mut self) -> Option<Totals> {
+        let mut totals = Totals::default();
+        loop {
+            match self.byte()? {
+                COUNT => totals.count += self.count()?,
+                SUM => totals.sum = self.double()?,
+                MIN => totals.min = self.double()?,
+                MAX => totals.max = self.double()?,
+                _ => return (totals.count > 0.0).then_some(totals),
+            }
+        }
+    }
+
     fn blocks(&mut self, Bins { bins, min, max }: &mut Bins) -> Option<()> {
         let mut gamma = None;
         while let Some(flag) = self.byte() {

@@ -6,6 +6,7 @@ use arrow::array::{
 };
 use arrow::datatypes::Float64Type;
 use metlog_engine::Error;
+use metlog_model::sent::sketch::weighted_sum;
 use metlog_model::sent::{Sent, TimerTypes};
 use metlog_model::time::SECOND;
 use std::ops::Range;
@@ -103,9 +104,14 @@ impl<'b> Columns<'b> {
         let length = (self.seconds.value(at) * SECOND as f64).round() as i64;
         let count = number(self.counts);
         let samples = self.samples.is_valid(at).then(|| self.samples.value(at) as f64);
-        let scale = count.zip(samples.filter(|samples| *samples > 0.0)).map_or(1.0, |(all, some)| all / some);
         let sketches: &'b BinaryArray = self.sketches;
         let sketch = sketches.is_valid(at).then(|| sketches.value(at));
+        let mut sum = number(self.sums);
+        if let (Some(received), Some(count), Some(samples)) = (sum, count, samples)
+            && samples > 0.0
+        {
+            sum = Some(weighted_sum(received, count, samples, sketch));
+        }
         let (percentiles, keys, values) = self.percentiles;
         let entries = entries(percentiles, at);
         let (description, sent) = Sent::read(entries.clone().map(|it| (keys.value(it), values.value(it)))).unzip();
@@ -114,7 +120,7 @@ impl<'b> Columns<'b> {
             since: end.saturating_sub(length),
             end,
             count,
-            sum: number(self.sums).map(|sum| sum * scale),
+            sum,
             min: number(self.minimums),
             value: number(self.values),
             sketch,
