@@ -18,8 +18,8 @@ pub struct Config {
     pub address: String,
     /// The protocol.
     pub protocol: Protocol,
-    /// Prefix of every name, followed by a dot; `{hostname}` in the prefix is the window's host, with dots replaced by `_`.
-    /// Empty: none.
+    /// Prefix of every name, followed by a dot; `{hostname}` in the prefix is the window's host, with dots replaced by
+    /// `_`. Empty: none.
     pub prefix: String,
     /// Uses statsd's original counter names, `stats.K` and `stats_counts.K`, instead of `stats.counters.K.rate` and
     /// `.count`.

@@ -7,6 +7,9 @@
 //! 2. Write the batch, and end the connection.
 //! 3. Only a prompt close confirms the batch.
 //!
+//! A slow carbon gets smaller batches and more time for its close. The wait grows by the same time, so a proxy that
+//! only looked like a slow carbon gives up before the next write.
+//!
 //! # Example
 //!
 //! With `confirm_after` at 4 s and HAProxy in front of carbon:
@@ -31,12 +34,12 @@ use tokio::time::{Instant, sleep, timeout};
 const PROMPT: Duration = Duration::from_millis(1_500);
 /// A larger batch gets the time that a carbon of this speed needs to read it.
 const SLOWEST_BYTES_PER_SECOND: f64 = 32_768.0;
-/// No later close confirms a batch. With the defaults, HAProxy gives up on a silent host 16 s after the write.
+/// The most that a batch gets for its size. With the defaults, HAProxy gives up on a silent host 16 s after the write.
 const DELAY_MAX: Duration = Duration::from_secs(14);
 /// After this time without a close, a receiver that has never confirmed a batch counts as one that never closes.
 const SILENT_AFTER: Duration = Duration::from_secs(4);
 const BATCH_BYTES_FIRST: u64 = 1 << 20;
-const BATCH_BYTES_MIN: u64 = 256 << 10;
+const BATCH_BYTES_MIN: u64 = 64 << 10;
 const BATCH_BYTES_MAX: u64 = 64 << 20;
 
 /// Applies the rule, and remembers how the receiver has behaved.
@@ -49,10 +52,10 @@ pub struct Sender {
     /// The size of a batch that the receiver can confirm in time.
     pub batch_bytes: u64,
     has_confirmed: bool,
-    /// The time from the write to the close, for the last confirmed batch.
-    last_delay: Duration,
-    /// The age of the last connection, if its close was late for the batch but within [`DELAY_MAX`].
-    late_close_age: Option<Duration>,
+    /// Whether the last close took longer than the batch's size explains.
+    was_slow: bool,
+    /// What the next connection adds to its wait, and to the time for the close.
+    extra_time: Duration,
 }
 
 impl Sender {
@@ -63,8 +66,8 @@ impl Sender {
             receiver_sums,
             batch_bytes: BATCH_BYTES_FIRST,
             has_confirmed: false,
-            last_delay: Duration::ZERO,
-            late_close_age: None,
+            was_slow: false,
+            extra_time: Duration::ZERO,
         }
     }
 
@@ -77,18 +80,13 @@ impl Sender {
 
     /// Returns a connection that has stayed open during the wait.
     pub async fn connect(&mut self) -> Result<Connection, SinkError> {
-        // A late close came from a slow carbon or from a proxy that gave up. Such a proxy would give up again at the
-        // same age, so a connection that outlives that age may be confirmed late.
-        let (wait, delay_allowed) = match self.late_close_age.take() {
-            Some(age) => (age + PROMPT, DELAY_MAX),
-            None => (self.confirm_after, PROMPT + 2 * self.last_delay),
-        };
+        let extra_time = std::mem::take(&mut self.extra_time);
         let mut connection = Connection::open(&self.config).await?;
-        if timeout(wait, connection.closed()).await.is_ok() {
+        if timeout(self.confirm_after + extra_time, connection.closed()).await.is_ok() {
             let why = "closed before the write: a proxy cannot reach carbon, or has a timeout below `confirm_after`";
             return Err(connection.error(why));
         }
-        connection.delay_allowed = delay_allowed;
+        connection.extra_time = extra_time;
         connection.ready_at = Instant::now();
         Ok(connection)
     }
@@ -97,7 +95,8 @@ impl Sender {
     /// connection open, and has never confirmed a batch.
     pub async fn confirm(&mut self, connection: &mut Connection) -> Result<bool, SinkError> {
         let reading_time = Duration::from_secs_f64(connection.bytes as f64 / SLOWEST_BYTES_PER_SECOND);
-        let allowed = (connection.delay_allowed + reading_time).min(DELAY_MAX);
+        let usual = (PROMPT + reading_time).min(DELAY_MAX);
+        let allowed = usual + connection.extra_time;
         let patience = allowed.max(if self.has_confirmed { self.config.write_timeout } else { SILENT_AFTER });
         let closed = timeout(patience, connection.end()).await;
         let delay = connection.ready_at.elapsed();
@@ -106,18 +105,22 @@ impl Sender {
             Err(_) if !self.has_confirmed => return Ok(false),
             Err(_) => (),
         }
-        if delay > allowed {
+        if delay > usual {
             self.batch_bytes = (self.batch_bytes / 2).max(BATCH_BYTES_MIN);
-            self.late_close_age = (delay < DELAY_MAX).then(|| connection.opened_at.elapsed());
+            // A single very late close is most likely a proxy's, and a longer wait would only delay the next batch.
+            if delay < patience && (delay < DELAY_MAX || self.was_slow) {
+                self.extra_time = delay * 3 / 2;
+            }
+        } else if 2 * connection.bytes > self.batch_bytes && 3 * delay < DELAY_MAX {
+            self.batch_bytes = (self.batch_bytes * 3 / 2).min(BATCH_BYTES_MAX);
+        }
+        self.was_slow = delay > usual;
+        if delay > allowed {
             let why = format!("no confirmation within {allowed:.1?}: carbon is slow, or a proxy cannot reach it");
             return Err(connection.error(why));
         }
         connection.check_for_reset().await?;
-        if 2 * connection.bytes > self.batch_bytes && 3 * delay < DELAY_MAX {
-            self.batch_bytes = (self.batch_bytes * 3 / 2).min(BATCH_BYTES_MAX);
-        }
         self.has_confirmed = true;
-        self.last_delay = delay;
         Ok(true)
     }
 }
@@ -127,13 +130,12 @@ impl Sender {
 pub struct Connection {
     config: Config,
     stream: TcpStream,
-    opened_at: Instant,
     /// The time that connecting took, which is at least one round trip.
     connect_time: Duration,
     /// When the wait ended.
     ready_at: Instant,
-    /// How long after `ready_at` a close still confirms a small batch.
-    delay_allowed: Duration,
+    /// How much longer than `confirm_after` the wait was.
+    extra_time: Duration,
     bytes: u64,
 }
 
@@ -153,10 +155,9 @@ impl Connection {
         Ok(Connection {
             config: config.clone(),
             stream,
-            opened_at: Instant::now(),
             connect_time: started.elapsed(),
             ready_at: Instant::now(),
-            delay_allowed: PROMPT,
+            extra_time: Duration::ZERO,
             bytes: 0,
         })
     }
