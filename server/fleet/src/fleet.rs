@@ -38,6 +38,9 @@ pub struct Fleet {
 /// A peer, and its reply if there was one.
 pub(crate) type CallOutcome = (Arc<Peer>, Option<Reply>);
 
+/// The listeners by name, and why there may be others.
+type Survey = (Vec<KnownListener>, Option<String>);
+
 impl Fleet {
     /// `own` is the listener of this process, if it has one. Nothing is contacted yet.
     ///
@@ -108,7 +111,7 @@ impl Fleet {
     ///
     /// # Errors
     /// If the listener of this process cannot report.
-    pub fn listeners(&self) -> BoxFuture<'_, Result<(Vec<KnownListener>, Option<String>), ArrowError>> {
+    pub fn listeners(&self) -> BoxFuture<'_, Result<Survey, ArrowError>> {
         Box::pin(self.survey(|_| true))
     }
 
@@ -152,11 +155,8 @@ impl Fleet {
         })
     }
 
-    /// This process's listener and the wanted peers, by name, and why there may be others.
-    async fn survey(
-        &self,
-        is_wanted: impl Fn(&Peer) -> bool,
-    ) -> Result<(Vec<KnownListener>, Option<String>), ArrowError> {
+    /// This process's listener and the wanted peers.
+    async fn survey(&self, is_wanted: impl Fn(&Peer) -> bool) -> Result<Survey, ArrowError> {
         let (mut peers, error) = self.directory.peers().await;
         peers.retain(|peer| is_wanted(peer));
         let mut listeners = Vec::new();
