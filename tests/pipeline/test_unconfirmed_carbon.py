@@ -12,7 +12,7 @@ from metlog_process import until
 from reloading import command
 
 # The seconds after which each proxy gives up.
-PROXY_PATIENCE = {"nginx without carbon": 1, "HAProxy without carbon": 5}
+PROXY_PATIENCE = {"nginx without carbon": 1, "HAProxy without carbon": 5, "a patient proxy": 8}
 # The seconds that each slow carbon takes to close.
 CLOSING_DELAY = {"closes late": 3, "closes very late": 15}
 
@@ -33,7 +33,12 @@ class Receiver:
         while True:
             connection, _ = self.server.accept()
             self.connections.append(connection)
-            threading.Thread(target=self.read, args=(connection, self.habit), daemon=True).start()
+            threading.Thread(target=self.read, args=(connection, self.next_habit()), daemon=True).start()
+
+    def next_habit(self):
+        if self.habit == "every other server is dead":
+            return ["HAProxy without carbon", "like carbon"][len(self.connections) % 2]
+        return self.habit
 
     def read(self, connection, habit):
         self.is_running.wait()
@@ -130,3 +135,45 @@ def test_a_stop_takes_no_receipt_from_a_proxy_that_gives_up(start_metlog, proxy,
     receiver.habit = "like carbon"
     metlog.start()
     until("carbon has both windows", lambda: sum(dict(receiver.logins).values()) == 12)
+
+
+AGGREGATOR = 'confirm_after = "100ms"\nrunning_totals = false\n'
+
+
+def test_a_start_during_an_outage_keeps_an_aggregators_backlog(start_metlog):
+    receiver = Receiver("like carbon")
+    metlog = start_confirmed(start_metlog, receiver, AGGREGATOR)
+    receiver.habit = "a patient proxy"
+    until("the proxy has given up", lambda: metlog.health()["problems"])
+    metlog.send(metlog.statsd, ["logins:5|c"])
+    metlog.process.terminate()
+    assert metlog.process.wait(60) == 1
+    metlog.start()
+    connections = len(receiver.connections)
+    until("the new process has tried twice", lambda: len(receiver.connections) > connections + 1, 60)
+    receiver.habit = "like carbon"
+    until("the backlog arrives", lambda: receiver.logins[1:], 60)
+    assert [value for _, value in receiver.logins] == [7, 5]
+
+
+def test_a_balancer_with_a_dead_server_costs_an_aggregator_only_one_batch(start_metlog):
+    receiver = Receiver("like carbon")
+    metlog = start_confirmed(start_metlog, receiver, AGGREGATOR)
+    receiver.habit = "every other server is dead"
+    until("a batch is in doubt", lambda: "--force" in str(metlog.health().get("warnings")))
+    connections = len(receiver.connections)
+    metlog.send(metlog.statsd, ["logins:5|c"])
+    until("each server was tried twice", lambda: len(receiver.connections) > connections + 4, 90)
+    receiver.habit = "like carbon"
+    until("the backlog arrives", lambda: receiver.logins[1:], 60)
+    assert [value for _, value in receiver.logins] == [7, 5]
+
+
+def test_a_proxy_that_gives_up_a_second_after_the_write_confirms_nothing(start_metlog):
+    receiver = Receiver("like carbon")
+    metlog = start_confirmed(start_metlog, receiver, "")
+    receiver.habit = "HAProxy without carbon"
+    metlog.send(metlog.statsd, ["logins:5|c"])
+    until("the proxy has given up", lambda: metlog.health()["problems"], 60)
+    receiver.habit = "like carbon"
+    until("carbon has both windows", lambda: sum(dict(receiver.logins).values()) == 12, 60)

@@ -44,7 +44,8 @@ pub struct Resent {
 }
 
 impl Resend {
-    pub(super) fn new(sender: Sender, interval: i64) -> Resend {
+    pub(super) fn new(mut sender: Sender, interval: i64) -> Resend {
+        sender.expects_close = true;
         Resend {
             sender,
             interval,
@@ -121,6 +122,11 @@ impl Resend {
         while !self.batch.is_empty() {
             attempts_left -= 1;
             match self.sender.send(&self.batch).await {
+                Ok(true) if !self.result.is_confirmed => {
+                    return Err(SinkError::retry(
+                        "carbon confirmed only the later batches, and may lack earlier points",
+                    ));
+                }
                 Ok(is_confirmed) => {
                     self.result.is_confirmed &= is_confirmed;
                     self.batch.clear();

@@ -30,13 +30,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
-/// How soon the close must follow a small batch.
-const PROMPT: Duration = Duration::from_millis(1_500);
+/// How soon the close must follow a small batch. With the default wait, a proxy's usual timeout of 5 s ends later.
+const PROMPT: Duration = Duration::from_millis(750);
 /// A larger batch gets the time that a carbon of this speed needs to read it.
 const SLOWEST_BYTES_PER_SECOND: f64 = 32_768.0;
 /// The most that a batch gets for its size. With the defaults, HAProxy gives up on a silent host 16 s after the write.
 const DELAY_MAX: Duration = Duration::from_secs(14);
-/// After this time without a close, a receiver that has never confirmed a batch counts as one that never closes.
+/// After this time without a close, a receiver of which nothing is known counts as one that never closes.
 const SILENT_AFTER: Duration = Duration::from_secs(4);
 const BATCH_BYTES_FIRST: u64 = 1 << 20;
 const BATCH_BYTES_MIN: u64 = 64 << 10;
@@ -51,6 +51,9 @@ pub struct Sender {
     pub receiver_sums: bool,
     /// The size of a batch that the receiver can confirm in time.
     pub batch_bytes: u64,
+    /// Whether the receiver is thought to close connections. It then gets the whole `write_timeout` to show that, so
+    /// that a proxy without carbon gives up first, and is not taken for a receiver that never closes.
+    pub expects_close: bool,
     has_confirmed: bool,
     /// Whether the last close took longer than the batch's size explains.
     was_slow: bool,
@@ -65,6 +68,7 @@ impl Sender {
             confirm_after,
             receiver_sums,
             batch_bytes: BATCH_BYTES_FIRST,
+            expects_close: false,
             has_confirmed: false,
             was_slow: false,
             extra_time: Duration::ZERO,
@@ -87,7 +91,6 @@ impl Sender {
             return Err(connection.error(why));
         }
         connection.extra_time = extra_time;
-        connection.ready_at = Instant::now();
         Ok(connection)
     }
 
@@ -97,12 +100,16 @@ impl Sender {
         let reading_time = Duration::from_secs_f64(connection.bytes as f64 / SLOWEST_BYTES_PER_SECOND);
         let usual = (PROMPT + reading_time).min(DELAY_MAX);
         let allowed = usual + connection.extra_time;
-        let patience = allowed.max(if self.has_confirmed { self.config.write_timeout } else { SILENT_AFTER });
+        let patience = allowed.max(if self.expects_close { self.config.write_timeout } else { SILENT_AFTER });
+        let ended_at = Instant::now();
         let closed = timeout(patience, connection.end()).await;
-        let delay = connection.ready_at.elapsed();
+        let delay = connection.writing_time + ended_at.elapsed();
         match closed {
             Ok(closed) => closed?,
-            Err(_) if !self.has_confirmed => return Ok(false),
+            Err(_) if !self.has_confirmed => {
+                self.expects_close = false;
+                return Ok(false);
+            }
             Err(_) => (),
         }
         if delay > usual {
@@ -120,6 +127,7 @@ impl Sender {
             return Err(connection.error(why));
         }
         connection.check_for_reset().await?;
+        self.expects_close = true;
         self.has_confirmed = true;
         Ok(true)
     }
@@ -132,8 +140,8 @@ pub struct Connection {
     stream: TcpStream,
     /// The time that connecting took, which is at least one round trip.
     connect_time: Duration,
-    /// When the wait ended.
-    ready_at: Instant,
+    /// The time that the receiver took to accept the bytes. Waiting for the local disk does not count against it.
+    writing_time: Duration,
     /// How much longer than `confirm_after` the wait was.
     extra_time: Duration,
     bytes: u64,
@@ -156,7 +164,7 @@ impl Connection {
             config: config.clone(),
             stream,
             connect_time: started.elapsed(),
-            ready_at: Instant::now(),
+            writing_time: Duration::ZERO,
             extra_time: Duration::ZERO,
             bytes: 0,
         })
@@ -165,6 +173,7 @@ impl Connection {
     /// Writes all the bytes. A large write may take long, but must make progress within `write_timeout`.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), SinkError> {
         let patience = self.config.write_timeout;
+        let started = Instant::now();
         while !bytes.is_empty() {
             let written = timeout(patience, self.stream.write(bytes)).await;
             let written = written.map_err(|_| self.error(format!("no progress within {patience:?}")))?;
@@ -172,6 +181,7 @@ impl Connection {
             self.bytes += count as u64;
             bytes = &bytes[count..];
         }
+        self.writing_time += started.elapsed();
         Ok(())
     }
 

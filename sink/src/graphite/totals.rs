@@ -59,7 +59,7 @@ pub struct Totals {
     windowed: HashMap<u64, i64>,
     /// The counts for the next window, by path as carbon understands it.
     held: BTreeMap<String, Exact>,
-    /// Whether a total or a held count has changed since the last save.
+    /// Whether a total or a held count has changed, or a counter is new, since the last save.
     #[serde(skip)]
     pub is_unsaved: bool,
 }
@@ -173,9 +173,11 @@ impl Totals {
     pub fn add_window(&mut self, segment: u64, window: WindowPoints) -> Added {
         let WindowPoints { mut points, at, counters } = window;
         self.last_window = at;
+        let known = self.windowed.len();
         for id in &counters {
             self.windowed.entry(*id).and_modify(|last| *last = at.max(*last)).or_insert(at);
         }
+        self.is_unsaved |= self.windowed.len() > known;
         if self.windowed.len() > counters.len() + POINTS_MAX {
             self.windowed.retain(|_, last| *last >= at);
         }

@@ -1,6 +1,6 @@
 //! Sends one batch of parts after another, and records the outcome of each batch in the queue.
 use super::Queue;
-use super::spool::{Spool, Summary};
+use super::spool::Spool;
 use crate::graphite::config::Protocol;
 use crate::graphite::points::{from_plaintext, pickles};
 use crate::graphite::sender::{Connection, Sender};
@@ -15,6 +15,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 const STALL_REPORTED_AFTER: Duration = Duration::from_secs(10);
 /// How often a lasting connection looks carbon's name up again.
 const LOOKUP_EVERY: Duration = Duration::from_secs(10);
+/// The most tests in a row that a receiver which sums must pass before it gets another batch.
+const TESTS_MAX: u32 = 4;
 
 pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
 
@@ -22,14 +24,26 @@ pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
 pub async fn deliver(queue: &Queue, report: Report<'_>) {
     let delivery = Delivery { queue, report };
     let mut sender = queue.sender.clone();
+    sender.expects_close = queue.summary().receiver_closes;
     let mut backoff = BACKOFF;
+    // A receiver that sums gets each part only once, so it is tested after a start and after a failure. Each lost batch
+    // adds a test, because a balancer that takes turns may give the tests to live servers and the batch to a dead one.
+    let mut lost_batches = 0;
+    let mut tests = u32::from(sender.receiver_sums);
     loop {
-        while let Err(error) = delivery.send_until_confirmed(&mut sender).await {
-            let _ = queue.with_spool(Spool::fail_batch).await;
+        while let Err(error) = delivery.send_until_confirmed(&mut sender, tests).await {
+            if let Ok(true) = queue.with_spool(Spool::fail_batch).await {
+                lost_batches += 1;
+            }
+            tests = if sender.receiver_sums { TESTS_MAX.min(lost_batches + 1) } else { 0 };
             delivery.fail(error).await;
             // Jittered, so that many listeners do not retry at once.
             sleep(backoff.next_wait().mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
         }
+        if tests == 0 {
+            lost_batches = 0;
+        }
+        tests = 0;
         backoff.reset();
         delivery.wait_for_work().await;
     }
@@ -46,12 +60,14 @@ impl Delivery<'_> {
         let _ = self.queue.summary.subscribe().wait_for(|summary| summary.oldest.is_some_and(is_due)).await;
     }
 
-    async fn send_until_confirmed(&self, sender: &mut Sender) -> Result<(), SinkError> {
+    /// Sends a batch, or else this many tests, which are empty batches.
+    async fn send_until_confirmed(&self, sender: &mut Sender, tests: u32) -> Result<(), SinkError> {
+        for _ in 1..tests {
+            sender.send(&[]).await?;
+        }
         loop {
-            // An empty batch tests the receiver. One that sums gets each part only once, so it must first recover from
-            // a failure. Any other gets its unconfirmed parts again, and those must precede the new ones.
-            let Summary { is_failing, written, .. } = self.queue.summary();
-            let is_test = if sender.receiver_sums { is_failing } else { written.is_some() };
+            // A passed test has the unconfirmed parts sent again, and those must precede the new ones.
+            let is_test = tests > 0 || (!sender.receiver_sums && self.queue.summary().written.is_some());
             let mut connection = sender.connect().await?;
             if !is_test {
                 self.write_batch(&mut connection, sender.batch_bytes).await?;

@@ -31,6 +31,8 @@ use tokio::time::sleep;
 
 /// The wait after the disk has refused a part, and between two looks at the counts that are held for a window.
 const TICK: Duration = Duration::from_secs(1);
+/// The most ranges in doubt that are named one by one.
+const RUNS_NAMED_MAX: usize = 10;
 
 /// The queue of a listener's Graphite sink; see [`Sink::open_queue`](crate::Sink::open_queue).
 #[derive(Debug)]
@@ -90,7 +92,7 @@ impl Queue {
     }
 
     fn summary(&self) -> Summary {
-        *self.summary.borrow()
+        self.summary.borrow().clone()
     }
 
     /// Queues the points that `make` returns for this many statsd values. Returns the size of their lines.
@@ -121,7 +123,7 @@ impl Queue {
             let mut text = format!("the windows {times} are in doubt; they are kept until carbon has read them");
             // A receiver that sums would count the command's points as well as the queue's.
             if !self.sender.receiver_sums {
-                text += &format!(". {} also sends them", self.resend_command(times));
+                text += &format!(". {} also sends them", self.resend_command(times, ""));
             }
             problems.push(text);
         }
@@ -129,7 +131,7 @@ impl Queue {
             problems.push(format!(
                 "windows {times} were given up, because the queue was full or damaged. Send them with {}, and delete \
                  {} to clear this",
-                self.resend_command(times),
+                self.resend_command(times, ""),
                 self.directory.join(GIVEN_UP).display()
             ));
         }
@@ -138,19 +140,30 @@ impl Queue {
 
     /// Describes the windows that count as delivered, although it cannot be known whether carbon has them.
     pub fn warnings(&self) -> Vec<String> {
-        let Summary { written, doubt, .. } = self.summary();
+        let Summary { mut written_runs, doubt, .. } = self.summary();
+        // A receiver that sums would count a confirmed window twice, so its ranges are not joined.
+        let named = if self.sender.receiver_sums { RUNS_NAMED_MAX } else { 0 };
+        let runs = written_runs.split_off(written_runs.len().saturating_sub(named));
         let recent = doubt.filter(|(_, until)| SystemTime::now() < *until).map(|(times, _)| times);
-        let Some(times) = written.into_iter().chain(recent).reduce(Times::join) else { return Vec::new() };
-        let command = self.resend_command(times);
-        vec![format!(
-            "the windows {times} are in doubt: they were sent, but carbon may lack some. If so, run {command}"
-        )]
+        let mut warnings = Vec::new();
+        if let Some(times) = written_runs.into_iter().chain(recent).reduce(Times::join) {
+            let command = self.resend_command(times, "");
+            warnings.push(format!(
+                "the windows {times} are in doubt: they were sent, but carbon may lack some. If so, run {command}"
+            ));
+        }
+        for times in runs {
+            let command = self.resend_command(times, "--force");
+            warnings.push(format!("the windows {times} are in doubt. If the aggregator lacks them all, run {command}"));
+        }
+        warnings
     }
 
-    fn resend_command(&self, times: Times) -> String {
+    fn resend_command(&self, times: Times, flag: &str) -> String {
         let from = rfc3339_seconds(times.first);
         let to = rfc3339_seconds(times.last);
-        format!("`{}`", format!("metlog resend --from {from} --to {to} {}", self.resend_arguments).trim_end())
+        let words = ["metlog resend --from", &from, "--to", &to, &self.resend_arguments, flag];
+        format!("`{}`", Vec::from_iter(words.into_iter().filter(|word| !word.is_empty())).join(" "))
     }
 
     /// Sends no windows of later segments, so that a stop does not cut off a batch.

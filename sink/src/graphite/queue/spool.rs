@@ -12,6 +12,8 @@ use zstd::zstd_safe::CParameter;
 
 /// The times of the points that the queue has given up. The times are reported until an operator deletes the file.
 pub const GIVEN_UP: &str = "given_up.json";
+/// An empty file that says that the receiver has confirmed its last batch or test.
+const CLOSES: &str = "receiver_closes";
 const TOTALS: &str = "totals.v1.json.zst";
 /// How long a doubt is reported if no later delivery can resolve it.
 const REPORTED_FOR: Duration = Duration::from_secs(24 * 3_600);
@@ -32,8 +34,10 @@ struct Part {
 }
 
 /// What the rest of the queue needs to know without waiting for the disk.
-#[derive(Debug, Default, Clone, Copy)]
+#[derive(Debug, Default, Clone)]
 pub struct Summary {
+    /// Whether the receiver is known to close connections, also from an earlier process.
+    pub receiver_closes: bool,
     /// True from a failure or a stall until a batch succeeds.
     pub is_failing: bool,
     /// The origin of the oldest part that is not delivered.
@@ -42,6 +46,8 @@ pub struct Summary {
     pub held: Option<(u64, SystemTime)>,
     pub waiting: Option<Times>,
     pub written: Option<Times>,
+    /// The times in `written`, cut wherever a confirmed part lies between two.
+    pub written_runs: Vec<Times>,
     /// The windows in doubt that no part stands for, and until when they are reported.
     pub doubt: Option<(Times, SystemTime)>,
     /// The times that were given up and are not in the note yet, as on a full disk.
@@ -107,6 +113,8 @@ impl Spool {
                     Ok(saved) => spool.totals = saved,
                     Err(error) => tracing::error!("graphite: {TOTALS} is unreadable, so totals start afresh: {error}"),
                 }
+            } else if name == CLOSES {
+                spool.state.receiver_closes = true;
             } else if name.ends_with(".part") {
                 // A kill interrupted the writing of this file, so the journal still has its window.
                 fs::remove_file(entry.path())?;
@@ -119,12 +127,21 @@ impl Spool {
 
     pub fn summary(&self) -> Summary {
         let waiting = || self.parts.values().filter(|part| part.stage.is_waiting());
-        let written = self.parts.values().filter(|part| part.stage == Stage::Written);
+        let mut written_runs: Vec<Times> = Vec::new();
+        let mut next_id = None;
+        for (id, part) in self.parts.iter().filter(|(_, part)| part.stage == Stage::Written) {
+            match written_runs.last_mut() {
+                Some(run) if next_id == Some(*id) => *run = run.join(part.label.times),
+                _ => written_runs.push(part.label.times),
+            }
+            next_id = Some(id + 1);
+        }
         Summary {
             oldest: waiting().map(|part| part.origin).min(),
             waiting: waiting().map(|part| part.label.times).reduce(Times::join),
-            written: written.map(|part| part.label.times).reduce(Times::join),
-            ..self.state
+            written: written_runs.iter().copied().reduce(Times::join),
+            written_runs,
+            ..self.state.clone()
         }
     }
 
@@ -263,14 +280,21 @@ impl Spool {
         // On a full disk, the journal would go on waiting for the files of these parts.
         self.remove(&self.ids(|part| part.unsaved.is_some() && !part.stage.is_waiting()), "it is delivered");
         self.state.is_failing = false;
+        if std::mem::replace(&mut self.state.receiver_closes, is_confirmed) != is_confirmed {
+            // The file only makes the next process more patient, so an error is ignored.
+            let path = self.directory.join(CLOSES);
+            let _ = if is_confirmed { write(&self.directory, CLOSES, &[]) } else { fs::remove_file(path) };
+        }
         values
     }
 
-    /// Has an unconfirmed batch sent again, unless the receiver sums.
-    pub fn fail_batch(&mut self) {
-        for id in self.ids(|part| part.stage == Stage::Sending) {
-            self.set_stage(id, if self.receiver_sums { Stage::Written } else { Stage::Waiting });
+    /// Has an unconfirmed batch sent again, unless the receiver sums. Returns false if the batch is empty.
+    pub fn fail_batch(&mut self) -> bool {
+        let batch = self.ids(|part| part.stage == Stage::Sending);
+        for id in &batch {
+            self.set_stage(*id, if self.receiver_sums { Stage::Written } else { Stage::Waiting });
         }
+        !batch.is_empty()
     }
 
     /// Changes a part's stage, and renames its file for the next process.

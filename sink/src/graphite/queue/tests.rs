@@ -118,11 +118,41 @@ fn a_batch_that_a_kill_cuts_off_is_sent_again_unless_the_receiver_sums() {
 }
 
 #[test]
+fn a_confirmed_window_parts_the_ranges_in_doubt() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut spool = open(directory.path(), u64::MAX, true);
+    for (windows, is_confirmed) in [(&[10, 20][..], false), (&[30], true), (&[40], false), (&[50], false)] {
+        add_windows(&mut spool, windows);
+        batch(&mut spool);
+        if is_confirmed {
+            spool.finish_batch(true);
+        }
+        spool.fail_batch();
+    }
+    let summary = open(directory.path(), u64::MAX, true).summary();
+    assert_eq!(summary.written_runs, [times(10, 20).unwrap(), times(40, 50).unwrap()]);
+    assert!(summary.receiver_closes);
+}
+
+#[test]
+fn the_first_count_after_a_restart_does_not_replace_the_last_window() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut spool = open(directory.path(), u64::MAX, false);
+    add_window(&mut spool, 1, 100, Some(100.0));
+    add_window(&mut spool, 1, 110, Some(100.0));
+    let mut spool = open(directory.path(), u64::MAX, false);
+    add_count(&mut spool, 2, 112, 1.0);
+    add_window(&mut spool, 3, 120, Some(100.0));
+    assert_eq!(batch(&mut spool), [(100, 100.0), (110, 100.0), (120, 101.0)]);
+}
+
+#[test]
 fn a_damaged_file_is_reported_and_holds_up_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let mut spool = open(directory.path(), u64::MAX, false);
     add_windows(&mut spool, &[10]);
-    let file = fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path();
+    let mut files = fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().path());
+    let file = files.find(|path| path.to_string_lossy().contains("waiting_")).unwrap();
     let mut content = fs::read(&file).unwrap();
     content[12] ^= 1;
     fs::write(file, content).unwrap();
