@@ -243,6 +243,20 @@ def test_a_counter_with_and_without_timestamps_keeps_its_total(start):
     carbon.close()
 
 
+def test_a_timestamp_long_before_the_range_is_warned_of(start):
+    carbon = Carbon()
+    metlog = start("a", carbon.port, idle_seconds=300)
+    first = time.time() - 5
+    path = "hosts.a.stats.counters.n.count"
+    metlog.send(metlog.statsd, ["n:10|c"])
+    until("carbon has the window", lambda: total(carbon.last(), path) == 10)
+    metlog.send(metlog.statsd, [f"n:500|c|T{int(first) - 3600}"])
+    until("carbon has both counts", lambda: total(carbon.last(), path) == 510)
+    done = resend(metlog, first, time.time())
+    assert done.returncode == 0 and "both with and without `|T`" in done.stderr, done
+    carbon.close()
+
+
 def test_an_aggregator_gets_nothing_unless_forced(start):
     carbon = Carbon()
     metlog = start("a", carbon.port, graphite="running_totals = false\n")

@@ -17,7 +17,6 @@ use chrono::{DateTime, SecondsFormat};
 use hosts::{Hosts, Listeners};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use metlog_model::time::{HOUR, SECOND};
-use metlog_model::window::MetricData;
 use metlog_sink::graphite::{Resend, Resent};
 use metlog_store::Store;
 use rows::{MetricsTable, Row};
@@ -26,6 +25,8 @@ use windows::Windows;
 
 /// The finest retention that Graphite's examples for statsd have.
 const USUAL_FINEST_RETENTION: i64 = 6 * HOUR;
+/// How far from the range the command looks for counts that a listener may have added to the range's windows.
+const TIMESTAMP_SKEW_MAX: i64 = 24 * HOUR;
 
 /// Sends the range, and prints what was sent.
 ///
@@ -99,7 +100,6 @@ async fn resend(options: &ResendOptions, config: &Config, warehouse: Store) -> R
         windows: Windows::new(range.start, idle_after, hosts.complete_until(), is_combined),
         start: range.start,
         old_timers: 0,
-        has_moved_counts: false,
     };
     let hours = table.hours(&read, &hosts.names()).await?;
     let bar = progress_bar(hours.len());
@@ -120,10 +120,12 @@ async fn resend(options: &ResendOptions, config: &Config, warehouse: Store) -> R
     if points > 0 && !is_confirmed {
         logs::say("warning: the receiver never closes a connection, so it has not confirmed the points");
     }
-    if sending.has_moved_counts {
+    // The points are sent already, so a day that cannot be read is a reason to warn and not to fail.
+    let around = range.start - TIMESTAMP_SKEW_MAX..range.end + TIMESTAMP_SKEW_MAX;
+    if table.has_mixed_counter(&around, &hosts.names()).await.unwrap_or(true) {
         logs::say(
-            "warning: some counters were sent both with and without `|T`. Those counts are now at their own times, so \
-             at the ends of the range some may be missing or doubled",
+            "warning: some counters were sent both with and without `|T`. Those counts are now at their own times, and \
+             not in the windows that brought them. Unless the range covers both, some are missing or doubled",
         );
     }
     if sending.old_timers > 0 {
@@ -140,8 +142,6 @@ struct Sending {
     /// The start of the range. Earlier rows only tell which series are alive.
     start: i64,
     old_timers: u64,
-    /// True if a count goes to its own time, although its listener sent it with a later window.
-    has_moved_counts: bool,
 }
 
 impl Sending {
@@ -152,8 +152,6 @@ impl Sending {
             match row {
                 Row::OfWindow(row) => self.windows.add(row),
                 Row::Timestamped(value) if is_in_range => {
-                    let is_count = matches!(value.metric.data, MetricData::Counter { .. });
-                    self.has_moved_counts |= is_count && self.windows.has(&value.hostname, &value.metric);
                     self.resend.add_values(&[value]).await.map_err(Failure::failed)?;
                 }
                 Row::OldTimer { .. } if is_in_range => self.old_timers += 1,

@@ -135,6 +135,17 @@ impl MetricsTable {
         Ok(starts.into_iter().map(|start| start.max(range.start)..(start + HOUR).min(range.end)).collect())
     }
 
+    /// Whether one of these hosts has a counter both in windows and with its own timestamp, within a range.
+    pub async fn has_mixed_counter(&self, range: &Range<i64>, hosts: &[&str]) -> Result<bool, Failure> {
+        let query = format!(
+            "select name from metrics where {} and {} and kind = 'counter' \
+             group by hostname, name having count(samples) > 0 and count(samples) < count(*) limit 1",
+            condition(range),
+            is_one_of(hosts)
+        );
+        Ok(self.collect(&query).await?.iter().any(|batch| batch.num_rows() > 0))
+    }
+
     /// The rows of these hosts in a range, by time. The engine sorts on disk what does not fit into `query.memory`.
     pub async fn rows(&self, range: &Range<i64>, hosts: &[&str]) -> Result<Rows, Failure> {
         let query = format!(

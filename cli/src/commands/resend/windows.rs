@@ -62,12 +62,6 @@ impl Windows {
         host.fresh.push(Metric { name, tags, fresh: true, data });
     }
 
-    /// True if the host's windows have this series at present.
-    pub fn has(&self, hostname: &str, metric: &Metric) -> bool {
-        let series = (Arc::clone(&metric.name), metric.data.kind(), Arc::clone(&metric.tags));
-        self.hosts.get(hostname).is_some_and(|host| host.live.contains_key(&series))
-    }
-
     /// Closes the earliest open windows, unless they end at or after this time.
     pub fn close_next_before(&mut self, time: i64) -> Option<Vec<Window>> {
         let end = self.next_end.filter(|end| *end < time)?;
