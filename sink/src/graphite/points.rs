@@ -5,7 +5,6 @@
 //! clock-aligned windows do not have.
 use super::config::{Config, Protocol};
 use super::merge::{Point, Rule, merge, stored_path};
-use super::totals::{Series, Share};
 use metlog_formats::statsd::timestamped::Timestamped;
 use metlog_model::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
 use metlog_model::time::SECOND;
@@ -56,6 +55,23 @@ pub fn window_points(window: &Window, last: Option<&Flush>, config: &Config) -> 
         points.own_statistics(window, rows().count(), last);
     }
     WindowPoints { points: merge(points.made), at: points.at, counters: points.counters }
+}
+
+/// What one value adds to one point.
+#[derive(Debug)]
+pub struct Share {
+    pub point: Point,
+    /// In µs since 1970 UTC.
+    pub time: i64,
+    pub series: Series,
+}
+
+#[derive(Debug, Clone)]
+pub enum Series {
+    /// A counter, with its ID in [`WindowPoints::counters`].
+    Counter(u64),
+    /// A gauge, with a text that tells it from other gauges of the same path.
+    Gauge(String),
 }
 
 /// What values that have their own timestamp add to carbon's points. A count covers `interval`, in µs.

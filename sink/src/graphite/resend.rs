@@ -1,9 +1,9 @@
 //! Sends stored windows to carbon again, with the formatting and the rule of delivery that listeners use.
 use super::merge::{Point, stored_path};
-use super::points::{PART_POINTS_MAX, WindowPoints, encode, shares, window_points};
+use super::points::{PART_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
 use super::queue::rfc3339_seconds;
 use super::sender::Sender;
-use super::totals::{Share, Totals};
+use super::totals::Totals;
 use crate::SinkError;
 use futures::FutureExt;
 use metlog_formats::statsd::timestamped::Timestamped;

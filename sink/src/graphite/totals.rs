@@ -17,7 +17,7 @@
 //! | the window that ends at 30 has `orders` 10 | `orders 11 30` |
 //! | `backups` 3 with the timestamp 25 | `backups 5 23` |
 use super::merge::{Point, stored_path};
-use super::points::WindowPoints;
+use super::points::{Series, Share, WindowPoints};
 use metlog_model::time::SECOND;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -26,23 +26,6 @@ use std::ops::RangeInclusive;
 
 /// The most totals that are remembered, and the most counters that are remembered after their last window.
 const POINTS_MAX: usize = 100_000;
-
-/// What one value adds to one point.
-#[derive(Debug)]
-pub struct Share {
-    pub point: Point,
-    /// In µs since 1970 UTC.
-    pub time: i64,
-    pub series: Series,
-}
-
-#[derive(Debug, Clone)]
-pub enum Series {
-    /// A counter, with its ID in [`WindowPoints::counters`].
-    Counter(u64),
-    /// A gauge, with a text that tells it from other gauges of the same path.
-    Gauge(String),
-}
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

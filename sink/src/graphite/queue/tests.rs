@@ -2,8 +2,8 @@
 use super::label::Times;
 use super::spool::{Spool, given_up};
 use crate::graphite::merge::Point;
-use crate::graphite::points::{WindowPoints, from_plaintext};
-use crate::graphite::totals::{Series, Share, Totals};
+use crate::graphite::points::{Series, Share, WindowPoints, from_plaintext};
+use crate::graphite::totals::Totals;
 use metlog_model::time::SECOND;
 use std::collections::BTreeMap;
 use std::fs;
