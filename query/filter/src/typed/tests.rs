@@ -255,8 +255,10 @@ fn alternatives_loosen_one_thing_each() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(metlog_test_libraries::random_cases(32, 256)))]
+
     #[test]
-    fn any_text_is_written_out_once(text in r#"([ ()"\\*:=~!<.{|é-]| or |not |user|type|text|fields\.|level|error|12345678){0,10}"#) {
+    fn random_text_is_written_once(text in r#"([ ()"\\*:=~!<.{|é-]| or |not |user|type|text|fields\.|level|error|12345678){0,10}"#) {
         for table in [Table::Messages, Table::Spans, Table::Metrics] {
             let written = write_out(table, &text);
             if let Ok(filter) = Filter::parse(table, &written) {

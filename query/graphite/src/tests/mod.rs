@@ -22,8 +22,9 @@ use metlog_model::window::{Metric, MetricData, Window};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use serde_json::Value;
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 /// A listener with these windows.
 struct Windows(RecordBatch);
@@ -43,6 +44,8 @@ impl Hot for Windows {
 /// Rows from an engine, with a query count.
 struct Fixture {
     engine: Engine,
+    /// The result of each query so far. The rows never change, and hundreds of targets read the same series.
+    results: Mutex<HashMap<String, Vec<RecordBatch>>>,
     names: Names,
     idle_after: i64,
     queries: AtomicUsize,
@@ -60,6 +63,7 @@ impl Fixture {
         let engine = Engine::new(Config::default(), store, Path::default(), Some((hot, decoder))).unwrap();
         Fixture {
             engine,
+            results: Mutex::default(),
             names: Names::new(naming),
             idle_after,
             queries: AtomicUsize::default(),
@@ -75,6 +79,15 @@ impl Fixture {
         let series = evaluator.targets(&request.context, request.targets()).await.map_err(|error| error.message)?;
         Ok(serde_json::from_str(&request.write(series)).unwrap())
     }
+
+    async fn result(&self, sql: String) -> Result<Vec<RecordBatch>, Error> {
+        if let Some(batches) = self.results.lock().unwrap().get(&sql) {
+            return Ok(batches.clone());
+        }
+        let batches = self.engine.query(&sql).await?.collect().await?;
+        self.results.lock().unwrap().insert(sql, batches.clone());
+        Ok(batches)
+    }
 }
 
 impl MetricSource for Fixture {
@@ -83,7 +96,7 @@ impl MetricSource for Fixture {
         if self.is_store_down.load(Ordering::Relaxed) {
             return async { Ok(MaybePartial::new(Vec::new(), Some("the store is down".to_owned()))) }.boxed();
         }
-        async move { Ok(MaybePartial::new(self.engine.query(&sql).await?.collect().await?, None)) }.boxed()
+        async move { Ok(MaybePartial::new(self.result(sql).await?, None)) }.boxed()
     }
 
     fn reader(&self) -> &str {
