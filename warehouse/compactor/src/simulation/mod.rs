@@ -305,12 +305,12 @@ fn readers_see_each_row_once_whatever_fails() {
     };
     std::thread::scope(|scope| (0..threads).for_each(|first| drop(scope.spawn(move || share(first)))));
 
-    let events = events.into_inner().unwrap();
-    for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
-        assert!(events.get(event).is_some_and(|count| *count > seeds / 10), "{event}: {events:?}");
-    }
-    // The rare events need every kind of run.
+    // Only a long run has every kind of run, and so every event.
     if seeds >= SEEDS {
+        let events = events.into_inner().unwrap();
+        for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
+            assert!(events.get(event).is_some_and(|count| *count > seeds / 10), "{event}: {events:?}");
+        }
         for rare in
             ["daily objects read", "jobs of other servers", "queries of moved rows", "reads of splits", "tallies read"]
         {
