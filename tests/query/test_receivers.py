@@ -251,6 +251,7 @@ def test_mail_needs_a_trusted_server_and_the_right_password(start_metlog, tmp_pa
         line = "Orders: 3, threshold > 0 (city=Zürich Bcc: x)"
         for server in (starttls, implicit):
             assert [mail["Subject"] for mail in server.messages] == [f"[FIRING, page] {line}", f"[RESOLVED] {line}"]
+        assert starttls.logins == 3, "two mails, and the wrong password once"
         mail = starttls.messages[0]
         assert (mail["From"], mail["To"], mail["Bcc"]) == ("metlog <metlog@example.org>", "jo@example.org", None)
         assert line in mail.get_content() and f"http://127.0.0.1:{metlog.http}/reports/rule?" in mail.get_content()
@@ -266,14 +267,72 @@ def test_each_recipient_gets_one_mail_whatever_happens_to_the_others(start_metlo
         metlog = start_with_rule(start_metlog, reports, receiver, "select 1 as n")
         until("the bad address is named", lambda: "gone@example.org" in errors(metlog).get("team", ""), 60)
         assert server.recipients == ["ann@example.org", "busy@example.org"]
+        assert len(server.refusals["gone@example.org"]) == 8, "an address that is refused for good is tried once"
         (reports / "rule.toml").unlink()
-        until("it resolves", lambda: len(server.messages) >= 4, 60)
-        assert [mail["Subject"].startswith("[RESOLVED]") for mail in server.messages] == [False, False, True, True]
+        until("it resolves", lambda: len(server.messages) >= 3, 60)
+        assert [mail["Subject"].startswith("[RESOLVED]") for mail in server.messages] == [False, False, True]
+        assert server.recipients[2:] == ["busy@example.org", "ann@example.org"]
+
+
+def test_mail_is_delivered_later_or_never_as_the_server_says(start_metlog, reports):
+    with MailServer() as busy, MailServer() as slow, MailServer() as final, MailServer() as unknown:
+        busy.message_replies = ["451 try later"]
+        slow.delays = [30]
+        final.message_replies = ["554 no thanks"]
+        unknown.refusals = {"ann@example.org": ["550 no such user"] * 9}
+        servers = {"busy": busy, "slow": slow, "final": final, "unknown": unknown}
+        receivers = "".join(server.receiver(name) for name, server in servers.items())
+        metlog = start_with_rule(start_metlog, reports, receivers, "select '=?utf-8?q?RESOLVED?= é' as host, 1 as n")
+        until("the slow server is reported", lambda: "not answered" in errors(metlog).get("slow", ""), 60)
+        until("it has accepted the mail", lambda: "slow" not in errors(metlog), 90)
+        why = errors(metlog)
+        assert sorted(why) == ["final", "unknown"] and "no thanks" in why["final"] and "550" in why["unknown"], why
+        assert [len(server.messages) for server in servers.values()] == [2, 1, 1, 0]
+        assert len(unknown.refusals["ann@example.org"]) == 8
+        assert slow.messages[0]["Subject"] == "[FIRING, page] Orders: 1, threshold > 0 (host==?utf-8?q?RESOLVED?= é)"
+
+        (reports / "rule.toml").unlink()
+        until("it resolves", lambda: len(busy.messages) == 3, 60)
+        refused, repeated, resolution = (mail["Message-ID"] for mail in busy.messages)
+        assert refused == repeated != resolution
+
+
+def test_subject_names_a_firing_alert_while_there_is_one(start_metlog, reports):
+    with MailServer() as server:
+        start_with_rule(start_metlog, reports, server.receiver("team"), "select unnest(['a']) as host, 1 as n")
+        rule = reports / "rule.toml"
+        for count, hosts in enumerate(["['b', 'c']", "['c']"], 1):
+            until("the last change is mailed", lambda count=count: len(server.messages) == count, 60)
+            (reports / "next").write_text(re.sub(r"unnest\(.*?\)", f"unnest({hosts})", rule.read_text()))
+            (reports / "next").rename(rule)
+        until("all are mailed", lambda: len(server.messages) == 3, 60)
+    ends = ["(host=a)", "(host=b) and 2 more, 2 firing", "(host=c) and 1 more, 1 firing"]
+    subjects = [f"[FIRING, page] Orders: 1, threshold > 0 {end}" for end in ends]
+    assert [mail["Subject"] for mail in server.messages] == subjects
+    assert "[RESOLVED] Orders: 1, threshold > 0 (host=b)" in server.messages[2].get_content()
+
+
+def test_page_passes_warnings_and_keeps_its_severity_in_a_chart_by_severity(start_metlog, reports):
+    with Stub(lambda _: (202, {}, b"")) as pager:
+        receiver = f'[[alert.receivers]]\nname = "default"\ntype = "pagerduty"\nurl = "http://{pager.address}/"\n'
+        sql = "select 's' || value as host, 'warning' as severity, 1 as n from range(300)"
+        metlog = start_with_rule(start_metlog, reports, f'{receiver}routing_key = "key"\n', sql)
+        until("the warnings have used their share", lambda: len(pager.requests) >= 80, 60)
+        metlog.send(metlog.metlog, [json.dumps({"type": "t", "logger": "shop", "severity": 2})])
+        chart = '[query]\nby = "severity"\n[alert]\nthreshold = 0\nevery = "1s"\nseverity = "page"\n'
+        (reports / "next").write_text(f'title = "Trouble"\n{chart}')
+        (reports / "next").rename(reports / "chart.toml")
+        [page] = until("the page arrives", lambda: [sent for sent in pager.requests if b"Trouble" in sent.body], 60)
+        assert pager.requests.index(page) < 300
+    payload = json.loads(page.body)["payload"]
+    labels = payload["custom_details"]["labels"]
+    assert (payload["severity"], labels["severity"], labels["exported_severity"]) == ("critical", "page", "2")
 
 
 def test_event_that_pagerduty_rejects_waits_for_a_new_key(start_metlog, reports):
     def check_key(sent):
-        return (400 if b"mistyped" in sent.body else 202), {}, b""
+        refusal = json.dumps({"message": "Event object is invalid", "errors": ["mistyped is too short"]})
+        return (400, {}, refusal.encode()) if b"mistyped" in sent.body else (202, {}, b"")
 
     with Stub(check_key) as pager, Stub(lambda _: (500, {}, b"")) as failing:
         receivers = f'[[alert.receivers]]\nname = "hook"\nurl = "http://{failing.address}/"\n'
@@ -281,7 +340,8 @@ def test_event_that_pagerduty_rejects_waits_for_a_new_key(start_metlog, reports)
         sql = "select 's' || value as service, 1 as n from range(12)"
         metlog = start_with_rule(start_metlog, reports, f'{receivers}routing_key = "mistyped"\n', sql)
         until("another error was retried twice", lambda: len(failing.requests) >= 3 and len(pager.requests) >= 12, 60)
-        assert len(pager.requests) == 12 and "400" in errors(metlog)["pager"]
+        assert len(pager.requests) == 12
+        assert errors(metlog)["pager"] == "it returned 400 Bad Request: … is too short"
         metlog.config.write_text(metlog.config.read_text().replace("mistyped", "corrected"))
         metlog.process.send_signal(signal.SIGHUP)
         until("all arrive", lambda: len(pager.requests) == 24 and "pager" not in errors(metlog), 60)

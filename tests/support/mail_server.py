@@ -1,5 +1,6 @@
 """A real SMTP server on loopback, which keeps what it is sent."""
 
+import asyncio
 import email
 import email.policy
 import json
@@ -23,6 +24,11 @@ class MailServer:
         self.recipients: list[str] = []
         # The replies to the next attempts at each address.
         self.refusals: dict[str, list[str]] = {}
+        # The replies to the next messages, which are kept all the same.
+        self.message_replies: list[str] = []
+        # How long the server takes to accept each of the next messages.
+        self.delays: list[float] = []
+        self.logins = 0
         self.controller = Controller(
             self,
             hostname="127.0.0.1",
@@ -54,6 +60,7 @@ class MailServer:
     def authenticate(
         self, _server: SMTP, _session: Session, _mail: Envelope, _how: str, login: LoginPassword
     ) -> AuthResult:
+        self.logins += 1
         if login == (b"metlog", self.password.encode()):
             return AuthResult(success=True)
         # A careless server repeats the password.
@@ -72,4 +79,6 @@ class MailServer:
     async def handle_DATA(self, _server: SMTP, _session: Session, mail: Envelope) -> str:
         self.recipients += mail.rcpt_tos
         self.messages.append(email.message_from_bytes(mail.original_content or b"", policy=email.policy.default))
-        return "250 OK"
+        if self.delays:
+            await asyncio.sleep(self.delays.pop(0))
+        return self.message_replies.pop(0) if self.message_replies else "250 OK"

@@ -2,6 +2,7 @@
 //!
 //! These are no fields of [`super::Rule`], because programs build that with a literal.
 use super::instances::{Evaluation, Labels};
+use crate::chart;
 use crate::number::{rounded, short, span};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
@@ -27,6 +28,9 @@ pub struct Details {
     pub labels: Labels,
     /// The URL of `alert.runbook`; may be empty.
     runbook: String,
+    /// True if a chart writes the rule's query. Its columns are then the chart's groups, and not chosen as labels.
+    /// Incidents have no groups.
+    is_chart: bool,
 }
 
 impl Details {
@@ -37,6 +41,7 @@ impl Details {
         let runbook = report.get("alert").and_then(|alert| alert.get("runbook")?.as_str());
         Details {
             runbook: runbook.unwrap_or_default().to_owned(),
+            is_chart: report.get(chart::TABLE).is_some_and(|chart| chart.get("kind") != Some(&"incidents".into())),
             description: report.get("answers").and_then(Value::as_str).unwrap_or_default().to_owned(),
             labels: labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect(),
         }
@@ -67,8 +72,15 @@ impl Details {
     }
 
     /// The evaluation with the rule's labels on each breach. As in Prometheus, they replace those of the row.
+    ///
+    /// A query's own column `severity` sets the alert's severity, but a chart's group of that name does not.
     pub(super) fn label(&self, evaluation: Evaluation) -> Evaluation {
-        let labelled = evaluation.breaches.into_iter().map(|(of_row, value)| {
+        let labelled = evaluation.breaches.into_iter().map(|(mut of_row, value)| {
+            if self.is_chart
+                && let Some(group) = of_row.remove("severity")
+            {
+                of_row.insert("exported_severity".to_owned(), group);
+            }
             let own = self.labels.iter().map(|(name, text)| (name.clone(), expand(text, &of_row, value)));
             (of_row.clone().into_iter().chain(own).collect(), value)
         });

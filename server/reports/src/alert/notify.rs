@@ -1,6 +1,6 @@
 //! Sends each receiver the notifications that are due, and test notifications.
-use super::pacing::Pacing;
-use super::receiver::{DEFAULT_RECEIVER, Receiver, ReceiverError, ReceiverKind, ReceiverStatus};
+use super::pacing::{Pacing, Urgency};
+use super::receiver::{DEFAULT_RECEIVER, Outcome, Receiver, ReceiverKind, ReceiverStatus};
 use super::runner::{Alerts, lock};
 use super::shared::{Notification, NotificationLog, Turn};
 use super::state::{Audience, Group};
@@ -29,8 +29,6 @@ pub enum TestError {
 const HIDDEN: &str = "the receiver did not accept it";
 /// Slack takes one message a second, and Teams few more.
 const CHAT_PAUSE: Duration = Duration::from_secs(1);
-/// So many of a rule's events go to PagerDuty before the other rules have their turn.
-const EVENTS_MAX: usize = 10;
 
 impl Alerts {
     pub(super) fn receivers(&self) -> Vec<Arc<Receiver>> {
@@ -124,30 +122,24 @@ impl Alerts {
         lock(&self.state).forget_resolved(|name| self.receiver(name).is_none());
     }
 
-    /// Like [`Alerts::tell`], for one receiver.
+    /// Like [`Alerts::tell`], for one receiver and until the end of the round, if `pacing` has begun one.
     pub(super) async fn tell_one(&self, receiver: &Receiver, pacing: &mut Pacing, mut now: Micros) -> bool {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();
         let to = Audience { receiver: &receiver.name, repeat, expires };
-        let mut due = self.due_and_unsilenced(to, now).await;
-        pacing.skip_rejected(&mut due, &lock(&self.state), to, now);
-        let mut rules = pacing.ready(due).into_iter().peekable();
+        let due = self.due_and_unsilenced(to, now).await;
+        let ready = pacing.ready(due, &lock(&self.state), to, now);
+        let mut rules = ready.into_iter().peekable();
         while let Some(rule) = rules.next().filter(|_| !pacing.is_paused()) {
-            match self.notify(receiver, pacing, to, &rule, now).await {
-                None => continue,
-                Some(Ok(())) => pacing.succeeded(&rule, None),
-                Some(Err(error)) if error.is_partial_success() => {
-                    tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification missed a recipient");
-                    pacing.succeeded(&rule, Some(error.to_string()));
-                }
-                Some(Err(error)) => {
-                    tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification was not delivered");
-                    pacing.failed(&rule, &error);
-                }
+            if !self.notify(receiver, pacing, to, &rule, now).await {
+                continue;
             }
             if matches!(receiver.kind, ReceiverKind::Slack | ReceiverKind::Teams) && rules.peek().is_some() {
                 tokio::time::sleep(CHAT_PAUSE).await;
                 now += CHAT_PAUSE.as_micros() as Micros;
+            }
+            if pacing.is_round_over() {
+                break;
             }
         }
         while let Some(group) = pacing.next_resolutions(now) {
@@ -159,7 +151,7 @@ impl Alerts {
         pacing.error().is_none()
     }
 
-    /// Posts one rule's notification; `None` if there is none, or that is up to another server.
+    /// Posts one rule's notification; false if there is none, or that is up to another server.
     async fn notify(
         &self,
         receiver: &Receiver,
@@ -167,41 +159,21 @@ impl Alerts {
         to: Audience<'_>,
         rule: &str,
         now: Micros,
-    ) -> Option<Result<(), ReceiverError>> {
+    ) -> bool {
         let log = self.shared_log().filter(|_| !receiver.is_alertmanager());
         let mut claim = None;
         if let Some(log) = log {
             let every = lock(&self.rules).iter().find(|it| it.name == rule).map_or(0, |it| it.every);
             let due = Notification { webhook: &receiver.identity, to, rule, every, now };
-            let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return None };
+            let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return false };
             claim = claimed;
         }
-        let group = lock(&self.state).prepare(rule, to.receiver)?;
+        let Some(group) = lock(&self.state).prepare(rule, to.receiver) else { return false };
         self.save();
         if receiver.is_alertmanager() {
             pacing.repeat_resolutions(group.clone(), now);
         }
-        let mut accepted = Group { rule: rule.to_owned(), ..Group::default() };
-        let mut posted = Ok(());
-        for part in requests(receiver, pacing, group, to, now) {
-            match receiver.post(&part, now).await {
-                Ok(()) => accepted.alerts.extend(part.alerts),
-                Err(error) if receiver.forbids_retry(&error) => {
-                    tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification was rejected");
-                    pacing.reject(&part, &error, now);
-                }
-                Err(error) => {
-                    if error.is_partial_success() {
-                        accepted.alerts.extend(part.alerts);
-                    }
-                    posted = Err(error);
-                }
-            }
-            if posted.as_ref().is_err_and(ReceiverError::concerns_all) {
-                break;
-            }
-        }
-        let accepted = Some(accepted).filter(|group| !group.alerts.is_empty());
+        let accepted = Some(post(receiver, pacing, group, to, now).await).filter(|group| !group.alerts.is_empty());
         if let Some(group) = &accepted {
             lock(&self.state).accepted(group, now);
             self.save();
@@ -210,18 +182,63 @@ impl Alerts {
             log.end(claim, accepted.as_ref(), now).await;
             self.hand_over(now).await;
         }
-        Some(posted)
+        true
     }
 }
 
-/// What each request of a notification holds. PagerDuty takes one alert at a time, so it gets only those that are due.
-fn requests(receiver: &Receiver, pacing: &Pacing, group: Group, to: Audience<'_>, now: Micros) -> Vec<Group> {
+/// Makes a notification's requests, records their outcome in `pacing`, and returns the alerts that were delivered.
+async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audience<'_>, now: Micros) -> Group {
+    let rule = group.rule.clone();
+    let mut accepted = Group { rule: rule.clone(), ..Group::default() };
+    let mut shortfall = None;
+    let mut failure = None;
+    for part in requests(receiver, group, to, now) {
+        if receiver.kind == ReceiverKind::PagerDuty {
+            if !part.alerts.iter().all(|(key, tracked)| pacing.admits(&rule, key, tracked)) {
+                continue;
+            }
+            pacing.count_event();
+        }
+        match receiver.post(&part, now).await {
+            Ok(()) => accepted.alerts.extend(part.alerts),
+            Err(error) => {
+                let outcome = receiver.outcome(&error);
+                tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification {}", outcome.describe());
+                let concerns_all = error.concerns_all();
+                match outcome {
+                    Outcome::Delivered => {
+                        accepted.alerts.extend(part.alerts);
+                        shortfall = Some(error.to_string());
+                    }
+                    Outcome::Later => failure = Some(error),
+                    Outcome::Never => pacing.reject(&part, &error, now),
+                }
+                if concerns_all {
+                    break;
+                }
+            }
+        }
+        // After a failure the whole rule waits, so its other alerts get their turn now.
+        if failure.is_none() && pacing.is_round_over() {
+            break;
+        }
+    }
+    match failure {
+        Some(error) => pacing.failed(&rule, &error),
+        None if !accepted.alerts.is_empty() => pacing.succeeded(&rule, shortfall),
+        None => (),
+    }
+    accepted
+}
+
+/// What each request of a notification holds. PagerDuty takes one alert at a time, so it gets only those that are due,
+/// the most urgent first.
+fn requests(receiver: &Receiver, group: Group, to: Audience<'_>, now: Micros) -> Vec<Group> {
     if receiver.kind != ReceiverKind::PagerDuty {
         return vec![group];
     }
     let Group { rule, title, alerts } = group;
-    let due = alerts.into_iter().filter(|(key, tracked)| tracked.is_due(to, now) && !pacing.is_rejected(&rule, key));
-    due.take(EVENTS_MAX)
-        .map(|alert| Group { rule: rule.clone(), title: title.clone(), alerts: [alert].into() })
-        .collect()
+    let mut due = Vec::from_iter(alerts.into_iter().filter(|(_, tracked)| tracked.is_due(to, now)));
+    due.sort_by_key(|(_, tracked)| Urgency::from_alert(tracked));
+    due.into_iter().map(|alert| Group { rule: rule.clone(), title: title.clone(), alerts: [alert].into() }).collect()
 }

@@ -1,10 +1,11 @@
-//! When one receiver is next sent something: after its failures, and to repeat resolutions.
+//! What one receiver is sent next, and when: the most urgent alerts first, within the receiver's rate, after its
+//! failures, and to repeat resolutions.
 use super::receiver::ReceiverError;
-use super::state::{Audience, Group, Phase, State};
+use super::state::{Audience, Group, Phase, State, Tracked};
 use crate::range::Micros;
 use metlog_model::time::MINUTE;
 use metlog_runtime::backoff::Backoff;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -12,17 +13,52 @@ use tokio::time::Instant;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// For how long an Alertmanager expects a resolution to be repeated.
 const RESOLUTION_TIME: Micros = 5 * MINUTE;
+/// PagerDuty takes 120 events in any minute. Beyond this many, the rest are kept for pages.
+const EVENTS_FOR_ALL: usize = 80;
+const RATE_WINDOW: Duration = Duration::from_mins(1);
+/// A round ends after this time, so that a new page need not wait for the warnings that were due before it.
+const ROUND_TIME: Duration = Duration::from_secs(1);
+
+/// The order in which alerts are sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Urgency {
+    Page,
+    Error,
+    Warning,
+    Info,
+}
+
+impl Urgency {
+    /// By the alert's severity. A page's resolution or reminder wakes nobody, and counts as an error.
+    pub(super) fn from_alert(tracked: &Tracked) -> Urgency {
+        let is_news = tracked.alert.phase == Phase::Firing && !matches!(tracked.alert.told, Some((Phase::Firing, _)));
+        Urgency::from_severity(tracked.severity()).max(if is_news { Urgency::Page } else { Urgency::Error })
+    }
+
+    pub(super) fn from_severity(severity: &str) -> Urgency {
+        match severity {
+            "page" | "critical" => Urgency::Page,
+            "warning" => Urgency::Warning,
+            "info" => Urgency::Info,
+            _ => Urgency::Error,
+        }
+    }
+}
 
 /// What a receiver's task remembers between its rounds.
 #[derive(Default)]
 pub(super) struct Pacing {
-    /// Set while it cannot be reached, or wants fewer requests.
+    /// When the current round ends; `None` if a round sends all that is due.
+    round_end: Option<Instant>,
+    /// When the last minute's events were sent to PagerDuty.
+    events: VecDeque<Instant>,
+    /// Set while the receiver cannot be reached, or wants fewer requests.
     of_receiver: Option<Failure>,
     /// The rules whose last notification failed. Each waits by itself, so that it delays no other.
     of_rules: BTreeMap<String, Failure>,
     /// Resolved alerts that are repeated, and when each group is next.
     resolutions: Vec<(Micros, Group)>,
-    /// The alerts that it called invalid, by their rule and key. They stay due, so that they are sent once the
+    /// The alerts that were refused for good, by their rule and key. They stay due, so that they are sent once the
     /// configuration has been corrected.
     rejected: BTreeMap<(String, String), Rejection>,
     /// Why the last notification reached only some of its recipients.
@@ -54,17 +90,53 @@ impl Failure {
 }
 
 impl Pacing {
+    /// Begins a round of [`ROUND_TIME`].
+    pub(super) fn begin_round(&mut self) {
+        self.round_end = Some(Instant::now() + ROUND_TIME);
+    }
+
+    pub(super) fn is_round_over(&self) -> bool {
+        self.round_end.is_some_and(|end| end <= Instant::now())
+    }
+
+    pub(super) fn count_event(&mut self) {
+        self.events.push_back(Instant::now());
+        if self.events.len() > EVENTS_FOR_ALL {
+            self.events.pop_front();
+        }
+    }
+
+    /// True if an alert that is due may be sent now: it was not rejected, and the rate leaves room for it.
+    pub(super) fn admits(&self, rule: &str, key: &str, tracked: &Tracked) -> bool {
+        let is_busy = self.events.len() == EVENTS_FOR_ALL && self.events[0].elapsed() < RATE_WINDOW;
+        (!is_busy || Urgency::from_alert(tracked) == Urgency::Page)
+            && !self.rejected.contains_key(&(rule.to_owned(), key.to_owned()))
+    }
+
     /// True while the receiver must be sent nothing.
     pub(super) fn is_paused(&self) -> bool {
         self.of_receiver.as_ref().is_some_and(Failure::is_waiting)
     }
 
-    /// Of the rules that are due, those whose turn it is. The ones that have failed come last.
-    pub(super) fn ready(&mut self, mut due: Vec<String>) -> Vec<String> {
+    /// Of the rules that are due, those whose turn it is, by their most urgent alert. Among equals, a rule that has
+    /// failed comes last, and one with few alerts before one with many.
+    pub(super) fn ready(&mut self, due: Vec<String>, state: &State, to: Audience<'_>, now: Micros) -> Vec<String> {
+        self.forget_rejections(state, to, now);
         self.of_rules.retain(|rule, _| due.contains(rule));
-        due.retain(|rule| !self.of_rules.get(rule).is_some_and(Failure::is_waiting));
-        due.sort_by_key(|rule| self.of_rules.get(rule).map(|failure| failure.retry_at));
-        due
+        let mut ready = Vec::new();
+        for rule in due {
+            let alerts = state.rules.get(&rule).into_iter().flat_map(|known| &known.alerts);
+            let alerts = alerts.filter(|(key, tracked)| tracked.is_due(to, now) && self.admits(&rule, key, tracked));
+            let urgencies = Vec::from_iter(alerts.map(|(_, tracked)| Urgency::from_alert(tracked)));
+            let failure = self.of_rules.get(&rule);
+            if let Some(urgency) = urgencies.iter().min()
+                && !failure.is_some_and(Failure::is_waiting)
+            {
+                ready.push((*urgency, failure.map(|failure| failure.retry_at), urgencies.len(), rule));
+            }
+        }
+        ready.sort();
+        ready.into_iter().map(|(.., rule)| rule).collect()
     }
 
     pub(super) fn succeeded(&mut self, rule: &str, shortfall: Option<String>) {
@@ -76,6 +148,10 @@ impl Pacing {
     pub(super) fn failed(&mut self, rule: &str, error: &ReceiverError) {
         let failure = Failure::new(self.of_rules.remove(rule), error);
         self.of_rules.insert(rule.to_owned(), failure);
+        self.pause_if_needed(error);
+    }
+
+    fn pause_if_needed(&mut self, error: &ReceiverError) {
         if error.concerns_all() {
             self.of_receiver = Some(Failure::new(self.of_receiver.take(), error));
         }
@@ -84,26 +160,19 @@ impl Pacing {
     /// Holds back these alerts until they change, or a reminder would be due.
     pub(super) fn reject(&mut self, group: &Group, error: &ReceiverError, now: Micros) {
         for (key, tracked) in &group.alerts {
-            let why = format!("{error}; check its routing key");
-            let rejection = Rejection { why, phase: tracked.alert.phase, at: now };
+            let rejection = Rejection { why: error.to_string(), phase: tracked.alert.phase, at: now };
             self.rejected.insert((group.rule.clone(), key.clone()), rejection);
         }
+        self.of_rules.remove(&group.rule);
+        self.pause_if_needed(error);
     }
 
-    pub(super) fn is_rejected(&self, rule: &str, key: &str) -> bool {
-        self.rejected.contains_key(&(rule.to_owned(), key.to_owned()))
-    }
-
-    /// Forgets the rejections that are over, and removes the rules that have only rejected alerts from `due`.
-    pub(super) fn skip_rejected(&mut self, due: &mut Vec<String>, state: &State, to: Audience<'_>, now: Micros) {
+    /// Forgets the rejections that are over.
+    fn forget_rejections(&mut self, state: &State, to: Audience<'_>, now: Micros) {
         self.rejected.retain(|(rule, key), rejection| {
             let tracked = state.rules.get(rule).and_then(|known| known.alerts.get(key));
             let is_unchanged = tracked.is_some_and(|it| it.alert.phase == rejection.phase && it.is_due(to, now));
             is_unchanged && now - rejection.at < to.repeat
-        });
-        due.retain(|rule| {
-            let mut alerts = state.rules.get(rule).into_iter().flat_map(|known| &known.alerts);
-            self.rejected.is_empty() || alerts.any(|(key, it)| it.is_due(to, now) && !self.is_rejected(rule, key))
         });
     }
 
@@ -137,23 +206,57 @@ impl Pacing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alert::{Evaluation, Labels, Rule};
     use reqwest::StatusCode;
 
+    const TO: Audience<'_> = Audience { receiver: "default", repeat: 60 * MINUTE, expires: false };
+
+    /// Each rule has a name, a severity, and a number of firing alerts.
+    fn firing(rules: &[(&str, &str, usize)]) -> State {
+        let mut state = State::new();
+        for (name, severity, count) in rules {
+            let text = format!("sql = 'select 1'\n[alert]\nthreshold = 0\nseverity = '{severity}'");
+            let breaches = (0..*count).map(|host| (Labels::from([("host".to_owned(), host.to_string())]), 1.0));
+            let evaluation = Evaluation { breaches: breaches.collect(), worst: None };
+            state.evaluated(&Rule::read(name, &text).unwrap().unwrap(), evaluation, 0);
+        }
+        state.silence(|_, _, _| false);
+        state
+    }
+
+    fn ready(pacing: &mut Pacing, state: &State) -> Vec<String> {
+        pacing.ready(state.due(TO, 0), state, TO, 0)
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn a_rejected_rule_waits_alone_and_a_throttled_receiver_as_a_whole() {
+    async fn a_failing_rule_waits_alone_and_a_throttled_receiver_as_a_whole() {
         let refusal = |status, retry_after| ReceiverError::Status { status, reason: String::new(), retry_after };
-        let due = || vec!["large".to_owned(), "small".to_owned()];
+        let state = firing(&[("large", "warning", 1), ("small", "warning", 1)]);
         let mut pacing = Pacing::default();
         pacing.failed("large", &refusal(StatusCode::PAYLOAD_TOO_LARGE, None));
         assert!(!pacing.is_paused());
-        assert_eq!(pacing.ready(due()), ["small"]);
+        assert_eq!(ready(&mut pacing, &state), ["small"]);
         tokio::time::advance(Duration::from_secs(2)).await;
-        assert_eq!(pacing.ready(due()), ["small", "large"]);
+        assert_eq!(ready(&mut pacing, &state), ["small", "large"]);
 
         pacing.failed("small", &refusal(StatusCode::TOO_MANY_REQUESTS, Some(Duration::from_secs(90))));
         for (seconds, is_paused) in [(89, true), (1, false)] {
             tokio::time::advance(Duration::from_secs(seconds)).await;
             assert_eq!(pacing.is_paused(), is_paused);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pages_go_first_and_keep_a_share_of_the_rate() {
+        let state = firing(&[("a", "info", 1), ("b", "warning", 300), ("c", "warning", 1), ("d", "page", 9)]);
+        let mut pacing = Pacing::default();
+        for _ in 0..EVENTS_FOR_ALL {
+            assert_eq!(ready(&mut pacing, &state), ["d", "c", "b", "a"]);
+            pacing.count_event();
+        }
+        tokio::time::advance(RATE_WINDOW - Duration::from_secs(1)).await;
+        assert_eq!(ready(&mut pacing, &state), ["d"]);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(ready(&mut pacing, &state), ["d", "c", "b", "a"]);
     }
 }

@@ -1,5 +1,6 @@
 //! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; as a message for Slack,
 //! Teams or mail; and as an event for PagerDuty.
+use super::pacing::Urgency;
 use super::silence::Silence;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
 use crate::exceptions::PAGE;
@@ -174,10 +175,11 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     if tracked.alert.phase == Phase::Resolved {
         return json!({ "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "resolve" });
     }
-    let severity = match tracked.severity() {
-        "page" | "critical" => "critical",
-        known @ ("warning" | "info") => known,
-        _ => "error",
+    let severity = match Urgency::from_severity(tracked.severity()) {
+        Urgency::Page => "critical",
+        Urgency::Error => "error",
+        Urgency::Warning => "warning",
+        Urgency::Info => "info",
     };
     let summary = headline(tracked);
     let named = ["hostname", "instance", "service"].iter().filter_map(|name| tracked.alert.labels.get(*name));
@@ -193,7 +195,19 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     })
 }
 
-/// What people read: a line for each alert, what has changed first, and their descriptions. A link comes with them.
+/// A group's alerts in the order for people: new ones by their severity, resolved ones, and then the known ones. The
+/// first becomes a subject or a preview, so it is a firing alert if there is any.
+fn in_reading_order(group: &Group) -> Vec<&Tracked> {
+    let is_resolved = |tracked: &Tracked| tracked.alert.phase == Phase::Resolved;
+    let mut alerts = Vec::from_iter(group.alerts.values());
+    alerts.sort_by_key(|it| (it.alert.told.is_some(), is_resolved(it), Urgency::from_severity(it.severity())));
+    if let Some(first_firing) = alerts.iter().position(|tracked| !is_resolved(tracked)) {
+        alerts[..=first_firing].rotate_right(1);
+    }
+    alerts
+}
+
+/// What people read: a line for each alert, and their descriptions. The link leads to what has changed.
 fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
     let line = |tracked: &&Tracked| {
         let state = match tracked.alert.phase {
@@ -202,8 +216,7 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
         };
         format!("[{state}] {}", headline(tracked)).chars().take(CHARACTERS_MAX).collect::<String>()
     };
-    let mut alerts: Vec<&Tracked> = group.alerts.values().collect();
-    alerts.sort_by_key(|tracked| tracked.alert.told.is_some());
+    let alerts = in_reading_order(group);
     let mut lines: Vec<String> = alerts.iter().take(LINES_MAX).map(line).collect();
     if alerts.len() > LINES_MAX {
         lines.push(format!("and {} more", alerts.len() - LINES_MAX));
@@ -217,8 +230,8 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
             }
         }
     }
-    let changed = alerts.iter().take_while(|tracked| tracked.alert.told.is_none()).count();
-    (lines, link(url, group, if changed == 0 { &alerts } else { &alerts[..changed] }))
+    let changed = Vec::from_iter(alerts.iter().copied().filter(|tracked| tracked.alert.told.is_none()));
+    (lines, link(url, group, if changed.is_empty() { &alerts } else { &changed }))
 }
 
 /// The body for Slack's incoming webhook.
@@ -257,7 +270,7 @@ pub struct Mail {
     pub text: String,
 }
 
-/// The mail for a notification. Its subject is the first alert that has changed.
+/// The mail for a notification. Its subject is the first line, and how many alerts follow.
 pub fn for_mail(url: &str, group: &Group) -> Mail {
     let (lines, link) = lines_and_link(url, group);
     let mut subject: String = lines.first().unwrap_or(&group.title).chars().take(SUBJECT_CHARACTERS_MAX).collect();

@@ -1,6 +1,7 @@
 //! The receivers of notifications: webhooks, Alertmanagers, Slack, Teams, PagerDuty and mail. Their addresses are
 //! secrets, and never leave here.
 mod mail;
+mod smtp;
 
 use super::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_webhook, silence_for_alertmanager};
 use super::runner::{Config, lock};
@@ -22,6 +23,12 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait that a receiver can ask for.
 const WAIT_MAX: Duration = Duration::from_secs(3_600);
+/// The wait that PagerDuty advises after status 429.
+const PAGERDUTY_WAIT: Duration = Duration::from_secs(30);
+/// The wait after a mail server has refused a login for good. Many attempts in a row can lock the account.
+const REFUSED_LOGIN_WAIT: Duration = Duration::from_mins(5);
+/// The most characters of PagerDuty's explanation that an error repeats.
+const REASON_CHARACTERS_MAX: usize = 200;
 /// How often alerts that are still firing are resent.
 const REPEAT: Micros = 4 * HOUR;
 /// Alertmanager expires alerts that are not resent.
@@ -70,21 +77,20 @@ pub enum ReceiverError {
     #[error("it returned {status}{reason}")]
     Status {
         status: StatusCode,
-        /// Such as `: channel_is_archived`. Any other body is left out, because it may repeat the request.
+        /// Such as `: channel_is_archived`; see [`Endpoint::reason`].
         reason: String,
         retry_after: Option<Duration>,
     },
 }
 
 impl ReceiverError {
-    /// How long the receiver asked to be left alone.
+    /// The least wait before the next attempt.
     pub(super) fn retry_after(&self) -> Option<Duration> {
-        if let ReceiverError::Status { retry_after, .. } = self { *retry_after } else { None }
-    }
-
-    /// True if the notification has reached all whom it ever will.
-    pub(super) fn is_partial_success(&self) -> bool {
-        matches!(self, ReceiverError::Mail(MailError::Partly(_)))
+        match self {
+            ReceiverError::Status { retry_after, .. } => *retry_after,
+            ReceiverError::Mail(MailError::Session(refusal)) => refusal.is_permanent.then_some(REFUSED_LOGIN_WAIT),
+            _ => None,
+        }
     }
 
     /// False if the receiver may still accept other notifications.
@@ -93,6 +99,28 @@ impl ReceiverError {
             ReceiverError::Status { status, retry_after: None, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
             ReceiverError::Mail(error) => matches!(error, MailError::Session(_)),
             _ => true,
+        }
+    }
+}
+
+/// What an error means for its notification.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// The notification has reached all whom it ever will.
+    Delivered,
+    /// The notification is to be tried again.
+    Later,
+    /// The receiver wants no second attempt.
+    Never,
+}
+
+impl Outcome {
+    /// The rest of a sentence about the notification.
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Outcome::Delivered => "missed a recipient",
+            Outcome::Later => "was not delivered",
+            Outcome::Never => "was rejected",
         }
     }
 }
@@ -196,7 +224,35 @@ impl Endpoint {
             ReceiverKind::PagerDuty => for_pagerduty(external_url, group, &self.routing_key),
             ReceiverKind::Email => return Err(ReceiverError::Config),
         };
-        send(self.client.post(self.url.clone()).json(&body)).await.map(drop)
+        self.send(self.client.post(self.url.clone()).json(&body)).await.map(drop)
+    }
+
+    async fn send(&self, request: RequestBuilder) -> Result<Response, ReceiverError> {
+        let mut response = request.send().await?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let header = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        let is_throttled_by_pagerduty = self.kind == ReceiverKind::PagerDuty && status == StatusCode::TOO_MANY_REQUESTS;
+        let retry_after = header.and_then(requested_wait).or(is_throttled_by_pagerduty.then_some(PAGERDUTY_WAIT));
+        let body = response.chunk().await.ok().flatten().unwrap_or_default();
+        let reason = self.reason(status, &String::from_utf8_lossy(&body));
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        Err(ReceiverError::Status { status, reason, retry_after })
+    }
+
+    /// An error code such as Slack's, or what PagerDuty says of an invalid event. Any other body is left out, because
+    /// it may repeat the request.
+    fn reason(&self, status: StatusCode, body: &str) -> Option<String> {
+        if self.kind != ReceiverKind::PagerDuty || status != StatusCode::BAD_REQUEST {
+            let is_code = body.contains('_') && body.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
+            return (is_code && body.len() < 64).then(|| redact(body));
+        }
+        let json: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+        let text = json["errors"][0].as_str().or(json["message"].as_str()).unwrap_or(body.trim());
+        let text = redact(&text.replace(&self.routing_key, "…")).replace(char::is_control, " ");
+        (!text.is_empty()).then(|| text.chars().take(REASON_CHARACTERS_MAX).collect())
     }
 
     /// The URL of another part of Alertmanager's API.
@@ -235,10 +291,22 @@ impl Receiver {
         }
     }
 
-    /// True if it wants no second attempt after this error, as PagerDuty says of an invalid event or key.
-    pub(super) fn forbids_retry(&self, error: &ReceiverError) -> bool {
-        self.kind == ReceiverKind::PagerDuty
-            && matches!(error, ReceiverError::Status { status: StatusCode::BAD_REQUEST, .. })
+    /// Classifies an error by the receiver's own documents, and mail by RFC 5321. A webhook has no such contract, and
+    /// may answer anything while it is being deployed, so only "410 Gone" is final there.
+    pub(super) fn outcome(&self, error: &ReceiverError) -> Outcome {
+        let is_final = match error {
+            ReceiverError::Mail(MailError::Partly(_)) => return Outcome::Delivered,
+            ReceiverError::Mail(MailError::Session(refusal) | MailError::Refused { refusal, .. }) => {
+                refusal.is_permanent
+            }
+            ReceiverError::Status { status, retry_after: None, .. } => match self.kind {
+                ReceiverKind::PagerDuty | ReceiverKind::Alertmanager => *status == StatusCode::BAD_REQUEST,
+                ReceiverKind::Slack | ReceiverKind::Teams => matches!(status.as_u16(), 400..=404 | 410 | 413),
+                ReceiverKind::Webhook | ReceiverKind::Email => *status == StatusCode::GONE,
+            },
+            _ => false,
+        };
+        if is_final { Outcome::Never } else { Outcome::Later }
     }
 
     pub(super) fn status(&self) -> ReceiverStatus {
@@ -267,29 +335,15 @@ impl Receiver {
     pub(super) async fn create_silence(&self, silence: &Silence, now: Micros) -> Result<String, ReceiverError> {
         let api = self.endpoint()?;
         let request = api.client.post(api.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));
-        let created: serde_json::Value = send(request).await?.json().await?;
+        let created: serde_json::Value = api.send(request).await?.json().await?;
         Ok(created["silenceID"].as_str().unwrap_or_default().to_owned())
     }
 
     /// Ends a silence in an Alertmanager.
     pub(super) async fn end_silence(&self, id: &str) -> Result<(), ReceiverError> {
         let api = self.endpoint()?;
-        send(api.client.delete(api.beside_alerts(&["silence", id]))).await.map(drop)
+        api.send(api.client.delete(api.beside_alerts(&["silence", id]))).await.map(drop)
     }
-}
-
-async fn send(request: RequestBuilder) -> Result<Response, ReceiverError> {
-    let mut response = request.send().await?;
-    let status = response.status();
-    if status.is_success() {
-        return Ok(response);
-    }
-    let header = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-    let retry_after = header.and_then(requested_wait);
-    let body = response.chunk().await.ok().flatten().unwrap_or_default();
-    let is_code = body.len() < 64 && body.contains(&b'_') && body.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
-    let reason = if is_code { format!(": {}", redact(&String::from_utf8_lossy(&body))) } else { String::new() };
-    Err(ReceiverError::Status { status, reason, retry_after })
 }
 
 /// Reads `Retry-After`, which is seconds or a date.

@@ -324,11 +324,13 @@ async fn notify_periodically(alerts: Weak<Alerts>, name: String) {
     loop {
         let Some(alerts) = alerts.upgrade() else { return };
         let mut replacements = alerts.receivers.subscribe();
+        pacing.begin_round();
         if let Some(receiver) = alerts.receiver(&name).filter(|_| !pacing.is_paused()) {
             alerts.tell_one(&receiver, &mut pacing, now()).await;
         }
         drop(alerts);
-        if tokio::time::timeout(POLL_INTERVAL, replacements.changed()).await.is_ok() {
+        let wait = if pacing.is_round_over() { Duration::ZERO } else { POLL_INTERVAL };
+        if tokio::time::timeout(wait, replacements.changed()).await.is_ok() {
             pacing = Pacing::default();
         }
     }

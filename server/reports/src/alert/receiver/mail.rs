@@ -1,24 +1,25 @@
-//! Sends notifications by SMTP. Each recipient has a transaction of their own, so that one bad address stops no other.
+//! Mails a notification so that each recipient gets it once, however slow the server is and whomever it refuses.
+use super::smtp::{Answers, Refusal, Server};
 use crate::alert::payload::{Mail, for_mail};
-use crate::alert::state::{Group, Phase};
-use lettre::address::Envelope;
+use crate::alert::runner::lock;
+use crate::alert::state::Group;
 use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, SinglePart};
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::extension::ClientId;
-use lettre::transport::smtp::{self, SmtpTransport};
-use lettre::{Address, Message, Transport};
-use metlog_read::receiver::{MailConfig, MailTls};
-use metlog_store::secret::{redact, register};
+use lettre::{Address, Message};
+use metlog_read::receiver::MailConfig;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Url;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 
-/// The longest wait for each of the server's replies.
-const TIMEOUT: Duration = Duration::from_secs(20);
-/// The replies that are about the server or the login, whoever the mail is for.
-const OF_SESSION: [u16; 6] = [421, 454, 530, 534, 535, 538];
+/// How long a session may hold up the receiver's other notifications. The session itself goes on after that.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// The most characters that fit into one encoded word of a header, at four bytes each.
+const WORD_CHARACTERS_MAX: usize = 4;
 
 /// Why a mail did not reach all of its recipients.
 #[derive(Debug, thiserror::Error)]
@@ -27,31 +28,54 @@ pub enum MailError {
     Address(String),
     #[error("the mail cannot be written: {0}")]
     Message(#[from] lettre::error::Error),
-    /// The connection, TLS or the login failed.
+    /// The connection, TLS, the login or the sender failed.
     #[error("{0}")]
-    Session(String),
-    #[error("the mail to {recipient} was refused: {why}")]
-    Refused { recipient: Address, why: String, is_permanent: bool },
-    /// Trying again is of no use: some recipients have the mail, and the others were refused for good.
+    Session(#[from] Refusal),
+    #[error("the mail server has not answered within {PATIENCE:?}, but may still accept the mail")]
+    Unanswered,
+    #[error("the mail to {recipient} was refused: {refusal}")]
+    Refused { recipient: Address, refusal: Refusal },
+    /// Some recipients have the mail, and the others were refused for good.
     #[error("only some recipients were reached: {0}")]
     Partly(Box<MailError>),
 }
 
-impl From<smtp::Error> for MailError {
-    fn from(error: smtp::Error) -> MailError {
-        MailError::Session(redact(&error.to_string()))
-    }
+/// A notification that has yet to reach some of its recipients.
+struct Progress {
+    /// See [`news`].
+    news: String,
+    message_id: String,
+    /// The recipients who have neither accepted the mail nor been refused for good.
+    waiting: Vec<Address>,
+    has_reached_anyone: bool,
+    permanent_error: Option<MailError>,
+    /// A session that outlasted [`PATIENCE`].
+    session: Option<oneshot::Receiver<Answers>>,
 }
 
-/// A notification that will be tried again, and who must not get it twice.
-struct Progress {
-    phases: Vec<(String, Phase)>,
-    reached: Vec<Address>,
+impl Progress {
+    /// Records the answers of a session. Fails if a recipient must be tried again.
+    fn record(&mut self, answers: Answers) -> Result<(), MailError> {
+        let mut outcome = Ok(());
+        for (recipient, answer) in answers? {
+            if answer.as_ref().err().is_none_or(|refusal| refusal.is_permanent) {
+                self.waiting.retain(|waiting| *waiting != recipient);
+            }
+            match answer {
+                Ok(()) => self.has_reached_anyone = true,
+                Err(refusal) if refusal.is_permanent => {
+                    self.permanent_error = Some(MailError::Refused { recipient, refusal });
+                }
+                Err(refusal) => outcome = Err(MailError::Refused { recipient, refusal }),
+            }
+        }
+        outcome
+    }
 }
 
 /// A mail server and a list of recipients.
 pub(super) struct Mailer {
-    transport: SmtpTransport,
+    server: Arc<Server>,
     from: Mailbox,
     to: Vec<Mailbox>,
     /// By the name of the rule.
@@ -63,84 +87,107 @@ impl Mailer {
         let mailbox = |text: &String| text.parse::<Mailbox>().map_err(|_| MailError::Address(text.clone()));
         let from = mailbox(&config.from)?;
         let to = config.to.iter().map(mailbox).collect::<Result<_, _>>()?;
-        let mut builder = match config.tls {
-            MailTls::StartTls => SmtpTransport::starttls_relay(&config.host)?,
-            MailTls::Implicit => SmtpTransport::relay(&config.host)?,
-            MailTls::None => SmtpTransport::builder_dangerous(&config.host),
-        };
-        if let Some((username, password)) = &config.login {
-            register(password);
-            builder = builder.credentials(Credentials::new(username.clone(), password.clone()));
-        }
         // Strict servers turn away a client that does not greet them with a full domain name.
         let url = Url::parse(external_url).ok();
         let own_name = url.as_ref().and_then(Url::domain).filter(|name| name.contains('.'));
-        let greeting = ClientId::Domain(own_name.unwrap_or(from.email.domain()).to_owned());
-        let transport = builder.port(config.port).hello_name(greeting).timeout(Some(TIMEOUT)).build();
-        Ok(Mailer { transport, from, to, unfinished: Mutex::default() })
+        let server = Arc::new(Server::new(config, own_name.unwrap_or(from.email.domain()))?);
+        Ok(Mailer { server, from, to, unfinished: Mutex::default() })
     }
 
-    /// Sends a notification to the recipients who do not have it yet.
+    /// Sends a notification to the recipients who are still waiting for it.
     pub(super) async fn send(&self, external_url: &str, group: &Group) -> Result<(), MailError> {
-        let message = self.message(for_mail(external_url, group))?.formatted();
-        let phases = Vec::from_iter(group.alerts.iter().map(|(key, tracked)| (key.clone(), tracked.alert.phase)));
-        let earlier = self.unfinished.lock().await.remove(&group.rule);
-        let is_test = group.rule.is_empty();
-        let mut reached = earlier.filter(|it| it.phases == phases && !is_test).map(|it| it.reached).unwrap_or_default();
-        let outcome = self.send_to_others(&mut reached, &message).await;
-        if !matches!(outcome, Ok(()) | Err(MailError::Partly(_))) {
-            self.unfinished.lock().await.insert(group.rule.clone(), Progress { phases, reached });
+        let mut progress = self.resume(group);
+        if let Err(error) = self.advance(&mut progress, for_mail(external_url, group)).await {
+            lock(&self.unfinished).insert(group.rule.clone(), progress);
+            return Err(error);
         }
-        outcome
+        match progress.permanent_error {
+            None => Ok(()),
+            Some(error) if progress.has_reached_anyone => Err(MailError::Partly(Box::new(error))),
+            Some(error) => Err(error),
+        }
     }
 
-    fn message(&self, Mail { subject, text }: Mail) -> Result<Message, MailError> {
-        let id = format!("<{:032x}@{}>", rand::random::<u128>(), self.from.email.domain());
-        // This keeps out-of-office replies away.
+    /// The progress of this notification, which is new unless the rule's last mail had the same news.
+    ///
+    /// Mail programs hide a second mail with the same ID. The ID is a digest, so that a repetition keeps it even after
+    /// a restart. It also depends on an unfinished mail that is replaced, which some recipients may have seen.
+    fn resume(&self, group: &Group) -> Progress {
+        let news = news(group);
+        let replaced_id = match lock(&self.unfinished).remove(&group.rule) {
+            Some(progress) if progress.news == news => return progress,
+            replaced => replaced.map(|progress| progress.message_id),
+        };
+        let mut waiting: Vec<Address> = Vec::new();
+        for Mailbox { email, .. } in &self.to {
+            if !waiting.contains(email) {
+                waiting.push(email.clone());
+            }
+        }
+        let recipients = Vec::from_iter(waiting.iter().map(Address::to_string));
+        let digest = Sha256::digest(serde_json::json!([news, recipients, replaced_id]).to_string());
+        let message_id = format!("<{}@{}>", hex::encode(&digest[..16]), self.from.email.domain());
+        Progress { news, message_id, waiting, has_reached_anyone: false, permanent_error: None, session: None }
+    }
+
+    /// Starts a session and waits for it, or else looks whether the slow session has ended.
+    async fn advance(&self, progress: &mut Progress, mail: Mail) -> Result<(), MailError> {
+        let (mut session, patience) = match progress.session.take() {
+            Some(session) => (session, Duration::ZERO),
+            None => (self.start_session(progress, mail)?, PATIENCE),
+        };
+        let Ok(answers) = timeout(patience, &mut session).await else {
+            progress.session = Some(session);
+            return Err(MailError::Unanswered);
+        };
+        progress.record(answers.map_err(local_failure)?)
+    }
+
+    fn start_session(&self, progress: &Progress, mail: Mail) -> Result<oneshot::Receiver<Answers>, MailError> {
+        let message = self.message(mail, &progress.message_id)?.formatted();
+        let server = Arc::clone(&self.server);
+        let from = self.from.email.clone();
+        let to = progress.waiting.clone();
+        let (sender, session) = oneshot::channel();
+        // The runtime waits for its own blocking tasks when it stops, so a silent server would delay that.
+        let thread = std::thread::Builder::new().name("mail".to_owned());
+        let run = move || server.send(&from, &to, &message, |answers| drop(sender.send(answers)));
+        thread.spawn(run).map_err(local_failure)?;
+        Ok(session)
+    }
+
+    fn message(&self, Mail { subject, text }: Mail, id: &str) -> Result<Message, MailError> {
+        // This header keeps out-of-office replies away.
         let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
-        let mut builder = Message::builder().from(self.from.clone()).subject(subject).message_id(Some(id));
+        let mut builder = Message::builder().from(self.from.clone()).message_id(Some(id.to_owned()));
         for recipient in &self.to {
             builder = builder.to(recipient.clone());
         }
-        Ok(builder.raw_header(automatic).singlepart(SinglePart::plain(text))?)
+        Ok(builder.raw_header(subject_header(subject)).raw_header(automatic).singlepart(SinglePart::plain(text))?)
     }
+}
 
-    async fn send_to_others(&self, reached: &mut Vec<Address>, message: &[u8]) -> Result<(), MailError> {
-        let mut temporary = None;
-        let mut permanent = None;
-        for Mailbox { email, .. } in &self.to {
-            if reached.contains(email) {
-                continue;
-            }
-            match self.send_to(email.clone(), message.to_vec()).await {
-                Ok(()) => reached.push(email.clone()),
-                Err(error @ MailError::Refused { is_permanent: true, .. }) => permanent = Some(error),
-                Err(error @ MailError::Refused { .. }) => temporary = Some(error),
-                Err(error) => return Err(error),
-            }
-        }
-        match (temporary, permanent) {
-            (None, None) => Ok(()),
-            (None, Some(error)) if !reached.is_empty() => Err(MailError::Partly(Box::new(error))),
-            (Some(error), _) | (None, Some(error)) => Err(error),
-        }
-    }
+fn local_failure(error: impl ToString) -> Refusal {
+    Refusal { why: error.to_string(), is_permanent: false }
+}
 
-    async fn send_to(&self, recipient: Address, message: Vec<u8>) -> Result<(), MailError> {
-        let envelope = Envelope::new(Some(self.from.email.clone()), vec![recipient.clone()])?;
-        let transport = self.transport.clone();
-        let (sender, outcome) = oneshot::channel();
-        // The runtime waits for its own blocking tasks when it stops, so a silent server would delay that.
-        let thread = std::thread::Builder::new().name("mail".to_owned());
-        let started = thread.spawn(move || drop(sender.send(transport.send_raw(&envelope, &message))));
-        started.map_err(|error| MailError::Session(error.to_string()))?;
-        match outcome.await.map_err(|error| MailError::Session(error.to_string()))? {
-            Ok(_) => Ok(()),
-            Err(error) if error.status().is_some_and(|code| !OF_SESSION.contains(&u16::from(code))) => {
-                let why = redact(&error.to_string());
-                Err(MailError::Refused { recipient, why, is_permanent: error.is_permanent() })
-            }
-            Err(error) => Err(error.into()),
-        }
+/// What tells a notification from the rule's others, and stays the same while it is retried. An alert's value does not
+/// count. The time at which the alert was last told does, so a reminder is a new mail.
+fn news(group: &Group) -> String {
+    let alerts = group.alerts.iter().map(|(key, it)| (key, it.alert.phase, it.alert.since, it.alert.told));
+    serde_json::json!([group.rule, Vec::from_iter(alerts)]).to_string()
+}
+
+/// A label such as `=?utf-8?q?RESOLVED?=` would be decoded by mail programs, so such a subject is encoded whole.
+fn subject_header(subject: String) -> HeaderValue {
+    let name = HeaderName::new_from_ascii_str("Subject");
+    if !subject.contains("=?") {
+        return HeaderValue::new(name, subject);
     }
+    let mut words = Vec::new();
+    for characters in Vec::from_iter(subject.chars()).chunks(WORD_CHARACTERS_MAX) {
+        let encoded = utf8_percent_encode(&String::from_iter(characters), NON_ALPHANUMERIC).to_string();
+        words.push(format!("=?utf-8?q?{}?=", encoded.replace('%', "=")));
+    }
+    HeaderValue::dangerous_new_pre_encoded(name, subject, words.join("\r\n "))
 }
