@@ -2,7 +2,7 @@
 use super::merge::{Point, stored_path};
 use super::points::{PART_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
 use super::queue::rfc3339_seconds;
-use super::sender::Sender;
+use super::sender::{Closing, Sender};
 use super::totals::Totals;
 use crate::SinkError;
 use futures::FutureExt;
@@ -45,7 +45,7 @@ pub struct Resent {
 
 impl Resend {
     pub(super) fn new(mut sender: Sender, interval: i64) -> Resend {
-        sender.expects_close = true;
+        sender.closing = Closing::Expected;
         Resend {
             sender,
             interval,

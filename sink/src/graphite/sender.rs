@@ -42,6 +42,16 @@ const BATCH_BYTES_FIRST: u64 = 1 << 20;
 const BATCH_BYTES_MIN: u64 = 64 << 10;
 const BATCH_BYTES_MAX: u64 = 64 << 20;
 
+/// What is known about whether the receiver closes connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Closing {
+    Unknown,
+    /// The receiver gets the whole `write_timeout`, so that a proxy without carbon gives up first.
+    Expected,
+    /// The receiver has confirmed a batch to this process, so its silence is an outage.
+    Seen,
+}
+
 /// Applies the rule, and remembers how the receiver has behaved.
 #[derive(Debug, Clone)]
 pub struct Sender {
@@ -51,10 +61,7 @@ pub struct Sender {
     pub receiver_sums: bool,
     /// The size of a batch that the receiver can confirm in time.
     pub batch_bytes: u64,
-    /// Whether the receiver is thought to close connections. It then gets the whole `write_timeout` to show that, so
-    /// that a proxy without carbon gives up first, and is not taken for a receiver that never closes.
-    pub expects_close: bool,
-    has_confirmed: bool,
+    pub closing: Closing,
     /// Whether the last close took longer than the batch's size explains.
     was_slow: bool,
     /// What the next connection adds to its wait, and to the time for the close.
@@ -68,8 +75,7 @@ impl Sender {
             confirm_after,
             receiver_sums,
             batch_bytes: BATCH_BYTES_FIRST,
-            expects_close: false,
-            has_confirmed: false,
+            closing: Closing::Unknown,
             was_slow: false,
             extra_time: Duration::ZERO,
         }
@@ -100,14 +106,15 @@ impl Sender {
         let reading_time = Duration::from_secs_f64(connection.bytes as f64 / SLOWEST_BYTES_PER_SECOND);
         let usual = (PROMPT + reading_time).min(DELAY_MAX);
         let allowed = usual + connection.extra_time;
-        let patience = allowed.max(if self.expects_close { self.config.write_timeout } else { SILENT_AFTER });
+        let patience =
+            allowed.max(if self.closing == Closing::Unknown { SILENT_AFTER } else { self.config.write_timeout });
         let ended_at = Instant::now();
         let closed = timeout(patience, connection.end()).await;
         let delay = connection.writing_time + ended_at.elapsed();
         match closed {
             Ok(closed) => closed?,
-            Err(_) if !self.has_confirmed => {
-                self.expects_close = false;
+            Err(_) if self.closing != Closing::Seen => {
+                self.closing = Closing::Unknown;
                 return Ok(false);
             }
             Err(_) => (),
@@ -127,8 +134,7 @@ impl Sender {
             return Err(connection.error(why));
         }
         connection.check_for_reset().await?;
-        self.expects_close = true;
-        self.has_confirmed = true;
+        self.closing = Closing::Seen;
         Ok(true)
     }
 }

@@ -3,7 +3,7 @@ use super::Queue;
 use super::spool::Spool;
 use crate::graphite::config::Protocol;
 use crate::graphite::points::{from_plaintext, pickles};
-use crate::graphite::sender::{Connection, Sender};
+use crate::graphite::sender::{Closing, Connection, Sender};
 use crate::{Receipt, SinkError};
 use metlog_runtime::backoff::Backoff;
 use std::sync::atomic::Ordering;
@@ -24,7 +24,9 @@ pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
 pub async fn deliver(queue: &Queue, report: Report<'_>) {
     let delivery = Delivery { queue, report };
     let mut sender = queue.sender.clone();
-    sender.expects_close = queue.summary().receiver_closes;
+    if queue.summary().receiver_closes {
+        sender.closing = Closing::Expected;
+    }
     let mut backoff = BACKOFF;
     // A receiver that sums gets each part only once, so it is tested after a start and after a failure. Each lost batch
     // adds a test, because a balancer that takes turns may give the tests to live servers and the batch to a dead one.
@@ -67,7 +69,7 @@ impl Delivery<'_> {
         }
         loop {
             // A passed test has the unconfirmed parts sent again, and those must precede the new ones.
-            let is_test = tests > 0 || (!sender.receiver_sums && self.queue.summary().written.is_some());
+            let is_test = tests > 0 || (!sender.receiver_sums && !self.queue.summary().written_runs.is_empty());
             let mut connection = sender.connect().await?;
             if !is_test {
                 self.write_batch(&mut connection, sender.batch_bytes).await?;

@@ -45,8 +45,7 @@ pub struct Summary {
     /// The origin of the oldest count that is held for the next window.
     pub held: Option<(u64, SystemTime)>,
     pub waiting: Option<Times>,
-    pub written: Option<Times>,
-    /// The times in `written`, cut wherever a confirmed part lies between two.
+    /// The times of the unconfirmed parts, cut wherever a confirmed part lies between two.
     pub written_runs: Vec<Times>,
     /// The windows in doubt that no part stands for, and until when they are reported.
     pub doubt: Option<(Times, SystemTime)>,
@@ -139,7 +138,6 @@ impl Spool {
         Summary {
             oldest: waiting().map(|part| part.origin).min(),
             waiting: waiting().map(|part| part.label.times).reduce(Times::join),
-            written: written_runs.iter().copied().reduce(Times::join),
             written_runs,
             ..self.state.clone()
         }

@@ -62,7 +62,7 @@ fn files_of_the_first_version_open_in_every_stage() {
         write("given_up.json", br#"{"first":10,"last":20}"#);
         let mut spool = open(directory.path(), u64::MAX, receiver_sums);
         assert_eq!(given_up(directory.path(), None), times(10, 20));
-        assert_eq!(spool.summary().written, times(60, 70));
+        assert_eq!(spool.summary().written_runs, [Times { first: 60, last: 70 }]);
         spool.finish_batch(true);
         for at in [50, 60, 70, 80] {
             add_window(&mut spool, 42, at, Some(1.0));
@@ -72,7 +72,7 @@ fn files_of_the_first_version_open_in_every_stage() {
         add_window(&mut spool, 43, 90, Some(1.0));
         if receiver_sums {
             assert_eq!(batch(&mut spool), [(80, 1.0), (90, 3.0)]);
-            assert_eq!(spool.summary().written, times(60, 70));
+            assert_eq!(spool.summary().written_runs, [Times { first: 60, last: 70 }]);
         } else {
             assert_eq!(batch(&mut spool), [(60, 1.0), (70, 1.0), (80, 1.0), (90, 8.0)]);
         }
@@ -113,7 +113,7 @@ fn a_batch_that_a_kill_cuts_off_is_sent_again_unless_the_receiver_sums() {
         batch(&mut spool);
         let summary = open(directory.path(), u64::MAX, receiver_sums).summary();
         let expected = if receiver_sums { (None, times(10, 10)) } else { (times(10, 10), None) };
-        assert_eq!((summary.waiting, summary.written), expected);
+        assert_eq!((summary.waiting, summary.written_runs.first().copied()), expected);
     }
 }
 
