@@ -3,6 +3,7 @@ use crate::arguments::ServerOptions;
 use crate::config;
 use crate::config::PORT_QUERY;
 use crate::failure::Failure;
+use metlog_runtime::boxed;
 use reqwest::{Client, RequestBuilder, Response, Url};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -109,6 +110,7 @@ impl ApiClient {
         url
     }
 
+    #[boxed]
     async fn send(&self, request: RequestBuilder) -> Result<Response, Failure> {
         let request = self.token.iter().fold(request, |request, token| request.bearer_auth(token));
         request.send().await.map_err(|error| {
@@ -126,6 +128,7 @@ impl ApiClient {
     }
 
     /// Like [`ApiClient::error`], for a query that starts at `place` in its file.
+    #[boxed]
     pub async fn error_at(&self, response: Response, place: TextOffset) -> Failure {
         let status = response.status();
         let body = response.text().await.unwrap_or_default();

@@ -6,6 +6,7 @@ use crate::range::{Micros, Range};
 use crate::saved::Library;
 use metlog_engine::{AsOf, Error, Permissions, Query, Round};
 use metlog_promql::Timing;
+use metlog_runtime::boxed;
 use std::sync::Arc;
 
 /// The language of a query.
@@ -134,10 +135,11 @@ impl Prepared {
     ///
     /// # Errors
     /// If they cannot be read.
-    pub async fn with_exceptions(
+    #[boxed]
+    pub async fn with_exceptions<'r>(
         &self,
-        run: Run<'_>,
-        library: &Library,
+        run: Run<'r>,
+        library: &'r Library,
         backlogs_since: Option<Micros>,
     ) -> Result<Prepared, Error> {
         let sql = &self.filled.sql;

@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use metlog_fleet::{Announcer, Fleet, Member, Profile};
 use metlog_http::PeerPort;
 use metlog_listener::Listener;
+use metlog_runtime::boxed;
 use metlog_store::Store;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -13,6 +14,7 @@ use tokio::sync::watch;
 ///
 /// # Errors
 /// If the address or the certificate is unusable.
+#[boxed(?Send)]
 pub async fn bind(config: &Config) -> Result<Option<PeerPort>, Failure> {
     let Some(fleet) = &config.fleet else { return Ok(None) };
     PeerPort::bind(&fleet.peers, fleet.certificate.as_ref()).await.map(Some).map_err(super::ports::not_started)
@@ -25,6 +27,7 @@ pub fn profile(config: &Config) -> Profile {
 }
 
 /// Serves and announces a listener.
+#[boxed(?Send)]
 pub async fn join(
     port: Option<PeerPort>,
     config: &Config,

@@ -9,6 +9,7 @@ use arrow::datatypes::{DataType, Int64Type, TimeUnit, TimestampMicrosecondType};
 use futures::future::BoxFuture;
 use metlog_engine::{Error, ErrorKind};
 use metlog_read::exception::Group;
+use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The type of a span's first exception, in SQL.
@@ -160,7 +161,8 @@ fn key(exception: &Exception) -> (String, String) {
 ///
 /// # Errors
 /// Those of `run`.
-pub async fn find(run: Run<'_>, range: &Range, bucket: Option<&str>) -> Result<Vec<Exception>, Error> {
+#[boxed]
+pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> Result<Vec<Exception>, Error> {
     let text = format!("arg_max(left(exception_message(payload, fields), {TEXT_CHARS_MAX}), timestamp)");
     let counting = |source, condition: &str| sql(source, condition, bucket, &text);
     let time = rows::within(&(range.start..range.end));
@@ -217,7 +219,12 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
 ///
 /// # Errors
 /// Those of `run`.
-pub async fn add_history(run: Run<'_>, all: &mut [Exception], period: std::ops::Range<Micros>) -> Result<(), Error> {
+#[boxed]
+pub async fn add_history<'r>(
+    run: Run<'r>,
+    all: &'r mut [Exception],
+    period: std::ops::Range<Micros>,
+) -> Result<(), Error> {
     if all.is_empty() {
         return Ok(());
     }
