@@ -17,7 +17,7 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 from gateway_proxy import Proxy, SlowLink, request
-from metlog_process import Metlog, all_stored, balanced, free_port, until
+from metlog_process import Carbon, Metlog, all_stored, balanced, free_port, until
 
 HOSTS = ("web", "db")
 FIXTURE = Path(__file__).parent / "fixtures/forward-v1/segment.zst"
@@ -577,3 +577,22 @@ def test_the_labels_of_a_stream_are_forwarded_once(site):
     assert max(unpack(body)[1].count(label.encode()) for _, _, body in gateway.proxy.segments) == 1
     assert site.stored() == {"web": list("abc")}
     assert site.stored(column="fields") == {"web": [[("pod", label)]] * 3}
+
+
+def test_hosts_that_overwrite_each_other_in_carbon_are_reported_at_their_gateway(site):
+    carbon = Carbon()
+    graphite = f'[sink.graphite]\naddress = "localhost:{carbon.port}"\nconfirm_after = "100ms"\n'
+    gateway = site.gateway(hosts=(*HOSTS, "cured"))
+    for name in HOSTS:
+        site.host(name, gateway, extra=graphite)
+    site.host("cured", gateway, extra=f'{graphite}prefix = "cured"\n')
+
+    def report():
+        done = run(gateway, "status", "--fleet", "--config", gateway.config)
+        return done.returncode, done.stdout + done.stderr
+
+    until("all are announced", lambda: "cured" in report()[1] and "overwrite" in report()[1])
+    code, text = report()
+    carbon.close()
+    assert code == 1 and "with db, so they overwrite" in text and "with web, so they overwrite" in text, text
+    assert "cured shares" not in text

@@ -141,11 +141,10 @@ impl Fleet {
     pub fn predict_overwriting<'a>(
         &'a self,
         name: &'a str,
-        mut profile: Profile,
+        profile: Profile,
     ) -> BoxFuture<'a, std::io::Result<Option<String>>> {
         Box::pin(async move {
-            let Some(carbon) = &mut profile.carbon else { return Ok(None) };
-            carbon.resolve().await;
+            let profile = profile.resolved().await;
             let (listeners, error) =
                 self.survey(|peer| carbon_of(peer).is_some()).await.map_err(std::io::Error::other)?;
             match (profile::predict_overwriting(name, &profile, &listeners), error) {

@@ -1,10 +1,15 @@
 //! What a listener announces about its metrics, and which listeners therefore overwrite each other in carbon.
 use crate::carbon::CarbonTarget;
+use futures::future::BoxFuture;
 use metlog_model::fleet::{ListenerRow, State};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::path::Path;
+use std::time::Duration;
+use tokio::time::timeout;
 
+/// The longest that a single lookup of carbon's name may delay a start or a check.
+const LOOKUP_WAIT: Duration = Duration::from_secs(2);
 /// The most other listeners that one problem names.
 const NAMES_MAX: usize = 3;
 
@@ -29,6 +34,16 @@ impl Profile {
         let started_at = chrono::Utc::now().timestamp_micros();
         Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at, carbon }
     }
+
+    /// Looks carbon's name up. If that fails or takes long, the name itself is compared with other listeners'.
+    pub fn resolved(mut self) -> BoxFuture<'static, Profile> {
+        Box::pin(async move {
+            if let Some(carbon) = &mut self.carbon {
+                let _ = timeout(LOOKUP_WAIT, carbon.resolve()).await;
+            }
+            self
+        })
+    }
 }
 
 /// A listener's state with its profile.
@@ -37,7 +52,7 @@ impl Profile {
 pub struct KnownListener {
     /// Its state.
     pub row: ListenerRow,
-    /// `None` for a host that forwards to gateways, and for releases that announce no profile.
+    /// `None` if the listener, or its gateway, runs a release that announces no profile.
     pub profile: Option<Profile>,
 }
 

@@ -19,6 +19,7 @@ use gateways::Gateways;
 use metlog_model::fleet::Report;
 use metlog_runtime::boxed;
 use protocol::{Checkpoint, Kind};
+use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
 use std::{fmt, io};
@@ -74,6 +75,7 @@ pub struct Forward {
     gateways: Gateways,
     name: String,
     report_interval: Option<Duration>,
+    profile: Option<Value>,
     owner: Option<Owner>,
     /// A copy of the owner for the [`Reporter`], updated whenever the name changes.
     reported: watch::Sender<Option<Owner>>,
@@ -93,10 +95,17 @@ impl Forward {
             gateways,
             name: name.to_owned(),
             report_interval: config.report_interval,
+            profile: None,
             owner: None,
             reported: watch::Sender::new(None),
             saves_checkpoints: true,
         })
+    }
+
+    /// Sets what the host's reports tell the fleet about where its metrics end up.
+    #[must_use]
+    pub fn with_profile(self, profile: Value) -> Forward {
+        Forward { profile: Some(profile), ..self }
     }
 
     /// Settles the data directory's name in the warehouse as [`Owner::settle`] does, and returns the name.
@@ -195,6 +204,7 @@ impl Forward {
         Some(Reporter {
             gateways: self.gateways.clone(),
             owner: self.reported.subscribe(),
+            profile: self.profile.clone(),
             interval: self.report_interval?,
         })
     }
@@ -234,6 +244,7 @@ impl Sink for Forward {
 pub struct Reporter {
     gateways: Gateways,
     owner: watch::Receiver<Option<Owner>>,
+    profile: Option<Value>,
     /// How often a report is expected.
     pub interval: Duration,
 }
@@ -247,7 +258,8 @@ impl Reporter {
     pub async fn send(&self, report: Report, stopped: bool) -> Result<(), Refused> {
         let Some(owner) = self.owner.borrow().clone() else { return Ok(()) };
         let overdue_seconds = (self.interval * REPORTS_MISSED_MAX).as_secs() as u32 + LISTING_SECONDS;
-        let presence = Presence { listener: owner.name().to_owned(), overdue_seconds, stopped, report };
+        let profile = self.profile.clone();
+        let presence = Presence { listener: owner.name().to_owned(), overdue_seconds, stopped, report, profile };
         self.gateways.post(owner.id(), "report", presence, REPORT_TIMEOUT).await.map(drop)
     }
 }

@@ -66,6 +66,9 @@ pub struct Presence {
     pub stopped: bool,
     /// The host's ledger and lag.
     pub report: Report,
+    /// Where the host's metrics end up, in the format of the `fleet` crate. A gateway only passes it on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<Value>,
 }
 
 /// The announcement of a forwarding host, in the format that the `fleet` crate reads for listeners.
@@ -78,6 +81,8 @@ struct Announcement<'a> {
     oldest: i64,
     stopped: bool,
     overdue_seconds: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    profile: &'a Option<Value>,
     #[serde(flatten)]
     report: &'a Report,
 }
@@ -197,7 +202,7 @@ impl Relay {
     /// If the store refuses.
     #[boxed]
     pub async fn announce(&self, host: &Host, presence: &Presence) -> Result<(), SinkError> {
-        let Presence { listener, overdue_seconds, stopped, report } = presence;
+        let Presence { listener, overdue_seconds, stopped, report, profile } = presence;
         let recent = chrono::Utc::now().timestamp_micros() - LATENESS_MICROS;
         let announcement = encode_json(&Announcement {
             name: listener,
@@ -206,6 +211,7 @@ impl Relay {
             oldest: if report.ledger.held > 0 { TIMESTAMP_MIN } else { recent },
             stopped: *stopped,
             overdue_seconds: *overdue_seconds,
+            profile,
             report,
         });
         let path = self.store.path(&announcement_key(listener));

@@ -99,7 +99,7 @@ async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
     let profile = fleet::profile(config);
     profile.carbon.as_ref()?;
     let predicted = match fleet::open(config, warehouse, None) {
-        _ if config.sinks.forward.is_some() => Err(Failure::failed("a host behind gateways cannot see the others")),
+        _ if config.sinks.forward.is_some() => Err(Failure::failed("only `status --fleet` at a gateway sees them")),
         Ok(Some(fleet)) => fleet.predict_overwriting(&config.listener.name, profile).await.map_err(Failure::failed),
         Ok(None) => Err(Failure::failed("the fleet is turned off")),
         Err(failure) => Err(failure),

@@ -52,12 +52,14 @@ pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
 #[boxed(?Send)]
 pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
     let others = open_optional(config)?;
+    let profile = super::fleet::profile(config);
     let listener = &mut config.listener;
     let unusable = |source| Failure::failed(StartError::Data { folder: listener.data.clone(), source });
     let _lock = lock_data(&listener.data).map_err(unusable)?;
     let last_segment = last_segment(&listener.data).map_err(unusable)?;
     if let Some(forward) = &config.sinks.forward {
-        let mut store = open_forward(forward, &listener.name)?;
+        let profile = serde_json::to_value(profile.resolved().await).map_err(Failure::failed)?;
+        let mut store = open_forward(forward, &listener.name)?.with_profile(profile);
         listener.name = store.settle(&listener.data, last_segment).await.map_err(unusable)?.to_owned();
         return Ok(with_others(store, others));
     }
