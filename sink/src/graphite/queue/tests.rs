@@ -51,6 +51,7 @@ fn files_of_the_first_version_open_in_every_stage() {
     // In the interval from 90, the path `a` has the total 5 at the time 91.
     let totals = r#"{"intervals":{"90":{"a":{"at":91,"first_segment":41,"last_segment":41,
         "count":4617315517961601024,"gauges":[]}}},"segment":41,"forgotten":null}"#;
+    let unconfirmed = [60, 70].map(|at| Times { first: at, last: at });
     for receiver_sums in [false, true] {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, content: &[u8]| fs::write(directory.path().join(name), content).unwrap();
@@ -62,7 +63,7 @@ fn files_of_the_first_version_open_in_every_stage() {
         write("given_up.json", br#"{"first":10,"last":20}"#);
         let mut spool = open(directory.path(), u64::MAX, receiver_sums);
         assert_eq!(given_up(directory.path(), None), times(10, 20));
-        assert_eq!(spool.summary().written_runs, [Times { first: 60, last: 70 }]);
+        assert_eq!(spool.summary().written_runs, unconfirmed);
         spool.finish_batch(true);
         for at in [50, 60, 70, 80] {
             add_window(&mut spool, 42, at, Some(1.0));
@@ -72,7 +73,7 @@ fn files_of_the_first_version_open_in_every_stage() {
         add_window(&mut spool, 43, 90, Some(1.0));
         if receiver_sums {
             assert_eq!(batch(&mut spool), [(80, 1.0), (90, 3.0)]);
-            assert_eq!(spool.summary().written_runs, [Times { first: 60, last: 70 }]);
+            assert_eq!(spool.summary().written_runs, unconfirmed);
         } else {
             assert_eq!(batch(&mut spool), [(60, 1.0), (70, 1.0), (80, 1.0), (90, 8.0)]);
         }
