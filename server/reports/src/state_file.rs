@@ -30,10 +30,12 @@ pub fn write(file: &Path, state: &impl Serialize) -> std::io::Result<()> {
 /// The same for a state that is already serialised.
 pub fn write_bytes(file: &Path, text: &[u8]) -> std::io::Result<()> {
     // A server without a listener has no data directory yet.
-    file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    let directory = file.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
+    std::fs::create_dir_all(directory)?;
     let beside = file.with_extension("new");
     let mut new = std::fs::File::create(&beside)?;
     new.write_all(text)?;
     new.sync_all()?;
-    std::fs::rename(beside, file)
+    std::fs::rename(beside, file)?;
+    std::fs::File::open(directory)?.sync_all()
 }

@@ -29,6 +29,7 @@ mod silence;
 mod state;
 #[cfg(test)]
 mod tests;
+mod urgency;
 mod window;
 
 pub use details::Details;

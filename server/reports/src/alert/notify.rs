@@ -1,9 +1,10 @@
 //! Sends each receiver the notifications that are due, and test notifications.
-use super::pacing::{Pacing, Urgency};
+use super::pacing::Pacing;
 use super::receiver::{DEFAULT_RECEIVER, Outcome, Receiver, ReceiverKind, ReceiverStatus};
 use super::runner::{Alerts, lock};
 use super::shared::{Notification, NotificationLog, Turn};
 use super::state::{Audience, Group};
+use super::urgency::Urgency;
 use crate::range::Micros;
 use futures::future::join_all;
 use metlog_engine::Permissions;

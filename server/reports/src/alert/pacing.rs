@@ -2,6 +2,7 @@
 //! failures, and to repeat resolutions.
 use super::receiver::ReceiverError;
 use super::state::{Audience, Group, Phase, State, Tracked};
+use super::urgency::Urgency;
 use crate::range::Micros;
 use metlog_model::time::MINUTE;
 use metlog_runtime::backoff::Backoff;
@@ -18,32 +19,6 @@ const EVENTS_FOR_ALL: usize = 80;
 const RATE_WINDOW: Duration = Duration::from_mins(1);
 /// A round ends after this time, so that a new page need not wait for the warnings that were due before it.
 const ROUND_TIME: Duration = Duration::from_secs(1);
-
-/// The order in which alerts are sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Urgency {
-    Page,
-    Error,
-    Warning,
-    Info,
-}
-
-impl Urgency {
-    /// By the alert's severity. A page's resolution or reminder wakes nobody, and counts as an error.
-    pub(super) fn from_alert(tracked: &Tracked) -> Urgency {
-        let is_news = tracked.alert.phase == Phase::Firing && !matches!(tracked.alert.told, Some((Phase::Firing, _)));
-        Urgency::from_severity(tracked.severity()).max(if is_news { Urgency::Page } else { Urgency::Error })
-    }
-
-    pub(super) fn from_severity(severity: &str) -> Urgency {
-        match severity {
-            "page" | "critical" => Urgency::Page,
-            "warning" => Urgency::Warning,
-            "info" => Urgency::Info,
-            _ => Urgency::Error,
-        }
-    }
-}
 
 /// What a receiver's task remembers between its rounds.
 #[derive(Default)]

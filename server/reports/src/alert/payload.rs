@@ -1,8 +1,7 @@
 //! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; as a message for Slack,
 //! Teams or mail; and as an event for PagerDuty.
-use super::pacing::Urgency;
-use super::silence::Silence;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
+use super::urgency::Urgency;
 use crate::exceptions::PAGE;
 use crate::number::iso;
 use crate::range::Micros;
@@ -139,17 +138,6 @@ pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
         })
     };
     group.alerts.values().map(one).collect()
-}
-
-/// The body for Alertmanager's `/api/v2/silences`.
-pub fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
-    let labels = silence.labels.iter().map(|(name, value)| (name.as_str(), value)).chain([("rule", &silence.rule)]);
-    let matchers: Vec<Value> =
-        labels.map(|(name, value)| json!({ "name": name, "value": value, "isRegex": false })).collect();
-    json!({
-        "matchers": matchers, "startsAt": rfc3339(now), "endsAt": rfc3339(silence.until),
-        "createdBy": silence.author, "comment": silence.reason,
-    })
 }
 
 /// True for control characters, and for those that change the direction of the text after them.

@@ -3,20 +3,21 @@
 mod mail;
 mod smtp;
 
-use super::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_webhook, silence_for_alertmanager};
+use super::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_webhook};
 use super::runner::{Config, lock};
 use super::silence::Silence;
 use super::state::Group;
 use crate::range::Micros;
 use chrono::{DateTime, Utc};
 use mail::{MailError, Mailer};
-use metlog_model::time::{HOUR, SECOND};
+use metlog_model::time::{HOUR, SECOND, rfc3339};
 pub use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
 use metlog_runtime::error::with_causes;
 use metlog_store::secret::{redact, register_header, register_url};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
+use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -249,7 +250,7 @@ impl Endpoint {
             let is_code = body.contains('_') && body.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
             return (is_code && body.len() < 64).then(|| redact(body));
         }
-        let json: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+        let json: Value = serde_json::from_str(body).unwrap_or_default();
         let text = json["errors"][0].as_str().or(json["message"].as_str()).unwrap_or(body.trim());
         let text = redact(&text.replace(&self.routing_key, "…")).replace(char::is_control, " ");
         (!text.is_empty()).then(|| text.chars().take(REASON_CHARACTERS_MAX).collect())
@@ -335,7 +336,7 @@ impl Receiver {
     pub(super) async fn create_silence(&self, silence: &Silence, now: Micros) -> Result<String, ReceiverError> {
         let api = self.endpoint()?;
         let request = api.client.post(api.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));
-        let created: serde_json::Value = api.send(request).await?.json().await?;
+        let created: Value = api.send(request).await?.json().await?;
         Ok(created["silenceID"].as_str().unwrap_or_default().to_owned())
     }
 
@@ -344,6 +345,17 @@ impl Receiver {
         let api = self.endpoint()?;
         api.send(api.client.delete(api.beside_alerts(&["silence", id]))).await.map(drop)
     }
+}
+
+/// The body for Alertmanager's `/api/v2/silences`.
+fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
+    let labels = silence.labels.iter().map(|(name, value)| (name.as_str(), value)).chain([("rule", &silence.rule)]);
+    let matchers: Vec<Value> =
+        labels.map(|(name, value)| json!({ "name": name, "value": value, "isRegex": false })).collect();
+    json!({
+        "matchers": matchers, "startsAt": rfc3339(now), "endsAt": rfc3339(silence.until),
+        "createdBy": silence.author, "comment": silence.reason,
+    })
 }
 
 /// Reads `Retry-After`, which is seconds or a date.

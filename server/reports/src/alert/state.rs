@@ -7,12 +7,12 @@ pub use findings::{Certainty, Finding};
 pub use inherited::Inherited;
 
 use super::instances::{INSTANCES_MAX, Labels};
-use super::receiver::DEFAULT_RECEIVER;
 use super::route::Route;
 use super::rule::{DEFAULT_SEVERITY, Rule};
 use crate::exceptions::Exception;
 use crate::number::rounded;
 use crate::range::Micros;
+use metlog_read::receiver::DEFAULT_RECEIVER;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
