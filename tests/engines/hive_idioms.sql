@@ -43,3 +43,22 @@ select distinct dt, datediff(`timestamp`, '2026-02-27 23:59:59') as a, date_add(
 from messages where dt > date_sub('2026-03-04', 2) order by dt;
 select unix_timestamp('1970-01-02 00:00:01') as a, unix_timestamp('soon') as b, date_add('2024-02-28', 2) as c,
   unix_timestamp('01/Jan/1970:14:00:05 +0100', 'dd/MMM/yyyy:HH:mm:ss Z') as d, datediff('soon', '2026-03-01') as e;
+select year(`timestamp`) as a, quarter(dt) as b, month(dt) as c, day(`timestamp`) as d, dayofmonth(dt) as e,
+  dayofweek(dt) as f, weekofyear(dt) as g, hour(`timestamp`) as h, minute(`timestamp`) as i, second(`timestamp`) as j,
+  date(`timestamp`) as k, unix_timestamp(`timestamp`) as seconds
+from messages order by seconds desc limit 40;
+select year('soon') as a, hour('2026-03-04 05:06:07') as b, second('2026-03-04 05:06:07.9') as c,
+  weekofyear('2027-01-01') as d, dayofweek('2026-03-01') as e, minute(timestamp('2026-03-04 05:06:07')) as f;
+
+-- Conditions, padding and digests
+select type, sum(if(fields['ms'] > 450, 1, 0)) as slow, count(if(isnull(fields['user']), 1, null)) as unnamed,
+  sum(if(isnotnull(fields['user']), 1, 0)) as named, percentile(cast(fields['ms'] as bigint), 0.25) as quartile
+from messages group by type order by type;
+select lpad(fields['ms'], 4, '0') as a, rpad(fields['user'], 5, '.-') as b, lpad(hour(`timestamp`), 2, '0') as c,
+  md5(fields['user']) as d, sha2(fields['url'], 256) as e, hex(type) as f, hex(cast(fields['ms'] as int)) as g,
+  ucase(type) as h, lcase(ucase(type)) as i, locate('/', fields['url']) as j, locate('/', fields['url'], 9) as k,
+  mid(type, 2, 2) as l, repeat(type, 2) as m, ceiling(cast(fields['ms'] as double) / 7) as n,
+  sign(cast(fields['ms'] as double) - 450) as o, unix_timestamp(`timestamp`) as seconds
+from messages order by seconds limit 40;
+select lpad('hello', 2, '?') as a, rpad('héllo', 2, '?') as b, lpad('abc', 2, '') as c, repeat('ab', -1) as d,
+  hex(-1) as e, sha2('a', 7) as f, locate('x', 'ab') as g, locate('a', 'ab', 0) as h, if(null, 1, 2) as i;

@@ -290,7 +290,7 @@ def test_rules_fire_beside_a_dead_listener_unless_its_rows_could_be_the_cause(st
     rules = {
         "errors": f'sql = "{count.format("error")}"\n[alert]\nthreshold = "> 0"',
         "silence": f'sql = "{count.format("alive")}"\n[alert]\nthreshold = "< 1"',
-        "text": "sql = \"select max(fields['ms']), count(*) from messages\"\n[alert]\nthreshold = 9",
+        "text": "sql = \"select max(greatest(fields['ms'], '0')), count(*) from messages\"\n[alert]\nthreshold = 9",
         "depth": 'promql = "depth > 5"\n[alert]',
         "absence": 'promql = "absent(alive)"\n[alert]',
     }

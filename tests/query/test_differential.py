@@ -1,4 +1,5 @@
-"""Generated queries give the same rows as in DuckDB, which reads the messages as they were sent.
+"""Generated queries give the same rows as in DuckDB, which reads the messages as they were sent, and the same
+rows in each of their forms.
 
 `METLOG_SQL_SEED` and `METLOG_SQL_QUERIES` choose other queries, and more of them. Unoptimised planning is slow, so the
 full tier has ten times as many.
@@ -19,6 +20,7 @@ import random_sql
 import recipes
 from metlog_process import all_stored, free_port
 from random_chains import Chains
+from random_forms import Forms
 
 SEED = int(os.environ.get("METLOG_SQL_SEED", "1"))
 TIMES = (datetime.date, datetime.time)
@@ -64,6 +66,8 @@ def load(binary, start_metlog, tmp_path):
         reference.execute("set TimeZone = 'UTC'")
         rows = f"read_json('{path}', columns = {COLUMNS})"
         reference.execute(f"create table messages as select *, timestamp::date as dt from {rows}")
+        for macro in random_sql.MACROS:
+            reference.execute(macro)
         return metlog, reference
 
     return start
@@ -161,6 +165,24 @@ def test_any_and_an_earlier_range_need_not_hold_all_rows(load):
 def test_generated_queries_agree_with_duckdb(load, generate):
     queries = random_sql.Queries(SEED)
     check(*load(random_sql.messages(SEED, 400, payload_bytes=16)), generate(90, lambda: queries.query(is_large=False)))
+
+
+def test_the_form_of_a_query_never_changes_its_result(load, generate):
+    metlog, _ = load(random_sql.messages(SEED, 120, payload_bytes=16))
+
+    def rows(sql):
+        return collections.Counter(tuple(map(comparable, row.values())) for row in metlog.sql(sql, timeout=300))
+
+    forms = Forms(SEED)
+    differences = []
+    with_rows = 0
+    queries = [*generate(15, forms.tables), *generate(16, forms.joins), *generate(4, forms.extremes)]
+    for first, *others in queries:
+        expected = rows(first)
+        with_rows += bool(expected)
+        differences += [f"{first}\n{other}" for other in others if rows(other) != expected]
+    assert not differences, "\n\n".join(differences)
+    assert with_rows > len(queries) / 2
 
 
 def test_queries_that_spill_agree_with_duckdb(load, generate):

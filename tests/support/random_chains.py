@@ -1,7 +1,8 @@
 """Seeded chains of `with` steps over the messages of `random_sql`, which mean the same in metlog and in DuckDB.
 
 Every step has the same columns, so any can follow any other: the texts `k` and `s`, the integers `n` and `m`, and the
-time `t`. Wherever the order of rows matters, all of them are sort keys, so a query has only one right result.
+time `t`. Wherever the order of rows matters, all of them are sort keys, so a query has only one right result. A cast
+to text gives `min` and `max` of `s` the order that DuckDB uses.
 """
 
 import random
@@ -96,7 +97,7 @@ class Chains:
         keys = self.pick("k", "k", "n", "k n", "k m", "k s", "s m", "k n m").split()
         values = {
             "k": "min(r.k)",
-            "s": "max(r.s)",
+            "s": "max(r.s::text)",
             "n": self.pick("count(*)", "count(distinct r.s)", "sum(r.n)::bigint"),
             "m": self.pick("1", "max(r.m)", "count(r.m)", "count(distinct r.n)"),
             "t": "min(r.t)",
@@ -141,13 +142,13 @@ class Chains:
 
     def by_key(self, rows: str) -> str:
         """One row for each `k`."""
-        return self.add(f"select {select(s='max(s)', n='count(*)', m='1', t='min(t)')} from {rows} group by k")
+        return self.add(f"select {select(s='max(s::text)', n='count(*)', m='1', t='min(t)')} from {rows} group by k")
 
     def cohorts(self, rows: str) -> str:
         """Joins groups back to their rows, and groups those by the same key and another."""
         joined = f"{self.by_key(rows)} a join {rows} b on (a.k {self.pick('=', 'is not distinct from')} b.k)"
         joined += self.pick("", f" join (select distinct n from {rows}) c on c.n = b.n")
-        columns = select(k="a.k", s="min(b.s)", n="b.n", m="count(distinct b.m)", t="max(b.t)")
+        columns = select(k="a.k", s="min(b.s::text)", n="b.n", m="count(distinct b.m)", t="max(b.t)")
         return self.add(f"select {columns} from {joined} group by a.k, b.n")
 
     def ranking(self, rows: str) -> str:
@@ -174,7 +175,7 @@ class Chains:
     def path(self, rows: str) -> str:
         """The last row of each key, with the values that have led to it."""
         distinct = self.add(
-            f"select k, coalesce(n, 0) % 9 as n, min(s) as s, max(m) as m, min(t) as t from {rows} group by 1, 2"
+            f"select k, coalesce(n, 0) % 9 as n, min(s::text) as s, max(m) as m, min(t) as t from {rows} group by 1, 2"
         )
         path = "array_to_string(array_agg(n) over (partition by k order by n nulls last), '>')"
         last = "row_number() over (partition by k order by n desc nulls first) = 1"
@@ -213,7 +214,7 @@ class Chains:
             f"exists (select 1 {matching})", f"a.n in (select b.n {matching})", f"a.k in (select k from {other})"
         )
         each = select("a.", m=f"({test})::bigint")
-        counted = select("a.", s="max(a.s)", n="count(*)", m=f"count(*) filter (where {test})", t="min(a.t)")
+        counted = select("a.", s="max(a.s::text)", n="count(*)", m=f"count(*) filter (where {test})", t="min(a.t)")
         return self.add(self.pick(f"select {each} from {rows} a", f"select {counted} from {rows} a group by a.k"))
 
     def lists(self, rows: str) -> str:

@@ -15,11 +15,18 @@ ZONES = ["UTC", "Asia/Tokyo", "Europe/Berlin", "America/Los_Angeles", "Asia/Kolk
 COMPARISONS = ["=", "<>", "<", "<=", ">", ">="]
 # Follows a text that metlog compares with an integer as it is, while DuckDB needs a cast.
 AS_NUMBER = " /* as a number */"
+# Follows the name of `min` or `max` of a text, for which DuckDB has the macros below.
+OF_TEXT = " /* of a text */"
+MACROS = [
+    f"create macro {name}_of_text(x) as "
+    f"if(try_cast({name}(x) as double) is null, {name}(x), arg_{name}(x, try_cast(x as double)))"
+    for name in ("min", "max")
+]
 FEW = "(select * from messages where logger = 'few')"
 
 
 def for_duckdb(sql: str) -> str:
-    return sql.replace(AS_NUMBER, "::double")
+    return sql.replace(AS_NUMBER, "::double").replace(OF_TEXT, "_of_text")
 
 
 def messages(seed: int, count: int, payload_bytes: int) -> list[dict[str, Any]]:
@@ -161,7 +168,7 @@ class Queries:
             "count(*)",
             f"count({self.pick('', 'distinct ')}{self.value(tables)})",
             f"{self.pick('sum', 'avg', 'min', 'max')}({self.integer(tables)})",
-            f"{self.pick('min', 'max')}({self.text(tables)})",
+            f"{self.pick('min', 'max')}{OF_TEXT}({self.text(tables)})",
             f"sum({took}) filter (where {self.comparison(tables)})",
             f"percentile_cont({self.pick('0.5', '0.95', '0.333')}) within group (order by {took})",
         )

@@ -1,14 +1,15 @@
 //! An SQL condition on one table's rows, evaluated outside of a query.
 use crate::error::{Error, ErrorKind};
 use crate::functions::short_circuit;
-use crate::plan::{corrections, depth, dialect, idioms};
+use crate::plan::meaning::Scope;
+use crate::plan::{depth, dialect, idioms, rules, workarounds};
 use crate::walk::Walk;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Int32Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimestampMicrosecondType};
 use datafusion::common::DFSchema;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::{Expr, ExprSchemable};
+use datafusion::logical_expr::{Expr, ExprSchemable, table_scan};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_plan::PhysicalExpr;
 use metlog_model::table::{PARTITION_COLUMNS, Table};
@@ -38,10 +39,11 @@ impl Condition {
         let invalid = |message: &str| Err(Error::new(ErrorKind::Sql, message));
         let mut parsed = dialect::expression(sql)?;
         idioms::translate(&mut parsed.expr)?;
-        corrections::syntax::check(&parsed.expr, &state)?;
+        workarounds::syntax::check(&parsed.expr, &state)?;
         if let Some(word) = &parsed.alias {
             return invalid(&format!("unexpected `{word}` after the condition"));
         }
+        idioms::unsigned::mark(&mut parsed.expr);
         let expression: Expr = state.create_logical_expr_from_sql_expr(parsed, &columns)?;
         if expression.has_node(|part| Ok(is_subquery(part)))? {
             return invalid("the condition cannot have a subquery; list its values instead");
@@ -54,8 +56,12 @@ impl Condition {
             .with_config_options(Arc::clone(state.config_options()))
             .with_current_time();
         let simplifier = ExprSimplifier::new(context.build());
-        let expression = corrections::before_coercion(expression, &columns)?.data;
-        let expression = corrections::expression(simplifier.coerce(expression, &columns)?, &columns)?.data;
+        let mut scope = Scope::default();
+        scope.add(table_scan(Some(table.name()), &schema, None)?.build()?);
+        let expression = rules::before_coercion(expression, &columns, &scope)?.data;
+        let expression = workarounds::before_coercion(expression, &columns)?.data;
+        let expression = rules::after_coercion(simplifier.coerce(expression, &columns)?, &columns)?.data;
+        let expression = workarounds::after_coercion(expression, &columns)?.data;
         let expression = simplifier.simplify(expression)?;
         if expression.get_type(columns.as_ref())? != DataType::Boolean {
             return invalid("the condition must be true or false for each row");

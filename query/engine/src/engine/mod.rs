@@ -11,14 +11,18 @@ use crate::memory::spill::Spill;
 use crate::output::Batches;
 use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::AggregateCache;
-use crate::plan::corrections::dependencies::WithoutKeys;
-use crate::plan::corrections::qualifiers::Requalify;
-use crate::plan::corrections::{Corrections, OperandTypes};
 use crate::plan::fields::PushDownFields;
 use crate::plan::idioms::lateral::UnnestPerRow;
 use crate::plan::idioms::replace::ReplacedColumns;
+use crate::plan::idioms::unsigned::SignedOperands;
+use crate::plan::idioms::using::MergedKeys;
 use crate::plan::plan_cache::PlanCache;
+use crate::plan::rules::Rules;
+use crate::plan::rules::integers::WideSums;
 use crate::plan::window_fields::WindowFields;
+use crate::plan::workarounds::Workarounds;
+use crate::plan::workarounds::dependencies::WithoutKeys;
+use crate::plan::workarounds::qualifiers::Requalify;
 use crate::plan::{guards, orderings};
 use crate::scan::hot::external::{External, MessageSource};
 use crate::scan::hot::{Hot, LocalSource, Source};
@@ -33,6 +37,7 @@ use datafusion::error::DataFusionError;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
+use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::prelude::SessionConfig;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -332,12 +337,15 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
         .with_runtime_env(runtime)
         .with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify), Arc::new(WithoutKeys)])
         .with_analyzer_rule(Arc::new(WindowFields))
-        .with_analyzer_rule(Arc::new(Corrections))
+        .with_analyzer_rule(Arc::new(Rules))
+        .with_analyzer_rule(Arc::new(Workarounds))
+        .with_analyzer_rule(Arc::new(WideSums))
         .with_physical_optimizer_rules(orderings::rules())
         .with_physical_optimizer_rule(Arc::new(PushDownFields))
         .with_file_formats(Vec::new())
         .with_table_factories(Default::default());
-    builder.expr_planners().get_or_insert_default().push(Arc::new(OperandTypes));
-    builder.expr_planners().get_or_insert_default().push(Arc::new(ReplacedColumns));
+    let planners: [Arc<dyn ExprPlanner>; 4] =
+        [Arc::new(Rules), Arc::new(ReplacedColumns), Arc::new(MergedKeys), Arc::new(SignedOperands)];
+    builder.expr_planners().get_or_insert_default().extend(planners);
     guards::install(builder)
 }

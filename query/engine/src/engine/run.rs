@@ -1,7 +1,7 @@
 //! Plans and runs one query. Until it has returned a row, it starts again if another attempt can do better:
 //!
 //! - An object is gone, since merging and retention delete some all the time, or a rollup or summary is unreadable.
-//! - DataFusion has failed to optimise it. The second plan is [more cautious](corrections::after_failed_planning).
+//! - DataFusion has failed to optimise it. The second plan is [more cautious](workarounds::after_failed_planning).
 //! - Its rows are too long for the [size of its batches](BatchSize).
 //! - It has run out of memory. The second plan is slower, but [can spill](spilling).
 //! - A join without an equality cannot hold the side that seemed smaller.
@@ -14,9 +14,9 @@ use crate::memory::pool::QueryMemory;
 use crate::memory::spill::SpillSpace;
 use crate::output::batch_bytes;
 use crate::permissions::Permissions;
-use crate::plan::corrections::physical::joins::HeldSides;
 use crate::plan::failed_cast::RowSearch;
-use crate::plan::{aggregate_cache, corrections, explain, guards, iox};
+use crate::plan::workarounds::physical::joins::HeldSides;
+use crate::plan::{aggregate_cache, explain, guards, iox, steps, workarounds};
 use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
@@ -177,41 +177,75 @@ impl Run {
         sources: &Arc<Sources>,
         is_cautious: bool,
     ) -> Result<SendableRecordBatchStream, Error> {
-        let Run { engine, permissions, gaps, until, .. } = self;
-        corrections::before_optimizing(&logical, state.config_mut().options_mut());
-        if is_cautious {
-            corrections::after_failed_planning(state.config_mut().options_mut());
+        let (main, steps) = steps::extract(&logical, &state)?;
+        // The plan of a step depends on the optimised plans that read it.
+        let mut plans = vec![self.optimize(&main, &mut state, is_cautious)?];
+        let mut read_steps = Vec::new();
+        for step in steps.iter().rev() {
+            if let Some(plan) = step.plan_for(&plans)? {
+                let mut state = state.clone();
+                plans.push(self.optimize(&plan, &mut state, is_cautious)?);
+                read_steps.push((step, state));
+            }
         }
-        let blame = |error| corrections::blame_subquery(error, &logical);
+        sources.narrow_to(&plans, &state)?;
+        let may_fail_late = !steps.is_empty() || spilling::may_fail_late(&plans[0]);
+        for ((step, mut state), plan) in read_steps.into_iter().zip(plans.split_off(1)).rev() {
+            step.set_rows(self.physical_plan(plan, &logical, &mut state, sources).await?);
+        }
+        let plan = self.physical_plan(plans.remove(0), &logical, &mut state, sources).await?;
+        let context = self.context(&state)?;
+        let rows = self.execute(plan, Arc::clone(&context))?;
+        let rows = if may_fail_late { held_back(rows) } else { rows };
+        Ok(RowSearch { state, plan: logical, context, until: self.until }.watch(rows))
+    }
+
+    fn optimize(
+        &self,
+        written: &LogicalPlan,
+        state: &mut SessionState,
+        is_cautious: bool,
+    ) -> Result<LogicalPlan, Error> {
+        workarounds::before_optimizing(written, state.config_mut().options_mut());
+        if is_cautious {
+            workarounds::after_failed_planning(state.config_mut().options_mut());
+        }
         // A restricted reader's tables take other filters, and the later attempts have other rules.
-        let optimized = match permissions.is_restricted() || self.prefers_spilling || is_cautious {
-            true => state.optimize(&logical).map_err(blame)?,
-            false => engine.plans.optimize(&logical, &state).map_err(blame)?,
+        let optimized = match self.permissions.is_restricted() || self.prefers_spilling || is_cautious {
+            true => state.optimize(written),
+            false => self.engine.plans.optimize(written, state),
         };
-        corrections::check_optimized(&optimized, &logical)?;
-        sources.narrow_to(&optimized, &state)?;
-        let optimized = rollups::apply(optimized, &state, sources, permissions)?;
-        let optimized = rollups::counts::apply(optimized, &state, sources).await?;
-        let optimized = guards::apply(optimized, &mut state)?;
-        corrections::after_optimizing(&optimized, state.config_mut().options_mut());
+        let optimized = optimized.map_err(|error| workarounds::blame_subquery(error, written))?;
+        workarounds::check_optimized(&optimized, written)?;
+        Ok(optimized)
+    }
+
+    async fn physical_plan(
+        &self,
+        optimized: LogicalPlan,
+        written: &LogicalPlan,
+        state: &mut SessionState,
+        sources: &Arc<Sources>,
+    ) -> Result<Arc<dyn ExecutionPlan>, Error> {
+        let Run { engine, permissions, gaps, .. } = self;
+        let optimized = rollups::apply(optimized, state, sources, permissions)?;
+        let optimized = rollups::counts::apply(optimized, state, sources).await?;
+        let optimized = guards::apply(optimized, state)?;
+        workarounds::after_optimizing(&optimized, state.config_mut().options_mut());
         if spilling::has_join(&optimized) {
             state.config_mut().set_extension(Arc::new(HasJoin));
         }
         if spilling::has_sets(&optimized) {
             self.memory.expect_sets();
         }
-        let optimized = newest_first::apply(optimized, &state, sources)?;
-        let plan = state.query_planner().create_physical_plan(&optimized, &state).await.map_err(blame)?;
-        let plan = self.batch.limit_filters(plan)?;
-        let plan = corrections::physical::joins::without_second_execution(plan)?;
-        let plan = corrections::physical::null_ranges::apply(plan)?;
+        let optimized = newest_first::apply(optimized, state, sources)?;
+        let plan = state.query_planner().create_physical_plan(&optimized, &*state).await;
+        let plan = self.batch.limit_filters(plan.map_err(|error| workarounds::blame_subquery(error, written))?)?;
+        let plan = workarounds::physical::joins::without_second_execution(plan)?;
+        let plan = workarounds::physical::null_ranges::apply(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
-        let plan = window_batches::apply(plan)?;
-        let context = self.context(&state)?;
-        let rows = self.execute(plan, Arc::clone(&context))?;
-        let rows = if spilling::may_fail_late(&optimized) { held_back(rows) } else { rows };
-        Ok(RowSearch { state, plan: logical, context, until: *until }.watch(rows))
+        Ok(window_batches::apply(plan)?)
     }
 
     fn spilling_state(&self) -> SessionState {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 46] = [
+const OWN: [(&str, &str, &str); 63] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -23,6 +23,9 @@ const OWN: [(&str, &str, &str); 46] = [
     ("date_add", "date_add(date, days)", "The date that many days later."),
     ("date_sub", "date_sub(date, days)", "The date that many days earlier."),
     ("datediff", "datediff(end, start)", "The number of days from one date to another."),
+    ("day", "day(date)", "The day of the month."),
+    ("dayofmonth", "dayofmonth(date)", "The day of the month."),
+    ("dayofweek", "dayofweek(date)", "The day of the week, from 1 for Sunday to 7 for Saturday."),
     ("duration_bucket", "duration_bucket(nanos)", "The duration, rounded down by less than a tenth."),
     ("event_names", "event_names(events)", "The names of a span's events, as a list of strings."),
     ("exception_fields", "exception_fields(events)", "The attributes of a span's first exception, as a map."),
@@ -44,6 +47,8 @@ const OWN: [(&str, &str, &str); 46] = [
         "How many steps were taken in order, within a time of the first.",
     ),
     ("hashed_distinct", "hashed_distinct(hash)", "The number of distinct results of text_hash."),
+    ("hex", "hex(x)", "The hexadecimal digits of an integer, or of the bytes of a text."),
+    ("hour", "hour(time)", "The hour, from 0 to 23."),
     ("json_contains", "json_contains(json, key, …)", "True if the path exists."),
     ("json_get", "json_get(json, key, …)", "The value at the path: strings unquoted, everything else as JSON."),
     ("json_get_array", "json_get_array(json, key, …)", "The items of an array, as JSON."),
@@ -54,15 +59,25 @@ const OWN: [(&str, &str, &str); 46] = [
     ("json_get_str", "json_get_str(json, key, …)", "The string at the path."),
     ("json_length", "json_length(json, key, …)", "The number of items in an array, or of keys in an object."),
     ("json_object_keys", "json_object_keys(json, key, …)", "The keys of an object."),
+    ("locate", "locate(part, text[, start])", "The position of the part in the text, from 1; 0 if it is not there."),
     ("log_pattern", "log_pattern(text)", "The text with its numbers, IDs and addresses replaced by <*>."),
+    ("lpad", "lpad(text, length[, filling])", "The text, filled on the left or cut to that many characters."),
+    ("md5", "md5(text)", "The MD5 digest, in hexadecimal digits."),
+    ("minute", "minute(time)", "The minute, from 0 to 59."),
+    ("month", "month(date)", "The month, from 1 to 12."),
     ("parse_url", "parse_url(url, part[, key])", "A part of a URL, such as 'HOST' or 'PATH', or a key of its 'QUERY'."),
+    ("quarter", "quarter(date)", "The quarter of the year, from 1 to 4."),
     (
         "regexp_extract",
         "regexp_extract(text, pattern[, group])",
         "The text matched by a capture group; by default the whole match.",
     ),
+    ("repeat", "repeat(text, count)", "The text, that many times."),
+    ("rpad", "rpad(text, length[, filling])", "The text, filled on the right or cut to that many characters."),
+    ("second", "second(time)", "The whole seconds, from 0 to 59."),
     ("service_of", "service_of(logger, fields['service.name'])", "The service of a message."),
     ("services_of", "services_of(name, tags)", "The services that a series belongs to, as a list of strings."),
+    ("sha2", "sha2(text, bits)", "The SHA-2 digest of 224, 256, 384 or 512 bits, in hexadecimal digits."),
     ("size", "size(list)", "The number of items in a list or a map; -1 for null."),
     ("sketch_merge", "sketch_merge(sketch)", "Merges sketches into one."),
     ("sketch_quantile", "sketch_quantile(sketch, q)", "The q-quantile of the samples, for q from 0 to 1."),
@@ -87,6 +102,8 @@ const OWN: [(&str, &str, &str); 46] = [
     ),
     ("unit_ms", "unit_ms(unit)", "The length of a timer's unit in ms: 1 without a unit, null if it measures no time."),
     ("unix_timestamp", "unix_timestamp([time[, pattern]])", "Seconds since 1970. A pattern is like 'yyyy-MM-dd'."),
+    ("weekofyear", "weekofyear(date)", "The number of the week, as in ISO 8601."),
+    ("year", "year(date)", "The year."),
 ];
 
 static DOCUMENTS: LazyLock<HashMap<&str, Documentation>> = LazyLock::new(|| {

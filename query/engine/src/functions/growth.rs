@@ -224,7 +224,8 @@ fn made(function: &str, growth: Growth, given: &[Given], rows: usize) -> usize {
     }
 }
 
-fn check(function: &str, bytes: usize) -> Result<()> {
+/// Refuses a call that would produce this many bytes, if that is too much.
+pub(super) fn check(function: &str, bytes: usize) -> Result<()> {
     match bytes <= MADE_BYTES_MAX {
         true => Ok(()),
         false => {

@@ -39,6 +39,7 @@ const fn no(name: &'static str, why: &'static str) -> Listed {
 }
 
 const ANY_LENGTH: &str = "it can produce arbitrarily large values";
+const REPLACED: &str = "the function of this name in `functions::hive` checks the size of its result first";
 const OF_FILES: &str = "it exposes the stored files; filter on `dt`, `hour` and `timestamp` instead";
 const OF_ARROW: &str = "it exposes a value's memory layout; `arrow_typeof` returns its type";
 const NO_UNIONS: &str = "no column has a union type";
@@ -131,9 +132,9 @@ pub(crate) const SCALAR: &[Listed] = &[
     yes("tanh", Fixed),
     yes("trunc", Fixed),
     // text
-    no("lpad", ANY_LENGTH),
-    no("repeat", ANY_LENGTH),
-    no("rpad", ANY_LENGTH),
+    no("lpad", REPLACED),
+    no("repeat", REPLACED),
+    no("rpad", REPLACED),
     yes("ascii", Fixed),
     yes("bit_length", Fixed),
     yes("btrim", Text),

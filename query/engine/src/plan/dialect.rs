@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{Array, BinaryOperator, Expr, ExprWithAlias
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace};
 use std::any::TypeId;
 
 /// Parses exactly one statement.
@@ -52,9 +52,51 @@ fn query_of(sql: &mut Sql) -> Option<&mut Sql> {
     }
 }
 
+/// The names of the steps that are written `AS MATERIALIZED`.
+pub(crate) fn materialized_steps(sql: &str) -> Vec<String> {
+    if !sql.to_ascii_lowercase().contains("materialized") {
+        return Vec::new();
+    }
+    take_materialized(&mut Tokenizer::new(&Metlog, sql).tokenize_with_location().unwrap_or_default())
+}
+
+/// Blanks the words of `AS [NOT] MATERIALIZED (`, which the parser knows only in PostgreSQL's dialect. Returns the
+/// names of the steps without `NOT`.
+fn take_materialized(tokens: &mut [TokenWithSpan]) -> Vec<String> {
+    use Keyword::{AS, FROM, MATERIALIZED, NOT, SELECT, VALUES, WITH};
+    let mut tokens: Vec<&mut Token> = tokens.iter_mut().map(|it| &mut it.token).collect();
+    tokens.retain(|token| !matches!(token, Token::Whitespace(_)));
+    let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword };
+    let mut names = Vec::new();
+    for at in 2..tokens.len().saturating_sub(2) {
+        // A table's alias may be `materialized (a, b)`.
+        let starts_query =
+            matches!(keyword(tokens[at + 2]), SELECT | WITH | VALUES | FROM) || *tokens[at + 2] == Token::LParen;
+        if keyword(tokens[at]) != MATERIALIZED || *tokens[at + 1] != Token::LParen || !starts_query {
+            continue;
+        }
+        match (keyword(tokens[at - 2]), keyword(tokens[at - 1])) {
+            (AS, NOT) => *tokens[at - 1] = Token::Whitespace(Whitespace::Space),
+            (_, AS) => names.extend(name_of_step(&tokens[..at - 1])),
+            _ => continue,
+        }
+        *tokens[at] = Token::Whitespace(Whitespace::Space);
+    }
+    names
+}
+
+/// The name in `step` or `step (a, b)`, at the end of these tokens.
+fn name_of_step(tokens: &[&mut Token]) -> Option<String> {
+    let has_columns = **tokens.last()? == Token::RParen;
+    let end = if has_columns { tokens.iter().rposition(|token| **token == Token::LParen)? } else { tokens.len() };
+    let Token::Word(name) = &**tokens[..end].last()? else { return None };
+    Some(if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() })
+}
+
 fn parser(sql: &str) -> Result<DFParser<'_>, Error> {
     let tokens = Tokenizer::new(&Metlog, sql).tokenize_with_location();
-    let tokens = tokens.map_err(|error| DataFusionError::from(ParserError::from(error)))?;
+    let mut tokens = tokens.map_err(|error| DataFusionError::from(ParserError::from(error)))?;
+    take_materialized(&mut tokens);
     Ok(DFParserBuilder::new(enclose_grouping_keys(tokens)).with_dialect(&Metlog).build()?)
 }
 

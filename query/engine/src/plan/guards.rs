@@ -2,11 +2,11 @@
 //!
 //! **Invariant.** Such an expression sees the same rows whether they are hot, stored or merged, unless a limit ends the
 //! query early.
-use super::corrections::{self, any_expression, any_node, map_expressions};
+use super::workarounds;
 use crate::functions::short_circuit;
 use crate::functions::short_circuit::fallible::{can_fail, node_can_fail};
 use crate::functions::short_circuit::sealed::Seal;
-use crate::walk::{Walk, WalkPlan};
+use crate::walk::{Walk, WalkPlan, any_expression, any_node, map_expressions};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, HashSet};
@@ -32,10 +32,10 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
         match rule.name() {
             "push_down_filter" => Arc::new(PushDownGuards(rule)),
             "common_sub_expression_eliminate" => Arc::new(ShareUnguarded(rule)),
-            _ => corrections::rules::restrained(rule),
+            _ => workarounds::restraints::restrained(rule),
         }
     };
-    let rules = corrections::stale_schemas::refreshing(Optimizer::new().rules.into_iter().map(wrap).collect());
+    let rules = workarounds::restraints::refreshing(Optimizer::new().rules.into_iter().map(wrap).collect());
     builder.with_optimizer_rules(rules).with_physical_optimizer_rule(Arc::new(GuardsFirst))
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<Logic
         }
         map_expressions(node, |expr, schema| expr.rewrite_down(|part| seal_guards(part, schema, &props)))
     });
-    corrections::keys::correct(sealed?.data, &props)
+    workarounds::keys::correct(sealed?.data, &props)
 }
 
 fn seal_guards(expr: Expr, schema: &DFSchema, props: &ExecutionProps) -> Result<Transformed<Expr>> {
@@ -134,7 +134,7 @@ impl OptimizerRule for PushDownGuards {
             let sealed = |seal: Seal| seal.apply(condition.clone(), input.schema(), &props(config.options())).ok();
             if Seal::Held.is_on(&condition) || (is_fallible && is_split) {
                 above.push(condition);
-            } else if corrections::must_stay_above(&condition, &input)
+            } else if workarounds::must_stay_above(&condition, &input)
                 && let Some(held) = sealed(Seal::Held)
             {
                 above.push(held);
@@ -170,7 +170,7 @@ fn conditions_of(filter: &Filter) -> Result<(Vec<Expr>, Arc<LogicalPlan>)> {
         _ => (Vec::new(), Arc::clone(&filter.input)),
     };
     for condition in split_conjunction(&filter.predicate) {
-        let condition = corrections::condition(condition.clone(), input.schema())?;
+        let condition = workarounds::condition(condition.clone(), input.schema())?;
         if condition.is_volatile() || !conditions.contains(&condition) {
             conditions.push(condition);
         }

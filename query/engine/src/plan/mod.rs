@@ -1,6 +1,5 @@
 //! From SQL text to a plan that may run: limits checked before planning, rewrites after it, and what a plan has read.
 pub(crate) mod aggregate_cache;
-pub(crate) mod corrections;
 pub(crate) mod depth;
 pub(crate) mod dialect;
 pub(crate) mod expansion;
@@ -13,13 +12,23 @@ pub(crate) mod idioms;
 pub(crate) mod iox;
 pub(crate) mod meaning;
 pub(crate) mod newest_first;
+mod operands;
 pub(crate) mod orderings;
 pub(crate) mod plan_cache;
 pub(crate) mod prepare;
 pub(crate) mod rollups;
+pub(crate) mod rules;
 pub(crate) mod single_stage;
 pub(crate) mod spilling;
 pub(crate) mod statistics;
+pub(crate) mod steps;
 pub(crate) mod window_batches;
 pub(crate) mod window_fields;
 pub(crate) mod window_memory;
+pub(crate) mod workarounds;
+
+use crate::error::{Error, ErrorKind};
+
+fn refused(what: &str, instead: &str) -> Error {
+    Error::new(ErrorKind::Sql, format!("{what} is not supported: {instead}"))
+}

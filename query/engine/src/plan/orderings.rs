@@ -2,9 +2,9 @@
 //!
 //! DataFusion leaves a key out of a sort if a filter makes it constant. Moving a projection into that filter afterwards
 //! can hide the constant, and its final check would then refuse the query.
-use super::corrections::physical::AddFences;
-use super::corrections::physical::joins::HeldSides;
-use super::corrections::physical::namesakes::StopAtNamesakes;
+use super::workarounds::physical::AddFences;
+use super::workarounds::physical::joins::HeldSides;
+use super::workarounds::physical::namesakes::StopAtNamesakes;
 use crate::scan::objects::estimate::{EstimateGenerated, RemoveEstimates};
 use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;

@@ -4,9 +4,8 @@
 //! optimised, and put back afterwards. The optimiser never sees their values, so its result is right for any of them.
 //!
 //! **Invariant.** A cached plan holds no rows and no snapshot: its tables are those of the query that uses it.
-use crate::plan::corrections::{any_expression, any_node};
 use crate::scan::time_range::is_bound;
-use crate::walk::{Walk, WalkPlan};
+use crate::walk::{Walk, WalkPlan, any_expression, any_node};
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use chrono::DateTime;
 use datafusion::common::ScalarValue;

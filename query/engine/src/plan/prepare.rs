@@ -1,8 +1,9 @@
 //! Turns SQL text into a plan that is allowed to run. Anything but a query is refused, both as a statement and again as
 //! a plan.
 use crate::error::{Error, ErrorKind, advice};
-use crate::plan::corrections::{self, replanning, syntax};
-use crate::plan::{depth, dialect, expansion, hints, idioms};
+use crate::plan::meaning::Scope;
+use crate::plan::workarounds::{self, replanning, syntax};
+use crate::plan::{depth, dialect, expansion, hints, idioms, rules, steps};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -27,7 +28,8 @@ pub(crate) async fn plan(state: &SessionState, sql: &str) -> Result<LogicalPlan,
     let plan = replanning::plan(state, statement, sql).await.map_err(|error| hints::explained(error, sql, state))?;
     let options = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     options.verify_plan(&plan).map_err(|_| refused())?;
-    Ok(corrections::as_written(plan)?)
+    let plan = steps::mark(plan, &dialect::materialized_steps(sql))?;
+    Ok(workarounds::as_written(rules::as_written(plan, &Scope::default())?.data)?)
 }
 
 /// The parser reports no position for an unexpected end of input.

@@ -2,6 +2,7 @@
 //! it runs.
 use crate::plan::aggregate_cache::CachedAggregateExec;
 use crate::plan::newest_first::NewestFirstExec;
+use crate::plan::steps::StepExec;
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::metrics::{BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED};
 use datafusion::physical_plan::ExecutionPlan;
@@ -42,9 +43,13 @@ pub(crate) fn export_work(plan: &Arc<dyn ExecutionPlan>) -> Option<u64> {
     fn spilled(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
         let is_listing = plan.fetch().is_none() && !plan.is::<AggregateExec>() && !plan.is::<RecursiveQueryExec>();
         let own = plan.metrics().and_then(|metrics| metrics.spilled_bytes()).unwrap_or(0);
-        is_listing.then(|| plan.children().into_iter().map(spilled).chain([Some(own)]).sum())?
+        is_listing.then(|| inputs(plan).map(spilled).chain([Some(own)]).sum())?
     }
     Some(spilled(plan)? as u64 + scanned(plan).bytes)
+}
+
+fn inputs(plan: &Arc<dyn ExecutionPlan>) -> impl Iterator<Item = &Arc<dyn ExecutionPlan>> {
+    plan.children().into_iter().chain(plan.downcast_ref::<StepExec>().and_then(StepExec::plan))
 }
 
 fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
@@ -85,7 +90,7 @@ fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
     for window in plan.downcast_ref::<NewestFirstExec>().iter().flat_map(|node| node.plans()) {
         add(&window, sum);
     }
-    for child in plan.children() {
+    for child in inputs(plan) {
         add(child, sum);
     }
 }

@@ -80,14 +80,17 @@ impl Sources {
         })
     }
 
-    /// Leaves out the peers that hold only rows which no scan of this optimised plan wants, and such fields of all hot rows.
-    pub(crate) fn narrow_to(&self, plan: &LogicalPlan, state: &dyn Session) -> Result<()> {
+    /// Leaves out the peers that hold only rows which no scan of these optimised plans wants, and such fields of all
+    /// hot rows.
+    pub(crate) fn narrow_to(&self, plans: &[LogicalPlan], state: &dyn Session) -> Result<()> {
         // Permissions read fields that the plan does not name.
-        if let Some(keys) = keys::of_plan(plan).filter(|_| !self.permissions.is_restricted()) {
-            let _ = self.keys.set(keys);
+        let keys: Option<Vec<BTreeSet<String>>> = plans.iter().map(keys::of_plan).collect();
+        if let Some(keys) = keys.filter(|_| !self.permissions.is_restricted()) {
+            let _ = self.keys.set(keys.into_iter().flatten().collect());
         }
         if self.peers.is_some() {
-            self.end_at(latest_time(plan, state)?);
+            let times = plans.iter().map(|plan| latest_time(plan, state)).collect::<Result<Vec<_>>>()?;
+            self.end_at(times.into_iter().fold(i64::MIN, i64::max));
         }
         Ok(())
     }

@@ -99,8 +99,6 @@ fn lists_are_not_multiplied_by_lists() {
 #[test]
 fn refused_functions_say_why() {
     for (sql, word) in [
-        ("select repeat('x', 1000000000)", "arbitrarily large"),
-        ("select lpad('x', 1000000000)", "arbitrarily large"),
         ("select array_repeat(1, 1000000000)", "arbitrarily large"),
         ("select array_resize([1], 1000000000)", "arbitrarily large"),
         ("select generate_series(1, 1000000000)", "table function"),
@@ -123,11 +121,10 @@ async fn only_what_is_allowed_is_shown() {
         let found = ask(&engine, sql).await.unwrap();
         let names: Vec<&str> =
             found.as_array().unwrap().iter().filter_map(|row| row["function_name"].as_str()).collect();
-        for name in ["date_bin", "sum", "time_bucket", "json_get_str", "regexp_extract", "arg_max"] {
+        for name in ["date_bin", "sum", "time_bucket", "json_get_str", "regexp_extract", "arg_max", "repeat", "lpad"] {
             assert!(names.contains(&name), "{sql}: {name} is missing");
         }
-        for name in
-            ["repeat", "lpad", "array_resize", "input_file_name", "version", "arrow_metadata", "array_transform"]
+        for name in ["array_repeat", "array_resize", "input_file_name", "version", "arrow_metadata", "array_transform"]
         {
             assert!(!names.contains(&name), "{sql}: {name} is shown");
         }

@@ -1,11 +1,11 @@
-//! The right results for what DataFusion gets wrong, or has been reported to. The cases are in text files.
+//! The right results for the rules of our dialect, and for what DataFusion gets wrong. The cases are in text files.
 use super::*;
 use crate::Condition;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use std::panic::AssertUnwindSafe;
 
 /// The tables that the cases use, besides `messages`.
-const TABLES: [&str; 7] = [
+const TABLES: [&str; 9] = [
     "t (id, z) as (values (1, 10), (2, 20), (null, 30), (4, 40))",
     "u (id, z) as (values (1, 5), (null, 50))",
     "ages (d) as (select timestamp '2026-03-01' - t::timestamp from \
@@ -14,6 +14,9 @@ const TABLES: [&str; 7] = [
     r#"docs (d) as (values ('{"user": "ann", "n": {"a": 5}}'), ('{"user": "bo"}'), ('{}'))"#,
     "floats (k, x) as (values (1, 9.0), (1, 'nan'::double), (1, 2.0), (2, 5.0), (3, '-inf'::double))",
     "times (k, ms) as (values (1, '9'), (1, '10.50'), (2, '-1'), (2, '-2'), (3, null))",
+    "took (k, ms) as (select k, coalesce(fields['none'], ms) from messages, \
+        (values (1, '9'), (1, '10.50'), (2, '-1'), (2, '-2'), (3, null)) v (k, ms) where payload = 'a')",
+    "tokyo (d) as (select date_trunc('day', timestamp at time zone 'Asia/Tokyo') from messages where payload = 'a')",
 ];
 
 /// A line of a file: `[set …; ]query => [rows][ or ][error: part]`.
@@ -142,6 +145,8 @@ fn a_condition_of_delete_has_the_same_corrections() {
         ("payload not similar to '%(ping|user)%'", vec![3]),
         (r"payload rlike '\\d' and size(split(payload, ' ')) = 3", vec![1]),
         ("payload similar to tokens[1]", vec![3]),
+        ("dt = '20260304' and severity <= 'debug' and tokens[array_length(tokens)] = 'ping'", vec![0]),
+        ("if(hour(timestamp) = 5, lcase(payload), '') = 'login'", vec![3]),
         ("payload ->> 'user' = 'ann'", vec![2]),
         ("payload = 'ping' is distinct from true and payload = 'login'", vec![3]),
         ("try_cast(length(payload) * 10 as tinyint) > 45", vec![3]),

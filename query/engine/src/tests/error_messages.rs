@@ -60,7 +60,7 @@ async fn names_that_are_nearly_right() {
         ("select strftime('%Y', timestamp) from messages", (1, 8), &["to_char(timestamp, '%Y-%m-%d %H:%M')"]),
         ("select json_extract(payload, 'a') from messages", (1, 8), &["json_get(payload, 'key')"]),
         ("select len(payload) from messages", (1, 8), &["length(text)"]),
-        ("select hour(timestamp) from messages", (1, 8), &["date_part('hour', timestamp)"]),
+        ("select toStartOfHour(timestamp) from messages", (1, 8), &["date_trunc('hour', timestamp)"]),
         ("select GROUP_CONCAT(payload) from messages", (1, 8), &["string_agg(x, ',')"]),
     ] {
         let error = error(sql).await;

@@ -51,6 +51,9 @@ async fn no_function_makes_much_out_of_little() {
         format!("select length(regexp_replace(regexp_replace('{x}', 'x', '{x}', 'g'), 'x', '{x}{x}', 'g'))"),
         "select length(concat(s, s, s, s)) from (select concat(s, s, s, s, s, s, s, s, s, s) s from (select concat(s, s, s, s, s, s, s, s, s, s) s from (select replace('xxxxxxxxxx', 'x', 'yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy') || cast(value as varchar) s from range(10000))))".to_owned(),
         format!("select length(s) from ({})", grown(8)),
+        "select repeat('x', 1000000000)".to_owned(),
+        "select lpad('x', 1000000000)".to_owned(),
+        "select length(rpad('x', 1000000 + value, 'y')) from range(10000)".to_owned(),
     ] {
         let outcome = outcome(Config::default(), &sql).await;
         let said = format!("{:?}", outcome.as_ref().err());
@@ -87,7 +90,7 @@ async fn a_query_ends_when_its_time_is_up() {
     }
 }
 
-/// Scenario: every form of nesting in the grammar, from harmless up to the maximum query length.
+/// Scenario: every form of nesting in the grammar but chains of calls, from harmless up to the maximum query length.
 /// Guarantees: a result or an error, never a crash.
 #[test]
 fn depth_is_bounded() {
@@ -101,10 +104,7 @@ fn depth_is_bounded() {
             format!("select {}1{}", "abs(".repeat(n), ")".repeat(n)),
             format!("select {} 1", chain("-", n)),
             format!("select 1{}", "::int".repeat(n)),
-            format!("select pid{} from messages", " + 1".repeat(n)),
-            format!("select (tokens){} from messages", "[1:2]".repeat(n)),
             format!("select count(*) from messages where {} true", chain("pid = 1 or", n)),
-            format!("select payload {} from messages", chain("|| payload", n)),
             format!("select case {} end", chain("when true then 1", n)),
             format!("select 1 {}", chain("union all select 1", n)),
             format!("select 1 {}", chain("union select 1", n)),
@@ -136,6 +136,24 @@ fn depth_is_bounded() {
                 planned.insert(form);
             }
         }
+    }
+}
+
+/// DataFusion plans a chain of calls in cubic time, but its stack grows only with the length. So a quarter of the
+/// shortest chain that is refused must fit into a quarter of the stack.
+#[test]
+fn chains_of_calls_are_bounded() {
+    const REFUSED: usize = 200;
+    for (first, link) in [("pid", " + 1"), ("(tokens)", "[1:2]"), ("payload", " || payload")] {
+        let failure = |links: usize| {
+            let sql = format!("select {first}{} from messages", link.repeat(links));
+            let config = Config { time_max: PATIENCE, ..Config::default() };
+            kind(on_a_stack_of(STACK_BYTES / 4, async move { outcome(config, &sql).await }))
+        };
+        for links in [10_000, 3_000, REFUSED] {
+            assert_eq!(failure(links), Some(ErrorKind::Limit), "{links} times {link}");
+        }
+        assert_eq!(failure(REFUSED / 4), None, "{link}");
     }
 }
 

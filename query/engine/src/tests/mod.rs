@@ -16,6 +16,7 @@ mod rejections;
 mod scan;
 mod services;
 mod sketches;
+mod steps;
 mod streamed;
 mod windows;
 mod workers;
@@ -220,6 +221,10 @@ const STACK_BYTES: usize = 16 << 20;
 
 /// Runs on a thread with that stack size, propagating panics.
 fn on_a_workers_stack<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    on_a_stack_of(STACK_BYTES, work)
+}
+
+fn on_a_stack_of<T: Send + 'static>(bytes: usize, work: impl Future<Output = T> + Send + 'static) -> T {
     let run = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work);
-    std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run).unwrap().join().unwrap()
+    std::thread::Builder::new().stack_size(bytes).spawn(run).unwrap().join().unwrap()
 }

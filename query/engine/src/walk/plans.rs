@@ -1,6 +1,9 @@
 //! Walks over DataFusion's trees: logical and physical plans, and their expressions.
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 /// A callback that looks at a node, and says whether the walk goes on.
@@ -71,6 +74,9 @@ pub(crate) trait WalkPlan: Sized {
         rewrite: impl FnMut(Self) -> Result<Transformed<Self>>,
     ) -> Result<Transformed<Self>>;
 
+    /// Rewrites the subqueries in this node's own expressions.
+    fn rewrite_subqueries(self, rewrite: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>>;
+
     /// Rewrites the roots of this node's own expressions.
     fn rewrite_expressions(self, rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>) -> Result<Transformed<Self>>;
 }
@@ -105,10 +111,56 @@ impl WalkPlan for LogicalPlan {
         self.transform_down_with_subqueries::<Rewrite<Self>>(&mut rewrite)
     }
 
+    fn rewrite_subqueries(
+        self,
+        mut rewrite: impl FnMut(Self) -> Result<Transformed<Self>>,
+    ) -> Result<Transformed<Self>> {
+        self.map_subqueries::<Rewrite<Self>>(&mut rewrite)
+    }
+
     fn rewrite_expressions(
         self,
         mut rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>,
     ) -> Result<Transformed<Self>> {
         self.map_expressions::<Rewrite<Expr>>(&mut rewrite)
     }
+}
+
+/// True if any node of a plan or its subqueries passes a test.
+pub(crate) fn any_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> bool {
+    let visit = |node: &LogicalPlan| Ok(if test(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });
+    plan.walk_with_subqueries(visit).is_ok_and(|outcome| outcome == TreeNodeRecursion::Stop)
+}
+
+/// True if any part of a node's own expressions passes a test.
+pub(crate) fn any_expression(node: &LogicalPlan, mut is_wanted: impl FnMut(&Expr) -> bool) -> bool {
+    let search = |expr: &Expr| {
+        Ok(if expr.has_node(|part| Ok(is_wanted(part)))? {
+            TreeNodeRecursion::Stop
+        } else {
+            TreeNodeRecursion::Continue
+        })
+    };
+    !matches!(node.walk_expressions(search), Ok(TreeNodeRecursion::Continue))
+}
+
+/// Rewrites the expressions that a node computes from its inputs. Its columns keep their names.
+pub(crate) fn map_expressions(
+    node: LogicalPlan,
+    mut rewrite: impl FnMut(Expr, &DFSchema) -> Result<Transformed<Expr>>,
+) -> Result<Transformed<LogicalPlan>> {
+    if matches!(node, LogicalPlan::TableScan(_)) {
+        return Ok(Transformed::no(node));
+    }
+    let schema = merge_schema(&node.inputs());
+    let names = NamePreserver::new(&node);
+    let mut named = |expr: Expr| {
+        let name = names.save(&expr);
+        let rewritten = rewrite(expr, &schema)?;
+        // A name is the whole expression in print, which is slow to make.
+        Ok(if rewritten.transformed { rewritten.update_data(|expr| name.restore(expr)) } else { rewritten })
+    };
+    node.rewrite_expressions(|expr| {
+        if matches!(expr, Expr::GroupingSet(_)) { expr.rewrite_children(&mut named) } else { named(expr) }
+    })
 }

@@ -1,8 +1,11 @@
-//! Hive's `datediff`, `date_add`, `date_sub` and `unix_timestamp`. Each takes dates, times and texts.
-use arrow::array::{ArrayRef, AsArray, Date32Array, Int32Array, Int64Array};
-use arrow::compute::cast;
+//! Hive's `datediff`, `date_add`, `date_sub`, `unix_timestamp`, and `year` and its like. Each takes dates, times and
+//! texts.
+use arrow::array::{ArrayRef, AsArray, Date32Array, Int32Array, Int64Array, TimestampMicrosecondArray};
+use arrow::compute::kernels::cast_utils::string_to_datetime;
+use arrow::compute::{DatePart, cast, date_part};
 use arrow::datatypes::{DataType, Date32Type, Int64Type, TimeUnit, TimestampMicrosecondType};
 use chrono::format::{Parsed, StrftimeItems, parse};
+use chrono::{NaiveDate, NaiveDateTime, NaiveTime, Utc};
 use datafusion::common::{exec_datafusion_err, exec_err};
 use datafusion::error::Result;
 use metlog_model::time::SECOND;
@@ -42,6 +45,30 @@ pub(super) fn unix_timestamp(arguments: &[ArrayRef]) -> Result<ArrayRef> {
         _ => Ok(None),
     });
     Ok(Arc::new(seconds.collect::<Result<Int64Array>>()?))
+}
+
+/// A time's parts are those of its own zone.
+pub(super) fn part(arguments: &[ArrayRef], part: DatePart) -> Result<ArrayRef> {
+    let values = &arguments[0];
+    let times = match values.data_type() {
+        DataType::Date32 | DataType::Timestamp(..) => Arc::clone(values),
+        kind if kind.is_string() => {
+            let needs_day = !matches!(part, DatePart::Hour | DatePart::Minute | DatePart::Second);
+            let texts = cast(values, &DataType::Utf8)?;
+            let micros = |text: Option<&str>| Some(parse_time(text?, needs_day)?.and_utc().timestamp_micros());
+            Arc::new(texts.as_string::<i32>().iter().map(micros).collect::<TimestampMicrosecondArray>())
+        }
+        _ => convert(values, &DataType::Date32)?,
+    };
+    Ok(date_part(&times, part)?)
+}
+
+fn parse_time(text: &str, needs_day: bool) -> Option<NaiveDateTime> {
+    let whole = string_to_datetime(&Utc, text).ok().map(|time| time.naive_utc());
+    let to_the_minute = || NaiveDateTime::parse_from_str(text, "%Y-%m-%d %H:%M").ok();
+    let day = || NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().map(NaiveDateTime::from);
+    let time_of_day = || NaiveTime::parse_from_str(text, "%H:%M:%S%.f").ok().filter(|_| !needs_day);
+    whole.or_else(to_the_minute).or_else(day).or_else(|| Some(NaiveDate::default().and_time(time_of_day()?)))
 }
 
 fn days(values: &ArrayRef) -> Result<Date32Array> {

@@ -1,14 +1,18 @@
 //! Hive's scalar functions whose names have no other meaning here. As in Hive, a text that cannot be read gives null.
 //!
 //! `datafusion-spark` has only half of the functions that are needed, and would add 28,000 lines to every build.
+mod arguments;
 mod dates;
+mod digests;
 pub(super) mod nulls;
+mod padding;
 mod texts;
 
 use super::listed::Growth;
 use super::{growth, simple};
 use crate::walk::Walk;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array};
+use arrow::compute::DatePart;
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, exec_err};
 use datafusion::error::Result;
@@ -16,6 +20,7 @@ use datafusion::functions::expr_fn::nullif;
 use datafusion::functions_nested::string::array_to_string_udf;
 use datafusion::logical_expr::TypeSignature::{Any, Exact};
 use datafusion::logical_expr::{Expr, ExprSchemable, ScalarUDF, lit};
+use padding::Side;
 use std::sync::Arc;
 
 pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
@@ -27,10 +32,27 @@ pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
         simple::with_forms("date_add", vec![Any(2)], Date32, |arguments| dates::shift(arguments, i64::checked_add)),
         simple::with_forms("date_sub", vec![Any(2)], Date32, |arguments| dates::shift(arguments, i64::checked_sub)),
         simple::with_forms("unix_timestamp", vec![Any(1), Any(2)], Int64, dates::unix_timestamp),
+        simple::with_forms("year", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Year)),
+        simple::with_forms("quarter", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Quarter)),
+        simple::with_forms("month", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Month)),
+        simple::with_forms("weekofyear", vec![Any(1)], Int32, |times| dates::part(times, DatePart::WeekISO)),
+        simple::with_forms("day", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Day)),
+        simple::with_forms("dayofmonth", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Day)),
+        simple::with_forms("dayofweek", vec![Any(1)], Int32, |times| dates::part(times, DatePart::DayOfWeekSunday1)),
+        simple::with_forms("hour", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Hour)),
+        simple::with_forms("minute", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Minute)),
+        simple::with_forms("second", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Second)),
     ];
     let growing = [
         simple::with_forms("split", vec![texts(2)], DataType::new_list(Utf8, true), texts::split),
         simple::with_forms("parse_url", vec![texts(2), texts(3)], Utf8, texts::parse_url),
+        simple::with_forms("locate", vec![Any(2), Any(3)], Int32, texts::locate),
+        simple::with_forms("lpad", vec![Any(2), Any(3)], Utf8, |arguments| padding::pad(arguments, Side::Left)),
+        simple::with_forms("rpad", vec![Any(2), Any(3)], Utf8, |arguments| padding::pad(arguments, Side::Right)),
+        simple::with_forms("repeat", vec![Any(2)], Utf8, padding::repeat),
+        simple::with_forms("hex", vec![Any(1)], Utf8, digests::hex),
+        simple::with_forms("md5", vec![Any(1)], Utf8, digests::md5),
+        simple::with_forms("sha2", vec![Any(2)], Utf8, digests::sha2),
     ];
     let guarded = growing.map(|function| growth::guarded(Arc::new(function), Growth::Text));
     fixed.map(Arc::new).into_iter().chain(guarded).collect()

@@ -1,6 +1,7 @@
-//! Hive's `split` and `parse_url`.
+//! Hive's `split`, `locate` and `parse_url`.
+use super::arguments::{integers, texts};
 use crate::functions::regex::compile;
-use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringArray, StringBuilder};
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, ListBuilder, StringArray, StringBuilder};
 use datafusion::common::exec_err;
 use datafusion::error::Result;
 use regex::Regex;
@@ -25,6 +26,23 @@ pub(super) fn split(arguments: &[ArrayRef]) -> Result<ArrayRef> {
         compiled = Some(regex);
     }
     Ok(Arc::new(lists.finish()))
+}
+
+/// `locate(part, text[, start])` counts characters from 1, and gives 0 if the part is not found.
+pub(super) fn locate(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let parts = texts(&arguments[0])?;
+    let wholes = texts(&arguments[1])?;
+    let starts = arguments.get(2).map_or_else(|| Ok(Int64Array::from_value(1, parts.len())), integers)?;
+    let rows = parts.iter().zip(&wholes).zip(&starts);
+    let positions = rows.map(|((part, text), start)| Some(position(part?, text?, start.unwrap_or(0)).unwrap_or(0)));
+    Ok(Arc::new(positions.collect::<Int32Array>()))
+}
+
+fn position(part: &str, text: &str, start: i64) -> Option<i32> {
+    let skipped = usize::try_from(start.checked_sub(1)?).ok()?;
+    let from = text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(skipped)?;
+    let found = from + text[from..].find(part)?;
+    i32::try_from(text[..found].chars().count() + 1).ok()
 }
 
 pub(super) fn parse_url(arguments: &[ArrayRef]) -> Result<ArrayRef> {

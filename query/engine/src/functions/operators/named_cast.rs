@@ -1,4 +1,4 @@
-//! A cast whose name includes its type: see `plan::corrections::replanning`. It is a call only until the plan is
+//! A cast whose name includes its type: see `plan::workarounds::replanning`. It is a call only until the plan is
 //! simplified.
 use crate::error::message::sql_type;
 use arrow::datatypes::{DataType, FieldRef};

@@ -1,36 +1,61 @@
 //! Gives texts the order of the numbers that they spell, by a prefix that is taken off again afterwards.
 use crate::functions::simple;
-use arrow::array::{ArrayRef, AsArray, StringArray, StringBuilder};
+use arrow::array::{ArrayRef, AsArray, Int8Array, StringArray, StringBuilder};
+use arrow::compute::kernels::cast_utils::Parser;
 use arrow::datatypes::{DataType, Float64Type};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, cast};
+use datafusion::logical_expr::Expr;
+use std::cmp::Ordering;
 use std::fmt::Write;
 use std::sync::Arc;
 
 pub(crate) const ADD_PREFIX: &str = "in_number_order";
-pub(crate) const REMOVE_PREFIX: &str = "as_written";
+pub(crate) const CHOOSE: &str = "number_or_text";
 
 /// The hexadecimal digits of a [`rank`].
 const PREFIX_BYTES: usize = 20;
 
-/// Like any cast, it fails for a text that is no number.
+/// The result is null for a text that is no number.
 pub(crate) fn add_prefix(text: Expr) -> Expr {
-    let function = simple::function(ADD_PREFIX, vec![DataType::Utf8, DataType::Float64], DataType::Utf8, prefixed);
-    function.call(vec![text.clone(), cast(text, DataType::Float64)])
+    simple::function(ADD_PREFIX, vec![DataType::Utf8], DataType::Utf8, prefixed).call(vec![text])
 }
 
-pub(crate) fn remove_prefix(text: Expr) -> Expr {
-    let function = simple::function(REMOVE_PREFIX, vec![DataType::Utf8], DataType::Utf8, |arguments| {
-        let texts = arguments[0].as_string::<i32>().iter();
-        Ok(Arc::new(texts.map(|text| text?.get(PREFIX_BYTES..)).collect::<StringArray>()))
+/// Takes a text and a prefixed number. The result is the text, unless that is a number too.
+pub(crate) fn choose(extremes: Vec<Expr>) -> Expr {
+    let function = simple::function(CHOOSE, vec![DataType::Utf8; 2], DataType::Utf8, |arguments| {
+        let pairs = arguments[0].as_string::<i32>().iter().zip(arguments[1].as_string::<i32>());
+        let chosen = pairs.map(|(text, prefixed)| match number(text?) {
+            Some(_) => prefixed?.get(PREFIX_BYTES..),
+            None => text,
+        });
+        Ok(Arc::new(chosen.collect::<StringArray>()))
     });
-    function.call(vec![text])
+    function.call(extremes)
+}
+
+/// -1, 0 or 1: the order of two texts as numbers if both are, and otherwise as texts.
+pub(crate) fn compare(left: Expr, right: Expr) -> Expr {
+    let function = simple::function("compare_texts", vec![DataType::Utf8; 2], DataType::Int8, |arguments| {
+        let pairs = arguments[0].as_string::<i32>().iter().zip(arguments[1].as_string::<i32>());
+        Ok(Arc::new(pairs.map(|(left, right)| Some(order(left?, right?) as i8)).collect::<Int8Array>()))
+    });
+    function.call(vec![left, right])
+}
+
+fn order(left: &str, right: &str) -> Ordering {
+    let by_number = number(left).zip(number(right)).map(|(one, other)| rank(left, one).cmp(&rank(right, other)));
+    by_number.unwrap_or(Ordering::Equal).then(left.cmp(right))
+}
+
+/// Reads a text as a cast does.
+fn number(text: &str) -> Option<f64> {
+    Float64Type::parse(text).filter(|number| !number.is_nan())
 }
 
 fn prefixed(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     let mut results = StringBuilder::new();
-    for (text, number) in arguments[0].as_string::<i32>().iter().zip(arguments[1].as_primitive::<Float64Type>()) {
-        match text.zip(number) {
+    for text in arguments[0].as_string::<i32>() {
+        match text.zip(text.and_then(number)) {
             Some((text, number)) => {
                 write!(results, "{:0PREFIX_BYTES$x}", rank(text, number))?;
                 results.append_value(text);

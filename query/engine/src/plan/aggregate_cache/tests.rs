@@ -9,9 +9,9 @@ use metlog_model::rows::MessageRows;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
 use metlog_model::wire::message::Message;
-use object_store::ObjectStoreExt;
 use object_store::memory::InMemory;
 use object_store::path::Path;
+use object_store::{ObjectStoreExt, PutPayload};
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use std::ops::Range;
@@ -23,20 +23,27 @@ const BY_LOGGER: &str = "select logger, count(*) as n from messages where RANGE 
 struct Fixture {
     store: Arc<InMemory>,
     cached: Engine,
+    /// Has the same rows in as few objects as possible, since `plain` reads them all for every query.
+    plain_store: Arc<InMemory>,
     plain: Engine,
 }
 
 impl Fixture {
     fn new() -> Fixture {
+        let engine = |config, store: &Arc<InMemory>| Engine::new(config, store.clone(), Path::default(), None).unwrap();
         let store = Arc::new(InMemory::new());
-        let engine = |config| Engine::new(config, store.clone(), Path::default(), None).unwrap();
-        let cached = engine(Config::default());
-        let plain = engine(Config { cache_bytes: 0, ..Config::default() });
-        Fixture { store, cached, plain }
+        let plain_store = Arc::new(InMemory::new());
+        let cached = engine(Config::default(), &store);
+        let plain = engine(Config { cache_bytes: 0, ..Config::default() }, &plain_store);
+        Fixture { store, cached, plain_store, plain }
+    }
+
+    async fn put(&self, seconds: Range<i64>, payload_bytes: usize) {
+        Fixture::put_into(&[&self.store, &self.plain_store], seconds, payload_bytes).await;
     }
 
     /// Stores an object with a message for each of these seconds of the hour. Each was received 100 s later.
-    async fn put(&self, seconds: Range<i64>, payload_bytes: usize) {
+    async fn put_into(stores: &[&InMemory], seconds: Range<i64>, payload_bytes: usize) {
         let mut rows = MessageRows::default();
         for second in seconds.clone() {
             let timestamp = HOUR.start() + second * SECOND;
@@ -55,7 +62,10 @@ impl Fixture {
         writer.write(&batch).unwrap();
         let segment = seconds.start.unsigned_abs();
         let path = ObjectPath { table: Table::Messages, partition: HOUR.into(), listener: "a".into(), segment };
-        self.store.put(&Path::from(path.key()), writer.into_inner().unwrap().into()).await.unwrap();
+        let bytes = PutPayload::from(writer.into_inner().unwrap());
+        for store in stores {
+            store.put(&Path::from(path.key()), bytes.clone()).await.unwrap();
+        }
     }
 
     /// Checks a query's result over some seconds of the hour, and returns what it read.
@@ -79,8 +89,9 @@ impl Fixture {
 async fn small_objects() -> Fixture {
     let fixture = Fixture::new();
     for start in (0..400).step_by(10) {
-        fixture.put(start..start + 10, 1).await;
+        Fixture::put_into(&[&fixture.store], start..start + 10, 1).await;
     }
+    Fixture::put_into(&[&fixture.plain_store], 0..400, 1).await;
     fixture
 }
 

@@ -161,7 +161,7 @@ pub(crate) fn compute_after_unnest(select: &mut Select) {
     }
 }
 
-fn aliases(select: &Select) -> Vec<String> {
+pub(super) fn aliases(select: &Select) -> Vec<String> {
     let alias = |column: &SelectItem| match column {
         SelectItem::ExprWithAlias { alias, .. } => Some(normalized(alias)),
         _ => None,

@@ -4,12 +4,26 @@ use crate::walk;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     Array, BinaryOperator, CaseWhen, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, Value, Visit,
+    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, TimezoneInfo, Value,
+    Visit,
 };
 use std::ops::ControlFlow;
 
 /// An expression with more parts is not copied, since copies of copies would let a short query grow exponentially.
 const COPIED_PARTS_MAX: usize = 200;
+
+/// Hive's names for our functions.
+const SYNONYMS: [(&str, &str); 5] =
+    [("ceiling", "ceil"), ("lcase", "lower"), ("mid", "substr"), ("sign", "signum"), ("ucase", "upper")];
+
+/// The functions that are part of the syntax here, with their usage.
+const SYNTAX: [(&str, &str); 5] = [
+    ("date", "date(x)"),
+    ("if", "if(condition, a, b)"),
+    ("isnotnull", "isnotnull(x)"),
+    ("isnull", "isnull(x)"),
+    ("timestamp", "timestamp(x)"),
+];
 
 /// Translates the outermost operation of an expression.
 pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
@@ -25,14 +39,49 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
             "count" => count_combinations(call),
             "explode" => call.name = object_name("unnest"),
             "get_json_object" => *expr = json_object(call)?,
-            "percentile_approx" => *expr = percentiles(call)?,
+            "percentile" => *expr = percentiles(call, "percentile_cont")?,
+            "percentile_approx" => *expr = percentiles(call, "approx_percentile_cont")?,
             "split" => arguments(call).into_iter().skip(1).for_each(unescape),
             "unix_timestamp" if arguments(call).is_empty() => call.args = list(vec![plain_call("now", Vec::new())]),
-            _ => (),
+            other => {
+                if let Some((_, ours)) = SYNONYMS.iter().find(|(hives, _)| *hives == other) {
+                    call.name = object_name(ours);
+                } else if let Some(syntax) = as_syntax(other, call)? {
+                    *expr = syntax;
+                }
+            }
         },
         _ => (),
     }
     Ok(())
+}
+
+/// The `CASE`, `IS NULL` or cast that a call of one of [`SYNTAX`] stands for.
+fn as_syntax(name: &str, call: &mut Function) -> Result<Option<Expr>, Error> {
+    let Some((_, usage)) = SYNTAX.iter().find(|(function, _)| *function == name) else { return Ok(None) };
+    let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
+    let has_modifiers = |list: &FunctionArgumentList| list.duplicate_treatment.is_some() || !list.clauses.is_empty();
+    let has_clauses = call.over.is_some()
+        || call.filter.is_some()
+        || call.null_treatment.is_some()
+        || !call.within_group.is_empty()
+        || call.parameters != FunctionArguments::None
+        || matches!(&call.args, FunctionArguments::List(list) if has_modifiers(list));
+    // Hive gives null for a text that is no time. A constant such as SQLite's 'now' had better fail.
+    let kind = if matches!(given[..], [Expr::Value(_)]) { CastKind::Cast } else { CastKind::TryCast };
+    Ok(Some(match (name, &given[..]) {
+        _ if has_clauses => return Err(invalid(format!("{name} is no aggregate; usage: {usage}"))),
+        ("date", [value]) => cast(kind, value, DataType::Date),
+        ("timestamp", [value]) => cast(kind, value, DataType::Timestamp(None, TimezoneInfo::None)),
+        ("if", [condition, then, otherwise]) => choice(condition.clone(), then.clone(), Some(otherwise.clone())),
+        ("isnull", [value]) => Expr::IsNull(Box::new(value.clone())),
+        ("isnotnull", [value]) => Expr::IsNotNull(Box::new(value.clone())),
+        _ => return Err(invalid(format!("wrong arguments; usage: {usage}"))),
+    }))
+}
+
+fn cast(kind: CastKind, value: &Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind, expr: Box::new(value.clone()), data_type, array: false, format: None }
 }
 
 /// Hive's strings have escapes, so its users write the pattern `\d` as `'\\d'`.
@@ -71,26 +120,27 @@ fn count_combinations(call: &mut Function) {
 
 /// `CASE WHEN condition THEN result END`.
 pub(super) fn only_if(condition: Expr, result: Expr) -> Expr {
+    choice(condition, result, None)
+}
+
+fn choice(condition: Expr, result: Expr, otherwise: Option<Expr>) -> Expr {
     Expr::Case {
         case_token: AttachedToken::empty(),
         end_token: AttachedToken::empty(),
         operand: None,
         conditions: vec![CaseWhen { condition, result }],
-        else_result: None,
+        else_result: otherwise.map(Box::new),
     }
 }
 
 /// Hive's third argument, the size of its histogram, is left out.
-fn percentiles(call: &mut Function) -> Result<Expr, Error> {
+fn percentiles(call: &mut Function, ours: &str) -> Result<Expr, Error> {
     let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
     let ([value, fractions] | [value, fractions, _]) = &given[..] else {
-        return Err(invalid("wrong arguments; usage: percentile_approx(x, fraction)"));
+        return Err(invalid(format!("wrong arguments; usage: {}(x, fraction)", name(call))));
     };
     let percentile = |fraction: &Expr| {
-        let expr = Box::new(value.clone());
-        let number =
-            Expr::Cast { kind: CastKind::Cast, expr, data_type: DataType::DoublePrecision, array: false, format: None };
-        renamed(call, "approx_percentile_cont", vec![number, fraction.clone()])
+        renamed(call, ours, vec![cast(CastKind::Cast, value, DataType::DoublePrecision), fraction.clone()])
     };
     Ok(match fractions {
         Expr::Array(list) if may_be_copied(&*call) => {

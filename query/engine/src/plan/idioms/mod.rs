@@ -1,11 +1,13 @@
 //! Translates the syntax of Hive and PostgreSQL that DataFusion lacks or ignores into what it can plan.
 //!
-//! A clause that has no translation is left as it is, for `corrections::syntax` to refuse.
+//! A clause that has no translation is left as it is, for `workarounds::syntax` to refuse.
 pub(crate) mod aliases;
 mod calls;
 pub(crate) mod lateral;
 mod recursion;
 pub(crate) mod replace;
+pub(crate) mod unsigned;
+pub(crate) mod using;
 
 use crate::error::Error;
 use crate::walk;
@@ -43,6 +45,13 @@ fn leading_columns(projection: &[SelectItem]) -> impl Iterator<Item = &Expr> {
 /// A name as DataFusion looks it up.
 pub(crate) fn normalized(name: &Ident) -> String {
     if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
+}
+
+/// Makes an expression the left operand of an operator that one of our planners knows.
+pub(crate) fn attach(expr: &mut Expr, operator: &str, right: Value) {
+    let left = Box::new(std::mem::replace(expr, Expr::value(Value::Null)));
+    let op = BinaryOperator::Custom(operator.to_owned());
+    *expr = Expr::BinaryOp { left, op, right: Box::new(Expr::value(right)) };
 }
 
 fn stop_on_error(outcome: Result<(), Error>) -> ControlFlow<Error> {

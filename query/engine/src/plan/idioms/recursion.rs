@@ -1,16 +1,18 @@
 //! The clauses around a `UNION` in `WITH RECURSIVE`, such as `LIMIT`. DataFusion plans the union without them.
 use super::calls::invalid;
+use super::normalized;
 use crate::error::Error;
-use datafusion::sql::sqlparser::ast::{Cte, SetExpr, SetOperator};
+use datafusion::sql::sqlparser::ast::{Cte, Ident, SetExpr, SetOperator, SetQuantifier, TableFactor};
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
 pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     let query = &mut step.query;
-    // `ORDER BY` alone is left out: a step's rows have no order, and sorting would wait for an endless recursion.
     let has_limit = query.limit_clause.is_some() || query.fetch.is_some();
-    let has_clauses = has_limit || query.with.is_some() || !query.pipe_operators.is_empty();
+    // A sort would wait forever for an endless recursion, whose readers can end it with their own limit.
+    let has_order = query.order_by.is_some() && !is_endless(&query.body, &step.alias.name);
+    let has_clauses = has_limit || has_order || query.with.is_some() || !query.pipe_operators.is_empty();
     if !has_clauses || !matches!(*query.body, SetExpr::SetOperation { op: SetOperator::Union, .. }) {
         return Ok(());
     }
@@ -23,4 +25,15 @@ pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     }
     *query.body = SetExpr::Query(rows);
     Ok(())
+}
+
+/// True for `… UNION ALL SELECT … FROM step`, without anything that could drop a row.
+fn is_endless(union: &SetExpr, step: &Ident) -> bool {
+    let SetExpr::SetOperation { set_quantifier: SetQuantifier::All, right, .. } = union else { return false };
+    let Some(select) = right.as_select() else { return false };
+    let [rows] = &select.from[..] else { return false };
+    let TableFactor::Table { name, .. } = &rows.relation else { return false };
+    matches!(&name.0[..], [table] if table.as_ident().map(normalized) == Some(normalized(step)))
+        && rows.joins.is_empty()
+        && [&select.selection, &select.having, &select.qualify].into_iter().all(Option::is_none)
 }

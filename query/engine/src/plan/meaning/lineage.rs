@@ -3,8 +3,9 @@
 //! Recursion is bounded by the limits on the depth of plans and expressions.
 use super::measure::Measure;
 use super::mistakes;
+use super::source::Source;
 use crate::functions::operators::named_cast;
-use crate::functions::operators::number_order::{ADD_PREFIX, REMOVE_PREFIX};
+use crate::functions::operators::number_order::{ADD_PREFIX, CHOOSE};
 use crate::walk::Walk;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -12,17 +13,21 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::expr::{Exists, InSubquery, ScalarFunction, SetComparison, WindowFunction};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, SortExpr, WindowFunctionDefinition,
+    Aggregate, Cast, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, SortExpr, TableType, TryCast,
+    WindowFunctionDefinition,
 };
 use metlog_model::sql;
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 /// The aggregates that count or sum.
 const ADDING: [&str; 5] = ["count", "sum", "approx_distinct", "hashed_distinct", "regr_count"];
 /// The others whose result gets larger with each row.
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
+/// The aggregates and windows whose result is one of their values, besides `min` and `max`.
+const PICKING: [&str; 8] = ["any_value", "arg_max", "arg_min", "first_value", "lag", "last_value", "lead", "nth_value"];
 /// The functions whose result is still the text of a field.
-const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", ADD_PREFIX, REMOVE_PREFIX];
+const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", ADD_PREFIX, CHOOSE];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Default)]
@@ -34,8 +39,9 @@ pub(super) struct Origin {
     is_group_key: bool,
     /// The SQL of the field or JSON value whose text it is.
     text_of: Option<String>,
-    /// True for a table's `dt`.
-    is_partition_day: bool,
+    source: Source,
+    /// True for the `min` or `max` of a text whose numbers are ordered as text too.
+    is_text_extreme: bool,
     /// True for a time that `from_unixtime` has made, and that still has no zone.
     is_unix_time: bool,
 }
@@ -55,7 +61,8 @@ impl Origin {
             is_constant,
             is_group_key: parts.iter().all(|part| part.is_group_key),
             text_of,
-            is_partition_day: parts.iter().any(|part| part.is_partition_day),
+            source: parts.iter().map(|part| part.source).reduce(Source::or).unwrap_or_default(),
+            is_text_extreme: parts.iter().any(|part| part.is_text_extreme),
             is_unix_time: parts.iter().any(|part| part.is_unix_time),
         }
     }
@@ -73,19 +80,54 @@ impl Input<'_> {
     }
 }
 
+/// The plans whose columns the expressions of a node may refer to: its inputs, and those of the queries around it.
+#[derive(Default)]
+pub(crate) struct Scope<'o> {
+    outer: Option<&'o Scope<'o>>,
+    /// Few expressions need the origins of their columns, so those are worked out on demand.
+    inputs: Vec<(LogicalPlan, OnceCell<Vec<Origin>>)>,
+}
+
+impl<'o> Scope<'o> {
+    pub(crate) fn within(outer: &'o Scope<'o>) -> Scope<'o> {
+        Scope { outer: Some(outer), inputs: Vec::new() }
+    }
+
+    pub(crate) fn add(&mut self, input: LogicalPlan) {
+        self.inputs.push((input, OnceCell::new()));
+    }
+
+    pub(crate) fn source_of(&self, expr: &Expr) -> Source {
+        let no_columns = Input { schema: &DFSchema::empty(), columns: Vec::new() };
+        Lineage { scope: Some(self), ..Lineage::default() }.of_expr(expr, &no_columns).source
+    }
+
+    fn find(&self, column: &Column) -> Option<Origin> {
+        for (input, origins) in &self.inputs {
+            if let Some(at) = input.schema().maybe_index_of_column(column) {
+                let follow = || Lineage { scope: self.outer, ..Lineage::default() }.of_plan(input);
+                return origins.get_or_init(follow).get(at).cloned();
+            }
+        }
+        self.outer?.find(column)
+    }
+}
+
 /// One walk through a plan.
 #[derive(Default)]
-pub(super) struct Lineage {
+pub(super) struct Lineage<'s> {
+    /// Has the columns that come from outside the walked plan.
+    scope: Option<&'s Scope<'s>>,
     /// The SQL of the fields and JSON values that it has seen ordered as text.
     pub(super) in_text_order: BTreeSet<String>,
     /// The notes on the [`mistakes`] that it has seen.
     pub(super) mistakes: BTreeSet<&'static str>,
 }
 
-impl Lineage {
+impl Lineage<'_> {
     /// The origin of each of its columns.
     pub(super) fn of_plan(&mut self, plan: &LogicalPlan) -> Vec<Origin> {
-        self.mistakes.extend(mistakes::in_recursion(plan));
+        self.mistakes.extend(mistakes::in_recursion(plan).or_else(|| mistakes::in_order(plan)));
         let inputs = plan.inputs().into_iter().map(|it| Input { schema: it.schema(), columns: self.of_plan(it) });
         let inputs: Vec<Input> = inputs.collect();
         if let (LogicalPlan::Join(join), [left, right]) = (plan, inputs.as_slice())
@@ -113,13 +155,17 @@ impl Lineage {
                 self.of_each(&distinct.select_expr, input)
             }
             (LogicalPlan::SubqueryAlias(_), [input]) => input.columns.clone(),
-            (LogicalPlan::Union(_), _) => {
+            (LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_), _) => {
                 let nth = |at: usize| Vec::from_iter(inputs.iter().filter_map(|input| input.columns.get(at).cloned()));
                 (0..plan.schema().fields().len()).map(|at| Origin::of_all(&nth(at))).collect()
             }
-            (LogicalPlan::TableScan(_), []) => {
+            (LogicalPlan::Unnest(unnest), [input]) => {
+                unnest.dependency_indices.iter().map(|at| input.columns.get(*at).cloned().unwrap_or_default()).collect()
+            }
+            // The rows of a recursion are a temporary table, whose columns the query has named.
+            (LogicalPlan::TableScan(scan), []) if scan.source.table_type() != TableType::Temporary => {
                 let fields = plan.schema().fields().iter();
-                fields.map(|field| Origin { is_partition_day: field.name() == "dt", ..Origin::default() }).collect()
+                fields.map(|field| Origin { source: Source::from_column(field), ..Origin::default() }).collect()
             }
             (_, []) => vec![Origin::default(); plan.schema().fields().len()],
             _ => {
@@ -148,8 +194,16 @@ impl Lineage {
 
     fn of_expr(&mut self, expr: &Expr, input: &Input) -> Origin {
         self.mistakes.extend(mistakes::in_choice(expr, input.schema));
+        if let Expr::Column(column) | Expr::OuterReferenceColumn(_, column) = expr
+            && let Some(origin) = input.find(column).or_else(|| self.scope?.find(column))
+        {
+            return origin;
+        }
         match expr {
-            Expr::Column(column) => return input.find(column).unwrap_or_default(),
+            Expr::Column(_) => return Origin::default(),
+            Expr::Literal(value, _) if value.is_null() => {
+                return Origin { source: Source::from_null(), ..Origin::of_all(&[]) };
+            }
             Expr::Alias(alias) => return self.of_expr(&alias.expr, input),
             Expr::ScalarSubquery(it) => {
                 let mut value = self.of_plan(&it.subquery).into_iter().next().unwrap_or_default();
@@ -194,6 +248,14 @@ impl Lineage {
         let mut origin = Origin::of_all(&operands);
         self.follow_times(expr, &mut origin, input.schema);
         origin.measure.adds_up &= keeps_sums(expr, &operands);
+        if origin.is_text_extreme {
+            self.mistakes.extend(mistakes::on_text_extreme(expr, input.schema));
+        }
+        origin.is_text_extreme &=
+            is_choice(expr) || matches!(expr, Expr::ScalarFunction(it) if it.name() == "in_digits");
+        origin.source.may_spell_numbers &= !is_cast_to_text(expr);
+        origin.source.is_number_extreme &= !is_cast_to_text(expr);
+        origin.source.is_number_extreme |= matches!(expr, Expr::ScalarFunction(call) if call.name() == CHOOSE);
         origin.text_of = match expr {
             Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
                 self.in_text_order.extend(origin.text_of.clone());
@@ -212,8 +274,11 @@ impl Lineage {
     /// Notes what an operation does to days and times, and turns the origin of its operands into that of its result.
     fn follow_times(&mut self, operation: &Expr, origin: &mut Origin, schema: &DFSchema) {
         self.mistakes.extend(mistakes::in_cast(operation, origin.is_unix_time, schema));
-        if std::mem::take(&mut origin.is_partition_day) {
+        if origin.source.has_day {
             self.mistakes.extend(mistakes::beside_partition_day(operation));
+        }
+        if !is_choice(operation) && !is_cast_to_text(operation) && operation.as_literal().is_none() {
+            origin.source = origin.source.computed();
         }
         let is_source = matches!(operation, Expr::ScalarFunction(call) if call.name() == "from_unixtime");
         origin.is_unix_time = (is_source || origin.is_unix_time)
@@ -221,31 +286,22 @@ impl Lineage {
     }
 
     fn of_aggregate_call(&mut self, name: &str, arguments: &[Expr], input: &Input) -> Origin {
-        let orders_numbers = matches!(arguments, [Expr::ScalarFunction(call)] if call.name() == ADD_PREFIX);
+        let is_extreme = matches!(name, "min" | "max");
+        let is_text = arguments.first().is_some_and(|it| it.get_type(input.schema).is_ok_and(|kind| kind.is_string()));
         let arguments = self.of_each(arguments, input);
-        let ordered = match name {
-            "min" | "max" if !orders_numbers => arguments.first(),
-            "arg_min" | "arg_max" => arguments.get(1),
-            _ => None,
-        };
+        let ordered = arguments.get(1).filter(|_| matches!(name, "arg_min" | "arg_max"));
         self.in_text_order.extend(ordered.and_then(|argument| argument.text_of.clone()));
         let of_arguments = Origin::of_all(&arguments).measure;
         let adds_up = ADDING.contains(&name);
         let counts_rows = adds_up || COLLECTING.contains(&name);
         let is_total = of_arguments.is_total && !counts_rows;
-        let is_one_of_them = orders_numbers
-            || matches!(
-                name,
-                "any_value" | "arg_max" | "arg_min" | "first_value" | "lag" | "last_value" | "lead" | "nth_value"
-            );
-        let chosen = arguments.first().filter(|_| is_one_of_them || matches!(name, "min" | "max"));
-        Origin {
-            is_partition_day: chosen.is_some_and(|value| value.is_partition_day),
-            is_unix_time: chosen.is_some_and(|value| value.is_unix_time),
-            measure: Measure { grows: counts_rows || of_arguments.grows, adds_up, is_total },
-            text_of: arguments.first().filter(|_| is_one_of_them).and_then(|value| value.text_of.clone()),
-            ..Origin::default()
+        let first = arguments.first().cloned().unwrap_or_default();
+        let measure = Measure { grows: counts_rows || of_arguments.grows, adds_up, is_total };
+        if !is_extreme && !PICKING.contains(&name) {
+            return Origin { measure, source: first.source.aggregated(), ..Origin::default() };
         }
+        let is_text_extreme = first.is_text_extreme || (is_extreme && is_text && !first.source.may_spell_numbers);
+        Origin { measure, is_text_extreme, is_constant: false, is_group_key: false, ..first }
     }
 
     fn of_window_call(&mut self, call: &WindowFunction, input: &Input) -> Origin {
@@ -283,6 +339,18 @@ fn may_order_numbers_as_text(operation: &Expr, schema: &DFSchema) -> bool {
         Expr::SetComparison(test) => orders(test.op) && may_be_number(&test.expr),
         _ => false,
     }
+}
+
+/// True for a call whose result is one of its arguments.
+fn is_choice(expr: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = expr else { return false };
+    matches!(call.name(), "coalesce" | "greatest" | "least" | "nullif" | "nvl" | named_cast::OPERATOR)
+}
+
+/// SQL's types of text are all `Utf8`, so a cast to another is not the user's.
+fn is_cast_to_text(expr: &Expr) -> bool {
+    let (Expr::Cast(Cast { field, .. }) | Expr::TryCast(TryCast { field, .. })) = expr else { return false };
+    *field.data_type() == DataType::Utf8
 }
 
 /// True if an operation on sums and constants gives a sum.

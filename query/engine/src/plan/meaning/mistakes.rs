@@ -1,10 +1,60 @@
 //! Notes on SQL that is valid, but probably does not mean what was intended, such as a call in Hive's sense.
-use crate::plan::corrections::{is_local, literals, operands};
+use crate::plan::operands::{compared, is_local, text};
+use crate::walk::any_expression;
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, TryCast};
+use datafusion::logical_expr::{Cast, Distinct, Expr, ExprSchemable, LogicalPlan, TryCast, WindowFunctionDefinition};
 use std::collections::BTreeSet;
+
+/// The aggregates whose result is made of the order of their rows.
+const ORDERED: [&str; 5] = ["array_agg", "first_value", "last_value", "nth_value", "string_agg"];
+
+/// The note on an aggregate or window that has no order of its own, and so seems to rely on that of a subquery.
+pub(super) fn in_order(plan: &LogicalPlan) -> Option<&'static str> {
+    let lacks_order = match plan {
+        LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => any_expression(plan, lacks_order),
+        LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.sort_expr.is_none(),
+        _ => false,
+    };
+    let note = "An aggregate, a window or DISTINCT ON ignores the ORDER BY of a subquery: give it its own, \
+                as in collect_list(x ORDER BY timestamp) or row_number() OVER (ORDER BY timestamp).";
+    (lacks_order && plan.inputs().into_iter().any(has_sorted_rows)).then_some(note)
+}
+
+fn lacks_order(call: &Expr) -> bool {
+    match call {
+        Expr::AggregateFunction(call) => ORDERED.contains(&call.func.name()) && call.params.order_by.is_empty(),
+        Expr::WindowFunction(call) => {
+            let frame = &call.params.window_frame;
+            let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
+            let is_aggregate = matches!(call.fun, WindowFunctionDefinition::AggregateUDF(_));
+            call.params.order_by.is_empty() && (!is_aggregate || !is_whole || ORDERED.contains(&call.fun.name()))
+        }
+        _ => false,
+    }
+}
+
+/// True if some rows of a plan come from a sort, and have not been grouped since.
+fn has_sorted_rows(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Sort(_) => true,
+        LogicalPlan::Aggregate(_) => false,
+        other => other.inputs().into_iter().any(has_sorted_rows),
+    }
+}
+
+/// The note on an operation that takes the `min` or `max` of a text in text order for a number.
+pub(super) fn on_text_extreme(operation: &Expr, schema: &DFSchema) -> Option<&'static str> {
+    let is_number = |value: &Expr| value.get_type(schema).is_ok_and(|kind| kind.is_numeric());
+    let needs_number = match operation {
+        Expr::Cast(_) | Expr::TryCast(_) => is_number(operation),
+        other => compared(&mut other.clone()).into_iter().any(|value| is_number(value)),
+    };
+    let note = "min and max order this value as text, in which '9' comes after '10': for numbers, cast it first, \
+                as in max(try_cast(x as double)).";
+    needs_number.then_some(note)
+}
 
 /// The note on a recursion whose later rows are cast to the integers of its first.
 pub(super) fn in_recursion(plan: &LogicalPlan) -> Option<&'static str> {
@@ -58,7 +108,7 @@ pub(super) fn in_cast(expr: &Expr, is_unix_time: bool, schema: &DFSchema) -> Opt
 /// The note on an operation that compares `dt` with a text in another form, such as `'202612'`.
 pub(super) fn beside_partition_day(operation: &Expr) -> Option<&'static str> {
     let mut operation = operation.clone();
-    let mut texts = operands(&mut operation).into_iter().filter_map(|value| literals::text(value));
+    let mut texts = compared(&mut operation).into_iter().filter_map(|value| text(value));
     let note = "dt is compared as text: write a day as '2026-12-28'.";
     texts.any(|text| !sorts_among_days(text)).then_some(note)
 }

@@ -7,10 +7,12 @@ mod lineage;
 mod measure;
 mod missing_rows;
 mod mistakes;
+mod source;
 #[cfg(test)]
 mod tests;
 
 pub use bound::Bound;
+pub(crate) use lineage::Scope;
 pub use measure::Measure;
 
 use crate::output::harmless;

@@ -95,14 +95,15 @@ async fn the_last_column_says_what_missing_rows_could_do_to_it() {
 #[tokio::test]
 async fn text_order_of_a_field_is_noted() {
     for (sql, expected) in [
-        ("select max(fields['bytes']) from messages", &["fields['bytes']"][..]),
+        ("select greatest(fields['bytes'], '0') from messages", &["fields['bytes']"][..]),
+        ("select max(fields['bytes']), min(payload ->> 'ms') from messages", &[]),
         ("select payload from messages order by pid, fields['a'] desc limit 3", &["fields['a']"]),
         ("select fields['a'] as a from messages order by a", &["fields['a']"]),
-        ("select min(a), max(a) from (select coalesce(fields ->> 'a', '0') as a from messages)", &["fields['a']"]),
+        ("select a from (select coalesce(fields ->> 'a', '0') as a from messages) order by a", &["fields['a']"]),
         ("select arg_max(fields['a'], fields['b']) from messages", &["fields['b']"]),
-        ("select max(ifnull(fields['a'], 0)) from messages", &["fields['a']"]),
-        ("select max(case when pid > 0 then fields['a'] else 0 end) from messages", &["fields['a']"]),
-        ("select max(nvl2(fields['a'], fields['b'], 0)) from messages", &["fields['b']"]),
+        ("select 1 from messages order by ifnull(fields['a'], 0)", &["fields['a']"]),
+        ("select 1 from messages order by case when pid > 0 then fields['a'] else 0 end", &["fields['a']"]),
+        ("select 1 from messages order by nvl2(fields['a'], fields['b'], 0)", &["fields['b']"]),
         ("select lag(fields['a']) over (order by pid) as a from messages order by a", &["fields['a']"]),
         ("select rank() over (order by attributes['it''s']) from spans", &["attributes['it''s']"]),
         ("select 1 from messages where fields['a'] > fields['b']", &["fields['a']", "fields['b']"]),
@@ -113,7 +114,7 @@ async fn text_order_of_a_field_is_noted() {
         ("select pid from messages group by 1 having max(fields['a']) > 5", &[]),
         ("select * from (select max(fields['a']) as top from messages) where top > 5", &[]),
         ("select max(fields['a']) as top from messages group by pid having top > 5 order by top", &["fields['a']"]),
-        ("select max(payload ->> 'ms') from messages", &["json_get(payload, 'ms')"]),
+        ("select 1 from messages order by payload ->> 'ms'", &["json_get(payload, 'ms')"]),
         ("select fields['a'], count(*) from messages group by 1 order by 1", &["fields['a']"]),
         ("select fields['a'], count(*) from messages group by 1 order by 2, 1", &[]),
         ("select max(try_cast(fields['a'] as double)), max(fields['a']::text) from messages", &[]),
@@ -145,6 +146,7 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
     let in_tokyo = |time: &str| format!("select t at time zone 'Asia/Tokyo' from (select {time} as t from messages)");
     let without_zone = |time: &str| format!("select ({time})::timestamp from messages");
     let first_day = |day: &str| format!("select pid from messages group by 1 having min(dt) >= '{day}'");
+    let largest = |text: &str| format!("select * from (select max({text}) as top from messages) where top > 5");
     let month = |day: &str| format!("select 1 from (select {day} as dt from messages) where dt > '202612'");
     let branch = |day: &str| format!("select case day when '{day}' then 1 end from (select dt as day from messages)");
     let choice = |time: &str| format!("select coalesce({time}, now()) from messages");
@@ -156,12 +158,33 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
         (growth("100"), growth("100::double"), "drops the fractions"),
         (in_tokyo("max(from_unixtime(pid))"), in_tokyo("max(to_timestamp(pid))"), "write to_timestamp"),
         (without_zone("timestamp at time zone 'Asia/Tokyo'"), without_zone("timestamp"), "to_local_time"),
-        (first_day("20261228"), first_day("2026-12-28"), "dt is compared as text"),
-        (branch("20261228"), branch("2026-12-28"), "dt is compared as text"),
+        (first_day("2026-12-28 10:00"), first_day("20261228"), "dt is compared as text"),
+        (branch("28.12.2026"), branch("20261228"), "dt is compared as text"),
+        (largest("type"), largest("fields['ms']"), "cast it first"),
+        (largest("type") + ".5", largest("split_part(type, '.', 2)"), "cast it first"),
         (month("dt"), month("replace(dt, '-', '')"), "dt is compared as text"),
     ] {
         let noted = schema(&mistake).await;
         assert!(notes(&noted).any(|note| note.contains(advice)), "{mistake}");
         assert_eq!(notes(&*schema(&meant).await).count(), 0, "{meant}");
+    }
+}
+
+#[tokio::test]
+async fn relying_on_the_order_of_a_subquery_is_noted() {
+    let sorted = "(select * from messages order by timestamp)";
+    for (mistake, meant) in [
+        ("collect_list(type)", "collect_list(type order by timestamp)"),
+        ("string_agg(type, '>')", "max(type)"),
+        ("last_value(type)", "any_value(type)"),
+        ("row_number() over ()", "row_number() over (order by timestamp)"),
+        ("lag(type) over (partition by pid)", "count(*) over (partition by pid)"),
+        ("sum(pid) over (rows unbounded preceding)", "sum(pid) over ()"),
+        ("distinct on (pid) type", "distinct type"),
+    ] {
+        let noted = schema(&format!("with s as {sorted} select {mistake} from s where pid > 0")).await;
+        assert!(notes(&noted).any(|note| note.contains("ignores the ORDER BY")), "{mistake}");
+        assert_eq!(notes(&*schema(&format!("select {meant} from {sorted}")).await).count(), 0, "{meant}");
+        assert_eq!(notes(&*schema(&format!("select {mistake} from messages")).await).count(), 0, "{mistake}");
     }
 }

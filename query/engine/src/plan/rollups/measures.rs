@@ -1,7 +1,7 @@
 //! Which aggregates of rows follow from a rollup, and how.
 use super::uniform::is_uniform;
 use super::{TIME, column_name};
-use crate::plan::corrections::WIDE;
+use crate::plan::rules::integers::WIDE;
 use arrow::datatypes::DataType;
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::expr::AggregateFunction;

@@ -1,7 +1,7 @@
 //! Rewrites distinct aggregates, and windows over whole partitions, as joins of plain groups.
 //!
 //! Both read their input more than once, so they apply only where it has the same rows each time.
-use crate::plan::corrections::any_node;
+use crate::walk::any_node;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;

@@ -9,8 +9,7 @@
 //! | a window over whole partitions | [groups](aggregates), which are joined to the rows |
 mod aggregates;
 
-use super::corrections::any_node;
-use crate::walk::Walk;
+use crate::walk::{Walk, any_node};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;

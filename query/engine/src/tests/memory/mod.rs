@@ -151,6 +151,15 @@ async fn windows_stream_or_spill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_shared_step_spills_and_holds_only_the_columns_that_are_read() {
+    let step = "with s as (select *, random() as r from messages)";
+    let twice =
+        |value: &str| format!("{step} select (select {value} from s) = (select {value} from s where r < 2) as same");
+    check_spilled(&[(twice("max(r) + sum(length(payload))"), json!([{"same": true}]))]).await;
+    check(ask(&small(&store(ROWS, 300).await, None), &twice("max(r)")).await, json!([{"same": true}]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_join_spills_although_the_other_side_of_its_union_is_ready_first() {
     let folder = tempfile::tempdir().unwrap();
     let engine = small(&store(ROWS, 300).await, spill(&folder));

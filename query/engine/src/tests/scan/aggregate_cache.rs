@@ -2,7 +2,9 @@
 use super::fake_store::{Behavior, FakeStore};
 use super::store_outage::lenient;
 use super::*;
+use arrow::compute::concat_batches;
 use serde_json::json;
+use std::collections::BTreeMap;
 
 const HOURS: i64 = 40;
 const COUNT: &str = "select count(payload) as n from messages where payload <> 'none'";
@@ -37,17 +39,28 @@ const OTHERS: [&str; 7] = [
      select max(i) as i from r",
 ];
 
-async fn store_hour(store: &FakeStore, nth: i64, segment: u64, payloads: &[&str]) {
+/// The rows of the stored objects, by their keys.
+type Objects = BTreeMap<String, RecordBatch>;
+
+async fn store_hour(store: &FakeStore, objects: &mut Objects, nth: i64, segment: u64, payloads: &[&str]) {
     let hour = Hour(HOUR.0 + nth);
-    put(store, &key(Table::Messages, hour, "b", segment), &messages(hour, payloads)).await;
+    let key = key(Table::Messages, hour, "b", segment);
+    let rows = messages(hour, payloads);
+    put(store, &key, &rows).await;
+    objects.insert(key, rows);
+}
+
+async fn store_with_objects() -> (Arc<FakeStore>, Objects) {
+    let store = FakeStore::new(Arc::default());
+    let mut objects = Objects::new();
+    for nth in 0..HOURS {
+        store_hour(&store, &mut objects, nth, 1, &["p1", &format!("p{}", nth % 7), &format!("p{}", nth % 3)]).await;
+    }
+    (store, objects)
 }
 
 async fn store() -> Arc<FakeStore> {
-    let store = FakeStore::new(Arc::default());
-    for nth in 0..HOURS {
-        store_hour(&store, nth, 1, &["p1", &format!("p{}", nth % 7), &format!("p{}", nth % 3)]).await;
-    }
-    store
+    store_with_objects().await.0
 }
 
 async fn cached_objects(engine: &Engine, sql: &str, permissions: &crate::Permissions) -> u64 {
@@ -60,27 +73,33 @@ async fn cached_objects(engine: &Engine, sql: &str, permissions: &crate::Permiss
 #[test]
 fn results_stay_exact_while_objects_are_added_overwritten_and_deleted() {
     on_a_workers_stack(async {
-        let store = store().await;
+        let (store, mut objects) = store_with_objects().await;
         let hot = FakeHot::new(1, vec![messages(HOUR, &["hot"])]);
         let cached = store.engine(Config::default(), Some(hot.clone()));
-        let plain = store.engine(Config { cache_bytes: 0, ..Config::default() }, Some(hot.clone()));
-        let compare = async || {
+        let compare = async |objects: &Objects| {
             // As after a seal: the store is listed again.
             *hot.first_segment.lock().unwrap() += 1;
+            // One hot batch is read much sooner than all the objects.
+            let unstored = hot.messages.lock().unwrap().clone();
+            let all = concat_batches(&Table::Messages.schema(), objects.values().chain(&unstored)).unwrap();
+            let config = Config { cache_bytes: 0, ..Config::default() };
+            let plain = engine_with(config, &Arc::default(), Some(FakeHot::new(0, vec![all])));
             for sql in CACHEABLE.iter().chain(&OTHERS) {
                 assert_eq!(ask(&cached, sql).await.unwrap(), ask(&plain, sql).await.unwrap(), "{sql}");
             }
         };
-        compare().await;
+        compare(&objects).await;
         for sql in CACHEABLE {
             assert!(cached_objects(&cached, sql, &crate::Permissions::everything()).await >= 35, "{sql}");
         }
         hot.messages.lock().unwrap().push(messages(HOUR, &["z"]));
-        store_hour(&store, 7, 1, &["p2", "p0", "p1"]).await;
-        store_hour(&store, 39, 2, &["late"]).await;
-        compare().await;
-        store.delete(&key(Table::Messages, Hour(HOUR.0 + 25), "b", 1).into()).await.unwrap();
-        compare().await;
+        store_hour(&store, &mut objects, 7, 1, &["p2", "p0", "p1"]).await;
+        store_hour(&store, &mut objects, 39, 2, &["late"]).await;
+        compare(&objects).await;
+        let deleted = key(Table::Messages, Hour(HOUR.0 + 25), "b", 1);
+        objects.remove(&deleted);
+        store.delete(&deleted.into()).await.unwrap();
+        compare(&objects).await;
     });
 }
 

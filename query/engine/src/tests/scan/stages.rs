@@ -100,14 +100,20 @@ async fn stages() -> Vec<(&'static str, Engine)> {
     assert_eq!(keys(&daily, "merged").await.iter().filter(|key| key.contains(".daily-")).count(), 1);
     let hot = |rows: &[_]| Some(FakeHot::new(0, rows.to_vec()));
     let peer = |rows: &[_]| Some(Arc::new(Peer(rows.to_vec())) as _);
-    vec![
+    let mut stages = vec![
         ("hot", engine(&Arc::default(), hot(&batches))),
         ("on a peer", engine(&Arc::default(), None).with_peers(peer(&batches))),
         ("stored", engine(&stored(&batches).await.inner, None)),
         ("merged", engine(&merged.inner, None)),
         ("in a daily object", engine(&daily.inner, None)),
         ("everywhere", engine(&stored(&batches[..1]).await.inner, hot(&batches[1..2])).with_peers(peer(&batches[2..]))),
-    ]
+    ];
+    // An optimised plan is the same for every stage, so one cache spares the others that work.
+    let plans = Arc::clone(&stages[0].1.plans);
+    for (_, engine) in &mut stages {
+        engine.plans = Arc::clone(&plans);
+    }
+    stages
 }
 
 /// `Err` if it cannot be computed, `Ok(None)` for null.

@@ -2,11 +2,12 @@
 use super::ignored::{self, Refusal};
 use super::refused;
 use crate::error::Error;
+use crate::plan::idioms::using::{constraint, joins_in};
 use crate::walk;
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    Expr, JoinConstraint, JoinOperator, ObjectName, PipeOperator, Query, Select, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, TableFactor, TableWithJoins, Visit, Visitor,
+    Expr, JoinConstraint, ObjectName, PipeOperator, Query, Select, SelectItem, SetExpr, SetOperator, SetQuantifier,
+    TableFactor, Visit, Visitor,
 };
 use std::ops::ControlFlow;
 
@@ -77,40 +78,22 @@ fn stop_at(refusal: Option<Refusal>) -> ControlFlow<Refusal> {
 /// The `USING` columns of outer joins whose left side can be null. DataFusion takes such a key from that side alone.
 fn merged_keys(select: &Select) -> ControlFlow<Refusal, Vec<&ObjectName>> {
     let mut keys = Vec::new();
-    let mut tables: Vec<&TableWithJoins> = select.from.iter().collect();
-    while let Some(table) = tables.pop() {
-        for factor in table.joins.iter().map(|join| &join.relation).chain([&table.relation]) {
-            if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
-                tables.push(table_with_joins);
+    for (constraint, is_padded) in select.from.iter().flat_map(joins_in).filter_map(constraint) {
+        match constraint {
+            JoinConstraint::Natural if is_padded => return ControlFlow::Break(MERGED_KEY),
+            JoinConstraint::Natural | JoinConstraint::Using(_) if !keys.is_empty() => {
+                return ControlFlow::Break(MERGED_KEY);
             }
-        }
-        for join in &table.joins {
-            use JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
-            let (is_padded, constraint) = match &join.join_operator {
-                Right(constraint) | RightOuter(constraint) | FullOuter(constraint) => (true, constraint),
-                Join(constraint) | Inner(constraint) | Left(constraint) | LeftOuter(constraint) => (false, constraint),
-                _ => continue,
-            };
-            match constraint {
-                JoinConstraint::Natural if is_padded => return ControlFlow::Break(MERGED_KEY),
-                JoinConstraint::Natural | JoinConstraint::Using(_) if !keys.is_empty() => {
-                    return ControlFlow::Break(MERGED_KEY);
-                }
-                JoinConstraint::Using(columns) if is_padded => keys.extend(columns),
-                _ => (),
-            }
+            JoinConstraint::Using(columns) if is_padded => keys.extend(columns),
+            _ => (),
         }
     }
     ControlFlow::Continue(keys)
 }
 
 fn merges_padded_key(operator: &PipeOperator) -> bool {
-    use JoinOperator::{FullOuter, Right, RightOuter};
     let PipeOperator::Join(join) = operator else { return false };
-    let (Right(constraint) | RightOuter(constraint) | FullOuter(constraint)) = &join.join_operator else {
-        return false;
-    };
-    matches!(constraint, JoinConstraint::Natural | JoinConstraint::Using(_))
+    matches!(constraint(join), Some((JoinConstraint::Natural | JoinConstraint::Using(_), true)))
 }
 
 fn is_named(key: &ObjectName, name: &str) -> bool {

@@ -1,5 +1,5 @@
 //! Subqueries that give one value: the first row for each outer row, and null if there is none.
-use crate::plan::corrections::{any_expression, map_expressions, refused};
+use crate::plan::workarounds::{any_expression, map_expressions, refused};
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
 use std::sync::Arc;
 
 /// Corrects a subquery as it was written, and returns whether that has changed anything.
-pub(in crate::plan::corrections) fn correct(subquery: &mut Subquery) -> Result<bool> {
+pub(in crate::plan::workarounds) fn correct(subquery: &mut Subquery) -> Result<bool> {
     let plan = &subquery.subquery;
     let [field] = &plan.schema().fields()[..] else { return Ok(false) };
     let value = Expr::from(plan.schema().qualified_field(0));
@@ -44,7 +44,7 @@ pub(in crate::plan::corrections) fn correct(subquery: &mut Subquery) -> Result<b
 }
 
 /// Computes the correlated subqueries of an aggregate as columns of its input, where DataFusion can make joins of them.
-pub(in crate::plan::corrections) fn before_aggregate(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+pub(in crate::plan::workarounds) fn before_aggregate(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if !matches!(node, LogicalPlan::Aggregate(_)) || !any_expression(&node, is_correlated) {
         return Ok(Transformed::no(node));
     }
@@ -70,13 +70,13 @@ pub(in crate::plan::corrections) fn before_aggregate(node: LogicalPlan) -> Resul
     })
 }
 
-pub(in crate::plan::corrections) fn is_correlated(expr: &Expr) -> bool {
+pub(in crate::plan::workarounds) fn is_correlated(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty())
 }
 
 /// Makes `CASE WHEN (SELECT count(*) …) < 3 THEN (SELECT max(x) …) END` of a correlated subquery with `HAVING` but no
 /// `GROUP BY`. DataFusion confuses the outer rows that fail this condition with those that match nothing.
-pub(in crate::plan::corrections) fn without_having(subquery: &Subquery) -> Result<Option<Expr>> {
+pub(in crate::plan::workarounds) fn without_having(subquery: &Subquery) -> Result<Option<Expr>> {
     let plan = match subquery.subquery.as_ref() {
         LogicalPlan::Distinct(Distinct::All(input)) => input.as_ref(),
         other => other,

@@ -75,3 +75,36 @@ impl OptimizerRule for Restrained {
         }
     }
 }
+
+/// Adds [`RefreshSchemas`] after the rule that leaves them stale.
+pub(crate) fn refreshing(mut rules: Vec<Rule>) -> Vec<Rule> {
+    if let Some(at) = rules.iter().position(|rule| rule.name() == "push_down_leaf_projections") {
+        rules.insert(at + 1, Arc::new(RefreshSchemas));
+    }
+    rules
+}
+
+/// Moving `fields['key']` down can reorder a node's columns without telling the nodes above it. The next rule finds
+/// columns by their position, and would keep the wrong ones.
+#[derive(Debug)]
+struct RefreshSchemas;
+
+impl OptimizerRule for RefreshSchemas {
+    fn name(&self) -> &str {
+        "refresh_schemas"
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::BottomUp)
+    }
+
+    fn rewrite(&self, node: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        if !matches!(node, LogicalPlan::Join(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Window(_)) {
+            return Ok(Transformed::no(node));
+        }
+        let before = Arc::clone(node.schema());
+        let node = node.recompute_schema()?;
+        let has_changed = *node.schema() != before;
+        Ok(Transformed::new_transformed(node, has_changed))
+    }
+}

@@ -15,7 +15,7 @@ use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Cast, Expr as Planned, LogicalPlan, TryCast};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Ident, OrderByKind, Query, Select, SelectItem, SetExpr, Value, VisitorMut,
+    Expr, Ident, OrderByKind, Query, Select, SelectItem, SetExpr, Value, VisitorMut,
 };
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -27,25 +27,26 @@ use std::sync::Arc;
 pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &str) -> Result<LogicalPlan> {
     let mut form = Form { state, names_casts: false, names_sort_keys: false, separates_aliases: false };
     loop {
-        match plan_within_depth(state, statement).await {
-            Ok(plan) if !form.names_casts && any_node(&plan, groups_by_column_and_cast) => form.names_casts = true,
-            Ok(plan) if !form.separates_aliases && any_node(&plan, |it| cannot_sort(it) || may_mistake_alias(it)) => {
-                form.separates_aliases = true
-            }
-            Err(error) if !form.names_casts && is_collision(&error) => form.names_casts = true,
-            Err(error) if !form.names_sort_keys && is_ungrouped(&error, "ORDER BY") => form.names_sort_keys = true,
-            Err(error) if !form.separates_aliases && (is_collision(&error) || is_unselected(&error)) => {
-                form.separates_aliases = true;
-            }
-            Err(error) if is_ungrouped(&error, "") => {
+        let outcome = plan_within_depth(state, statement).await;
+        let fault = match &outcome {
+            Ok(plan) if !form.names_casts && any_node(plan, groups_by_column_and_cast) => Fault::Collision,
+            Ok(plan) if any_node(plan, |it| cannot_sort(it) || may_mistake_alias(it)) => Fault::LostSortKey,
+            Ok(_) => return outcome,
+            Err(error) => Fault::from_error(error),
+        };
+        match fault {
+            Fault::Collision if !form.names_casts => form.names_casts = true,
+            Fault::UngroupedSortKey if !form.names_sort_keys => form.names_sort_keys = true,
+            Fault::Collision | Fault::LostSortKey if !form.separates_aliases => form.separates_aliases = true,
+            Fault::Ungrouped | Fault::UngroupedSortKey => {
                 // A column need not be in `GROUP BY` if the keys of its subquery are.
                 let with_keys = SessionStateBuilder::new_from_existing(state.clone());
                 let with_keys = with_keys.with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify)]);
                 let with_keys = Box::new(with_keys.build());
                 let plan = Box::pin(plan_within_depth(&with_keys, form.parse(sql)?)).await?;
-                return if dependencies::are_sound(&plan) { Ok(plan) } else { Err(error) };
+                return if dependencies::are_sound(&plan) { Ok(plan) } else { outcome };
             }
-            outcome => return outcome,
+            _ => return outcome,
         }
         statement = form.parse(sql)?;
     }
@@ -54,6 +55,8 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &s
 async fn plan_within_depth(state: &SessionState, mut statement: Statement) -> Result<LogicalPlan> {
     if let Some(query) = dialect::query_in(&mut statement) {
         qualifiers::mark(query, state);
+        idioms::using::mark(query);
+        idioms::unsigned::mark(query);
     }
     let plan = state.statement_to_plan(statement).await?;
     depth::check_plan(&plan)?;
@@ -101,23 +104,35 @@ fn may_mistake_alias(node: &LogicalPlan) -> bool {
     })
 }
 
-/// True if planning has failed because a sort key was not found among the distinct columns.
-fn is_unselected(error: &DataFusionError) -> bool {
-    matches!(root_of(error), DataFusionError::Plan(text) if text.starts_with("For SELECT DISTINCT, ORDER BY"))
+/// What keeps DataFusion from planning a statement rightly.
+enum Fault {
+    /// Two expressions have one name.
+    Collision,
+    LostSortKey,
+    /// A column is neither grouped nor aggregated.
+    Ungrouped,
+    UngroupedSortKey,
+    Other,
 }
 
-/// True if planning has failed because two expressions have one name.
-fn is_collision(error: &DataFusionError) -> bool {
-    match root_of(error) {
-        DataFusionError::SchemaError(cause, _) => !matches!(**cause, SchemaError::FieldNotFound { .. }),
-        DataFusionError::Plan(text) => text.contains("require unique expression names"),
-        _ => false,
+impl Fault {
+    fn from_error(error: &DataFusionError) -> Fault {
+        use SchemaError::{AmbiguousReference, DuplicateQualifiedField, DuplicateUnqualifiedField, FieldNotFound};
+        match root_of(error) {
+            DataFusionError::SchemaError(cause, _) => match **cause {
+                AmbiguousReference { .. } | DuplicateQualifiedField { .. } | DuplicateUnqualifiedField { .. } => {
+                    Fault::Collision
+                }
+                FieldNotFound { .. } => Fault::Other,
+            },
+            // DataFusion has no types for these. Each has a case in `tests/upstream.txt`, which fails on a new wording.
+            DataFusionError::Plan(text) if text.contains("require unique expression names") => Fault::Collision,
+            DataFusionError::Plan(text) if text.starts_with("For SELECT DISTINCT, ORDER BY") => Fault::LostSortKey,
+            DataFusionError::Plan(text) if text.starts_with("Column in ORDER BY") => Fault::UngroupedSortKey,
+            DataFusionError::Plan(text) if text.starts_with("Column in ") => Fault::Ungrouped,
+            _ => Fault::Other,
+        }
     }
-}
-
-/// True if planning has failed because a column of this clause is neither grouped nor aggregated.
-fn is_ungrouped(error: &DataFusionError, clause: &str) -> bool {
-    matches!(root_of(error), DataFusionError::Plan(text) if text.starts_with(&format!("Column in {clause}")))
 }
 
 struct Form<'s> {
@@ -175,9 +190,7 @@ impl VisitorMut for Form<'_> {
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         if self.names_casts && matches!(expr, Expr::Cast { .. } | Expr::AtTimeZone { .. } | Expr::TypedString(_)) {
-            let left = Box::new(std::mem::replace(expr, Expr::value(Value::Null)));
-            let op = BinaryOperator::Custom(named_cast::OPERATOR.to_owned());
-            *expr = Expr::Nested(Box::new(Expr::BinaryOp { left, op, right: Box::new(Expr::value(Value::Null)) }));
+            idioms::attach(expr, named_cast::OPERATOR, Value::Null);
         }
         ControlFlow::Continue(())
     }

@@ -1,8 +1,9 @@
 //! Orders intervals by their length, with a month as 30 days. Arrow compares the months, then the days, then the rest,
 //! and the difference of two times has only the rest: it would always be less than a day. Nor does it multiply them.
-use super::comparisons::operands;
-use super::{map_expressions, refused};
 use crate::functions::simple;
+use crate::plan::operands;
+use crate::plan::refused;
+use crate::walk::map_expressions;
 use arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
 use arrow::compute::{num_cast, try_binary};
 use arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit};
@@ -17,11 +18,11 @@ use std::sync::Arc;
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 const DAY_NANOS: i128 = 86_400_000_000_000;
 
-/// Corrects the outermost operation of an expression whose types are coerced.
+/// Applies to the outermost operation of an expression whose types are coerced.
 pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let is_extreme = |name: &str| matches!(name, "min" | "max");
     let compared: Vec<&mut Expr> = match &mut expr {
-        Expr::BinaryExpr(_) | Expr::Between(_) | Expr::InList(_) | Expr::Case(_) => operands(&mut expr),
+        Expr::BinaryExpr(_) | Expr::Between(_) | Expr::InList(_) | Expr::Case(_) => operands::compared(&mut expr),
         Expr::AggregateFunction(call) => {
             let arguments = call.params.args.iter_mut().filter(|_| is_extreme(call.func.name()));
             arguments.chain(call.params.order_by.iter_mut().map(|key| &mut key.expr)).collect()
@@ -57,7 +58,7 @@ pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed
     Ok(Transformed::new_transformed(expr, has_changed))
 }
 
-/// Corrects the keys of `ORDER BY`.
+/// Applies to the keys of `ORDER BY`.
 pub(super) fn sort(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if !matches!(node, LogicalPlan::Sort(_)) {
         return Ok(Transformed::no(node));

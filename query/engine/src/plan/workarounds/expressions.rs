@@ -1,30 +1,28 @@
 //! The operators and functions that DataFusion simplifies or evaluates wrongly.
-use super::{calls, groups, intervals, literals, refused, similar};
+use super::{calls, groups, similar};
 use crate::functions::short_circuit::fallible::{can_fail, is_regex, is_widening};
 use crate::functions::short_circuit::sealed::{Seal, is_literal};
+use crate::plan::operands::is_local;
 use crate::walk::Walk;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
-use datafusion::logical_expr::expr::{NullTreatment, WindowFunction};
 use datafusion::logical_expr::{
-    BinaryExpr, Case, Cast, Expr, ExprSchemable, Operator, TryCast, WindowFrameBound, WindowFunctionDefinition,
-    binary_expr, lit, try_cast,
+    BinaryExpr, Case, Expr, ExprSchemable, Operator, WindowFunctionDefinition, binary_expr, lit, try_cast,
 };
 
 /// Corrects an expression whose types are coerced, before it is simplified.
 ///
 /// # Errors
 /// If it has something that cannot be made right.
-pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    expr.rewrite_up(|node| intervals::operation(node, schema)?.transform_data(|node| correct(node, schema)))
+pub(crate) fn after_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    expr.rewrite_up(|node| correct(node, schema))
 }
 
-fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let seal = |seal: Seal, expr: Expr| seal.apply(expr, schema, &ExecutionProps::new());
-    let is_integer = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_integer());
     let is_float = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_floating());
     calls::check(&expr)?;
     let corrected = match expr {
@@ -36,15 +34,8 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
             seal(Seal::Operation, expr)?
         }
         Expr::SimilarTo(like) => similar::to_regex_match(like, schema)?,
-        // Integers would wrap around. The simplifier also takes `-x` for `~x`, and `x ^ x` for 0 even if it is null.
-        Expr::Negative(operand) if is_integer(&operand) => {
-            seal(Seal::Checked, lit(ScalarValue::new_zero(&operand.get_type(schema)?)?) - *operand)?
-        }
-        Expr::BinaryExpr(BinaryExpr {
-            op: Operator::Plus | Operator::Minus | Operator::Multiply | Operator::BitwiseXor,
-            ref left,
-            ref right,
-        }) if is_integer(left) && is_integer(right) => seal(Seal::Checked, expr)?,
+        // `x ^ x` would become 0, even if `x` is null.
+        Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseXor, .. }) => seal(Seal::Operation, expr)?,
         // A pattern that becomes a literal later would get past `regex::kept`.
         Expr::BinaryExpr(ref binary) if is_regex(binary.op) && is_computed_constant(&binary.right) => {
             seal(Seal::Operation, expr)?
@@ -68,35 +59,19 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         Expr::ScalarFunction(ref call) if call.name() == "array_has" && call.args.first().is_some_and(has_null) => {
             seal(Seal::Operation, expr)?
         }
-        Expr::Cast(Cast { expr: ref mut text, ref field })
-        | Expr::TryCast(TryCast { expr: ref mut text, ref field })
-            if matches!(field.data_type(), DataType::Timestamp(..)) && text.as_literal().is_some() =>
-        {
-            let Some(complete) = literals::with_seconds(text) else { return Ok(Transformed::no(expr)) };
-            **text = complete;
-            expr
-        }
         _ if is_lossy_cast(&expr, schema) => seal(Seal::Hidden, expr)?,
         Expr::AggregateFunction(mut call) => {
             calls::correct_aggregate(&mut call, schema);
             if call.params.distinct && call.func.name() == "count" {
-                for value in call.params.args.iter_mut().filter(|value| is_float(value)) {
-                    let zero = ScalarValue::new_zero(&value.get_type(schema)?)?;
-                    *value = std::mem::take(value) + lit(zero);
-                }
+                unify_zeros(call.params.args.iter_mut(), schema)?;
             }
             let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
             guard_by_filter(call.params.args.iter_mut().chain(keys), &mut call.params.filter, schema);
             Expr::AggregateFunction(call)
         }
         Expr::WindowFunction(mut call) => {
-            check_window(&call)?;
-            // Adding 0 keeps -0 from having a partition or a rank of its own.
             let order = call.params.order_by.iter_mut().map(|key| &mut key.expr);
-            for key in call.params.partition_by.iter_mut().chain(order).filter(|key| is_float(key)) {
-                let zero = ScalarValue::new_zero(&key.get_type(schema)?)?;
-                *key = std::mem::take(key) + lit(zero);
-            }
+            unify_zeros(call.params.partition_by.iter_mut().chain(order), schema)?;
             if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
                 groups::correct(function, &call.params.args, call.params.distinct, schema);
                 // A frame that only grows may be computed backwards, and then loses rows too.
@@ -112,6 +87,16 @@ fn correct(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         _ => return Ok(Transformed::no(expr)),
     };
     Ok(Transformed::yes(corrected))
+}
+
+/// Adding 0 keeps -0 from being a distinct value, and from having a partition or a rank of its own.
+fn unify_zeros<'e>(keys: impl Iterator<Item = &'e mut Expr>, schema: &DFSchema) -> Result<()> {
+    for key in keys {
+        if let Some(kind) = key.get_type(schema).ok().filter(DataType::is_floating) {
+            *key = std::mem::take(key) + lit(ScalarValue::new_zero(&kind)?);
+        }
+    }
+    Ok(())
 }
 
 fn is_computed_constant(expr: &Expr) -> bool {
@@ -165,10 +150,9 @@ fn is_lossy_cast(expr: &Expr, schema: &DFSchema) -> bool {
         _ => return false,
     };
     let Ok(from) = operand.get_type(schema) else { return false };
-    let is_shifted = |zone: &str| !matches!(zone, "UTC" | "+00:00");
     match (&from, to) {
         _ if from == *to || is_literal(operand) => false,
-        (DataType::Timestamp(_, None), DataType::Timestamp(_, Some(zone))) => is_shifted(zone),
+        (DataType::Timestamp(_, None), DataType::Timestamp(..)) => is_local(to),
         (DataType::Timestamp(..), DataType::Time32(_) | DataType::Time64(_)) => true,
         (_, DataType::Boolean) => from.is_numeric(),
         _ => from.is_numeric() && (to.is_integer() || to.is_decimal()) && !is_widening(&from, to),
@@ -188,24 +172,6 @@ fn guard_by_filter<'e>(
     if can_fail(filter, schema) {
         **filter = std::mem::take(&mut **filter).is_true();
     }
-}
-
-/// Looking ahead by more than one value stops at a gap of nulls, and DataFusion may turn `lag` into `lead`.
-fn check_window(call: &WindowFunction) -> Result<()> {
-    let is_single_step = |offset: &Expr| matches!(offset.as_literal(), Some(ScalarValue::Int64(Some(-1..=1))));
-    if matches!(call.fun.name(), "lag" | "lead")
-        && call.params.null_treatment == Some(NullTreatment::IgnoreNulls)
-        && !call.params.args.get(1).is_none_or(is_single_step)
-    {
-        return Err(refused("IGNORE NULLS with an offset other than 1", "filter out the nulls in a subquery").into());
-    }
-    // Adding it to the number of a row would wrap around (datafusion#26662).
-    if let WindowFrameBound::Following(ScalarValue::UInt64(Some(rows))) = call.params.window_frame.end_bound
-        && i64::try_from(rows).is_err()
-    {
-        return Err(refused("so long a frame", "end it with UNBOUNDED FOLLOWING").into());
-    }
-    Ok(())
 }
 
 /// Corrects a simplified condition of a filter, before it is pushed down.

@@ -1,7 +1,7 @@
 //! The `LATERAL` subqueries that DataFusion turns into the wrong joins. Unlike in `EXISTS`, each of their rows counts.
 use super::scalar::{always_has_a_row, is_other_correlation};
 use super::{has_total, is_correlated, is_ungrouped, reads_only_keys, refused_over_correlation};
-use crate::plan::corrections::{any_node, refused};
+use crate::plan::workarounds::{any_node, refused};
 use crate::walk::Walk;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, Logi
 use std::sync::Arc;
 
 /// Corrects a join as it was written.
-pub(in crate::plan::corrections) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+pub(in crate::plan::workarounds) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Join(join) = &node else { return Ok(Transformed::no(node)) };
     let (right, table) = match join.right.as_ref() {
         LogicalPlan::SubqueryAlias(alias) => (alias.input.as_ref(), Some(&alias.alias)),

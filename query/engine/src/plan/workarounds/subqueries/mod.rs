@@ -159,7 +159,7 @@ fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr
 }
 
 /// A lateral subquery within the plan refers only to its neighbours, so it is not searched.
-pub(super) fn is_correlated(plan: &LogicalPlan) -> bool {
+pub(crate) fn is_correlated(plan: &LogicalPlan) -> bool {
     !matches!(plan, LogicalPlan::Subquery(_))
         && (plan.contains_outer_reference() || plan.inputs().into_iter().any(is_correlated))
 }
@@ -201,18 +201,14 @@ fn may_become_constant(column: &Expr) -> bool {
     }
 }
 
-/// Refuses a recursive step that reads itself only in a subquery. DataFusion takes it for a plain union.
-pub(super) fn check_recursions(plan: &LogicalPlan) -> Result<()> {
-    let lacks_recursion = |node: &LogicalPlan| {
+/// True if a plan reads the rows of a recursive step whose recursion is not part of the plan.
+pub(crate) fn lacks_its_recursion(plan: &LogicalPlan) -> bool {
+    any_node(plan, |node| {
         let LogicalPlan::TableScan(scan) = node else { return false };
         let Ok(table) = source_as_provider(&scan.source) else { return false };
         let Some(step) = table.downcast_ref::<CteWorkTable>() else { return false };
         !any_node(plan, |other| matches!(other, LogicalPlan::RecursiveQuery(it) if it.name == step.name()))
-    };
-    if any_node(plan, lacks_recursion) {
-        return Err(refused("a recursive step that reads itself in a subquery", "join it after FROM").into());
-    }
-    Ok(())
+    })
 }
 
 /// DataFusion applies a condition that refers to the outer query last. This refuses the subqueries in which that

@@ -1,16 +1,16 @@
 //! Comparisons with a constant that would not be read as it was meant, such as `dt < '2026-3-1'`.
-use super::comparisons::operands;
-use super::literals::text;
-use super::refused;
+use crate::plan::meaning::Scope;
+use crate::plan::operands::{compared, text};
+use crate::plan::refused;
 use arrow::datatypes::DataType;
 use chrono::NaiveDate;
-use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, lit};
 
-/// Corrects the outermost operation of an expression as it was written, and returns whether that has changed anything.
-pub(super) fn correct(expr: &mut Expr, schema: &DFSchema) -> Result<bool> {
-    let values = operands(expr);
+/// Applies to the outermost operation of an expression as it was written, and returns whether that has changed.
+pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result<bool> {
+    let values = compared(expr);
     let is_date = |value: &Expr| matches!(value.get_type(schema), Ok(DataType::Date32));
     if values.iter().any(|value| is_unquoted_date(value)) && values.iter().any(|value| is_date(value)) {
         return Err(refused("comparing a date with a number", "put the date in quotes, as in '2026-12-28'").into());
@@ -22,15 +22,15 @@ pub(super) fn correct(expr: &mut Expr, schema: &DFSchema) -> Result<bool> {
             return Err(refused("comparing the JSON that -> gives with a plain text", "use ->>").into());
         }
     }
-    let mut has_changed = false;
-    if values.iter().any(|value| is_partition_day(value, schema)) {
-        for value in values {
-            let Some(day) = text(value).and_then(respelled_day) else { continue };
+    let respelled = |value: &Expr| text(value).and_then(respelled_day);
+    let has_days = values.iter().any(|value| respelled(value).is_some())
+        && values.iter().any(|value| scope.source_of(value).is_day());
+    for value in values.into_iter().filter(|_| has_days) {
+        if let Some(day) = respelled(value) {
             *value = lit(day);
-            has_changed = true;
         }
     }
-    Ok(has_changed)
+    Ok(has_days)
 }
 
 /// True for `20261228` and `2026-12-28`, which would count the days since 1970.
@@ -46,16 +46,6 @@ fn is_unquoted_date(value: &Expr) -> bool {
 
 fn is_json(value: &Expr) -> bool {
     matches!(value, Expr::ScalarFunction(call) if call.name() == "json_get_json")
-}
-
-/// True for a table's `dt`. The columns beside it tell it from a user's own `dt`, which may have any form.
-fn is_partition_day(value: &Expr, schema: &DFSchema) -> bool {
-    let Expr::Column(column) = value else { return false };
-    let is_beside = |name: &str| schema.has_column(&Column::new(column.relation.clone(), name));
-    column.name == "dt"
-        && is_beside("hour")
-        && is_beside("timestamp")
-        && (is_beside("hostname") || is_beside("trace_id"))
 }
 
 /// A day or its midnight in the form of `dt`, if it was written in another.

@@ -1,7 +1,7 @@
 //! The errors for subqueries that DataFusion cannot turn into joins.
 use super::is_correlated;
 use crate::error::message::root_of;
-use crate::plan::corrections::{any_expression, any_node, refused};
+use crate::plan::workarounds::{any_expression, any_node, refused};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 

@@ -1,6 +1,6 @@
 //! The parts of a statement that DataFusion's planner never looks at, each with what to write instead.
 //!
-//! Those that cannot change a result are allowed: hints in comments, `MATERIALIZED`, and `GLOBAL` before a join.
+//! Those that cannot change a result are allowed: hints in comments, and `GLOBAL` before a join.
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,

@@ -2,10 +2,12 @@
 use super::{groups, refused};
 use crate::walk::{Walk, WalkPlan};
 use arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
+use datafusion::common::ScalarValue::{Int64, UInt64, Utf8};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
+use datafusion::logical_expr::WindowFrameBound::{CurrentRow, Following, Preceding};
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, WindowFunction};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrameBound, WindowFrameUnits};
 
 /// How the names of the aggregates begin that count duplicates in spite of `DISTINCT`.
@@ -31,16 +33,25 @@ pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema)
     groups::correct(&mut call.func, &call.params.args, call.params.distinct, schema);
 }
 
-/// Corrects the offsets of a `RANGE` as they were written, and returns whether that has changed anything. DataFusion
-/// ignores them for a text such as `dt`, and takes a plain number for months.
+/// Corrects a `RANGE` as it was written, and returns whether that has changed anything. DataFusion ignores its
+/// offsets for a text such as `dt`, and takes a plain number for months.
 pub(super) fn correct_range(call: &mut WindowFunction, schema: &DFSchema) -> Result<bool> {
     let frame = &mut call.params.window_frame;
     let key = call.params.order_by.first().and_then(|key| key.expr.get_type(schema).ok());
     let (WindowFrameUnits::Range, Some(key)) = (frame.units, key) else { return Ok(false) };
+    // A window's default frame is a `RANGE`, which DataFusion refuses for a time of day or a length of time. Without an
+    // offset, `GROUPS` means the same.
+    let has_no_offset = |end: &WindowFrameBound| end.is_unbounded() || *end == CurrentRow;
+    if matches!(key, DataType::Time32(_) | DataType::Time64(_) | DataType::Duration(_) | DataType::Interval(_))
+        && has_no_offset(&frame.start_bound)
+        && has_no_offset(&frame.end_bound)
+    {
+        frame.units = WindowFrameUnits::Groups;
+        return Ok(true);
+    }
     let mut has_changed = false;
     for bound in [&mut frame.start_bound, &mut frame.end_bound] {
-        let (WindowFrameBound::Preceding(offset) | WindowFrameBound::Following(offset)) = bound else { continue };
-        let ScalarValue::Utf8(Some(offset)) = offset else { continue };
+        let (Preceding(Utf8(Some(offset))) | Following(Utf8(Some(offset)))) = bound else { continue };
         let lacks_unit = offset.parse::<f64>().is_ok_and(|number| number != 0.0);
         if key == DataType::Date32 && lacks_unit {
             offset.push_str(" days");
@@ -73,8 +84,22 @@ pub(super) fn check_distinct(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
 
 /// Refuses a call that cannot be made right.
 pub(super) fn check(expr: &Expr) -> Result<()> {
-    let is_one = |value: &Expr| matches!(value.as_literal(), Some(ScalarValue::Int64(Some(1))));
+    let is_one = |value: &Expr| matches!(value.as_literal(), Some(Int64(Some(1))));
+    let is_single_step = |offset: &Expr| matches!(offset.as_literal(), Some(Int64(Some(-1..=1))));
+    let is_too_far = |end: &WindowFrameBound| matches!(end, Following(UInt64(Some(rows))) if *rows >= 1 << 63);
     let (what, instead) = match expr {
+        // Looking ahead by more than one value stops at a gap of nulls, and DataFusion may turn `lag` into `lead`.
+        Expr::WindowFunction(call)
+            if matches!(call.fun.name(), "lag" | "lead")
+                && call.params.null_treatment == Some(NullTreatment::IgnoreNulls)
+                && !call.params.args.get(1).is_none_or(is_single_step) =>
+        {
+            ("IGNORE NULLS with an offset other than 1", "filter out the nulls in a subquery")
+        }
+        // Adding its end to the number of a row would wrap around (datafusion#26662).
+        Expr::WindowFunction(call) if is_too_far(&call.params.window_frame.end_bound) => {
+            ("so long a frame", "end it with UNBOUNDED FOLLOWING")
+        }
         // It would look in the first match (datafusion#24991).
         Expr::ScalarFunction(call)
             if call.name() == "regexp_instr" && call.args.len() > 5 && !is_one(&call.args[3]) =>

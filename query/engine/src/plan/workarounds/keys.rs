@@ -2,13 +2,12 @@
 use super::map_expressions;
 use crate::functions::short_circuit::sealed::Seal;
 use crate::walk::{Walk, WalkPlan};
-use arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr_rewriter::normalize_col;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, WindowFrameBound, WindowFrameUnits};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 
 /// Corrects the keys of an optimised plan.
 ///
@@ -68,23 +67,4 @@ fn seal_sort_key(key: &mut Expr, schema: &DFSchema, props: &ExecutionProps) -> b
         return false;
     }
     Seal::Value.apply(key.clone(), schema, props).map(|sealed| *key = sealed).is_ok()
-}
-
-/// A window's default frame is a `RANGE`, which DataFusion refuses for a time of day or a length of time. Without an
-/// offset, `GROUPS` means the same.
-pub(super) fn frames_as_groups(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    use DataType::{Duration, Interval, Time32, Time64};
-    expr.rewrite_up(|mut part| {
-        let Expr::WindowFunction(call) = &mut part else { return Ok(Transformed::no(part)) };
-        let first_key = call.params.order_by.first().and_then(|key| key.expr.get_type(schema).ok());
-        let frame = &mut call.params.window_frame;
-        let has_no_offset = |end: &WindowFrameBound| end.is_unbounded() || *end == WindowFrameBound::CurrentRow;
-        let is_refused = frame.units == WindowFrameUnits::Range
-            && matches!(first_key, Some(Time32(_) | Time64(_) | Duration(_) | Interval(_)));
-        if !(is_refused && has_no_offset(&frame.start_bound) && has_no_offset(&frame.end_bound)) {
-            return Ok(Transformed::no(part));
-        }
-        frame.units = WindowFrameUnits::Groups;
-        Ok(Transformed::yes(part))
-    })
 }

@@ -1,7 +1,7 @@
 //! The calls of scalar functions that lose digits, a part of a time, or a group of a match.
-use super::literals::text;
 use super::refused;
 use crate::functions::{match_all_groups, simple};
+use crate::plan::operands::text;
 use arrow::array::{AsArray, Float64Array, Int64Array};
 use arrow::datatypes::{DataType, Float64Type, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};

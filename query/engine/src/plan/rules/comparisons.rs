@@ -1,20 +1,19 @@
 //! Comparisons of a text with integers, in which DataFusion would cast the text to an integer and fail.
 //!
 //! In `fields['took'] > 1` the text may have a fraction, and in `severity = 'error'` it is a name.
-pub(super) mod extremes;
-
-use super::literals;
+use super::integers::is_integer;
 use crate::error::{Error, ErrorKind};
 use crate::functions::simple;
+use crate::plan::meaning::Scope;
+use crate::plan::operands;
 use arrow::array::{AsArray, StringArray};
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPlanBuilder, Operator, cast, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlanBuilder, Operator, cast, lit};
 use metlog_model::wire::Severity;
 use std::borrow::Cow;
-use std::iter::once;
 use std::sync::Arc;
 
 /// Holds every 64-bit integer, and a fraction.
@@ -24,8 +23,8 @@ const EXACT: DataType = DataType::Decimal128(38, 18);
 const EXACT_MIN: f64 = 1e-18;
 const EXACT_MAX: f64 = 9e19;
 
-/// Corrects the outermost operation of an expression as it was written, and returns whether that has changed anything.
-pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
+/// Applies to the outermost operation of an expression as it was written, and returns whether that has changed.
+pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result<bool> {
     let operator = match node {
         Expr::InSubquery(InSubquery { expr: value, subquery, .. })
         | Expr::SetComparison(SetComparison { expr: value, subquery, .. }) => {
@@ -51,14 +50,14 @@ pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
         }
         _ => Operator::Eq,
     };
-    let mut values = operands(node);
+    let mut values = operands::compared(node);
     let mut has_changed = values.iter_mut().fold(false, |any, value| any | with_default(value, schema));
     let integers: Vec<&Expr> = values.iter().map(|value| &**value).filter(|value| is_coarse(value, schema)).collect();
     if integers.is_empty() {
         return Ok(has_changed);
     }
-    // The column of an aggregate is named after it, as in `min(messages.severity)`.
-    let has_severity = integers.iter().flat_map(|it| it.column_refs()).any(|column| column.name.contains("severity"));
+    let has_severity = values.iter().any(|value| severity_named(value).is_some())
+        && integers.iter().all(|integer| scope.source_of(integer).may_be_severity());
     // Doubles are faster, and indexes have them.
     let kind = if integers.iter().all(|it| fits_double(it, schema)) { DataType::Float64 } else { EXACT };
     for (at, value) in values.into_iter().enumerate() {
@@ -69,34 +68,12 @@ pub(super) fn correct(node: &mut Expr, schema: &DFSchema) -> Result<bool> {
     Ok(has_changed)
 }
 
-/// The values that the outermost operation of an expression compares with each other.
-pub(crate) fn operands(expr: &mut Expr) -> Vec<&mut Expr> {
-    match expr {
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(*op) => vec![left, right],
-        Expr::Between(test) => vec![&mut test.expr, &mut test.low, &mut test.high],
-        Expr::InList(test) => once(&mut *test.expr).chain(&mut test.list).collect(),
-        Expr::Case(Case { expr: Some(operand), when_then_expr: arms, .. }) => {
-            once(&mut **operand).chain(arms.iter_mut().map(|(value, _)| &mut **value)).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-pub(super) fn is_comparison(operator: Operator) -> bool {
-    use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
-    matches!(operator, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom)
-}
-
-fn is_integer(expr: &Expr, schema: &DFSchema) -> bool {
-    expr.get_type(schema).is_ok_and(|kind| kind.is_integer())
-}
-
 /// True for an integer, and for a short decimal, to whose digits a text would be rounded. `rank() + 1` is one.
 fn is_coarse(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|kind| kind.is_integer() || matches!(kind, DataType::Decimal128(..=21, ..=17)))
 }
 
-/// Corrects `coalesce(fields['took'], 0)` and its like, and returns whether that has changed anything.
+/// Reads the texts of `coalesce(fields['took'], 0)` and its like as numbers, and returns whether there are any.
 fn with_default(value: &mut Expr, schema: &DFSchema) -> bool {
     let Expr::ScalarFunction(call) = value else { return false };
     matches!(call.name(), "coalesce" | "greatest" | "least" | "nvl" | "nullif")
@@ -138,7 +115,7 @@ fn fits_double(integer: &Expr, schema: &DFSchema) -> bool {
 }
 
 fn severity_named(expr: &Expr) -> Option<Severity> {
-    let text = literals::text(expr)?;
+    let text = operands::text(expr)?;
     text.starts_with(char::is_alphabetic).then(|| Severity::find(text))?
 }
 

@@ -2,7 +2,7 @@
 //!
 //! DataFusion makes a join of an aggregating subquery only if that value is a column. In other subqueries, it loses track
 //! of the join's result when it moves the `fields['user']` down. So the value becomes a column first.
-use crate::plan::corrections::comparisons::is_comparison;
+use crate::plan::operands::is_comparison;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -10,7 +10,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Projection
 use std::sync::Arc;
 
 /// Rewrites a filter that refers to an outer query. Its columns stay as they are.
-pub(in crate::plan::corrections) fn compute_keys(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+pub(in crate::plan::workarounds) fn compute_keys(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
     if !filter.predicate.contains_outer() {
         return Ok(Transformed::no(node));

@@ -1,0 +1,70 @@
+//! Which stored columns a value comes from, whatever it is called. The rules of the dialect and the notes ask that.
+use arrow::datatypes::Field;
+
+/// The stored columns that a value is computed from.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Source {
+    /// True if it is null or a copy of a table's `dt` in every row.
+    has_only_days: bool,
+    /// True if it is such a copy in some rows.
+    pub(super) has_day: bool,
+    /// True for the payload, for what a map or list such as `fields` holds, and for a computed value. False for a label
+    /// such as `logger`, a constant, and a cast to text.
+    pub(crate) may_spell_numbers: bool,
+    /// True for the `min` or `max` of a text that may spell numbers.
+    pub(crate) is_number_extreme: bool,
+    has_severity: bool,
+    /// True if it counts or adds up rows, or reads a column that is neither the severity nor a map or list.
+    has_other: bool,
+}
+
+impl Source {
+    /// That of a column of a stored table.
+    pub(super) fn from_column(column: &Field) -> Source {
+        let is_nested = column.data_type().is_nested();
+        Source {
+            has_only_days: column.name() == "dt",
+            has_day: column.name() == "dt",
+            may_spell_numbers: is_nested || column.name() == "payload",
+            is_number_extreme: false,
+            has_severity: column.name() == "severity",
+            has_other: !is_nested && column.name() != "severity",
+        }
+    }
+
+    pub(super) fn from_null() -> Source {
+        Source { has_only_days: true, ..Source::default() }
+    }
+
+    /// That of a value which is any one of two.
+    pub(super) fn or(self, other: Source) -> Source {
+        Source {
+            has_only_days: self.has_only_days && other.has_only_days,
+            has_day: self.has_day || other.has_day,
+            may_spell_numbers: self.may_spell_numbers || other.may_spell_numbers,
+            is_number_extreme: self.is_number_extreme || other.is_number_extreme,
+            has_severity: self.has_severity || other.has_severity,
+            has_other: self.has_other || other.has_other,
+        }
+    }
+
+    /// That of a value which is computed from this one, and is no copy of it.
+    pub(super) fn computed(self) -> Source {
+        Source { has_only_days: false, has_day: false, may_spell_numbers: true, is_number_extreme: false, ..self }
+    }
+
+    /// That of a count, a sum or the like of this value.
+    pub(super) fn aggregated(self) -> Source {
+        Source { has_other: true, ..self.computed() }
+    }
+
+    /// True for a table's `dt`, under any name.
+    pub(crate) fn is_day(self) -> bool {
+        self.has_day && self.has_only_days
+    }
+
+    /// False for an integer that is known to be something else, such as `pid`. A query's own numbers may be severities.
+    pub(crate) fn may_be_severity(self) -> bool {
+        self.has_severity || !self.has_other
+    }
+}

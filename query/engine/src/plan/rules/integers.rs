@@ -1,0 +1,77 @@
+//! Integer arithmetic and `sum` fail where DataFusion's would wrap around, and a difference may be negative.
+use super::{argument_of, replace_calls};
+use crate::functions::short_circuit::sealed::Seal;
+use crate::walk::WalkPlan;
+use arrow::datatypes::DataType;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::execution_props::ExecutionProps;
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, cast, lit};
+use datafusion::optimizer::AnalyzerRule;
+
+/// Holds every 64-bit integer.
+pub(crate) const WIDE: DataType = DataType::Decimal128(20, 0);
+
+pub(super) fn is_integer(expr: &Expr, schema: &DFSchema) -> bool {
+    expr.get_type(schema).is_ok_and(|kind| kind.is_integer())
+}
+
+/// The difference of two unsigned integers, such as those of `row_number()` and `array_length`. It is a decimal, as
+/// `row_number() - 1` is.
+pub(super) fn signed_difference(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
+    let is_unsigned = |value: &Expr| value.get_type(schema).is_ok_and(|kind| kind.is_unsigned_integer());
+    let wide = |value: &Expr| cast(value.clone(), WIDE);
+    (is_unsigned(right) && is_unsigned(left)).then(|| wide(left) - wide(right))
+}
+
+/// Applies to the outermost operation of an expression whose types are coerced.
+pub(super) fn check_overflow(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    let arithmetic = match expr {
+        Expr::Negative(it) if is_integer(&it, schema) => lit(ScalarValue::new_zero(&it.get_type(schema)?)?) - *it,
+        Expr::BinaryExpr(BinaryExpr {
+            op: Operator::Plus | Operator::Minus | Operator::Multiply,
+            ref left,
+            ref right,
+        }) if is_integer(left, schema) && is_integer(right, schema) => expr,
+        _ => return Ok(Transformed::no(expr)),
+    };
+    Seal::Checked.apply(arithmetic, schema, &ExecutionProps::new()).map(Transformed::yes)
+}
+
+/// Adds up 64-bit integers as decimals, and casts the sums back. It comes after the workarounds, which would hide that
+/// cast from the optimiser.
+#[derive(Debug)]
+pub(crate) struct WideSums;
+
+impl AnalyzerRule for WideSums {
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        Ok(plan.rewrite_up_with_subqueries(|node| replace_calls(node, widened, |mut sums| sums.remove(0)))?.data)
+    }
+
+    fn name(&self) -> &str {
+        "wide_sums"
+    }
+}
+
+fn widened(mut call: Expr, schema: &DFSchema) -> Option<Vec<Expr>> {
+    let term = argument_of(&mut call, &["sum"]).filter(|term| is_integer(term, schema) && !is_small(term, schema))?;
+    *term = cast(std::mem::take(term), WIDE);
+    Some(vec![call])
+}
+
+/// True if its values have at most 32 bits, so that it takes billions of the largest to overflow.
+fn is_small(term: &Expr, schema: &DFSchema) -> bool {
+    match term {
+        Expr::Literal(ScalarValue::Int64(value), _) => value.is_none_or(|value| i32::try_from(value).is_ok()),
+        Expr::Cast(cast) => cast.expr.get_type(schema).is_ok_and(|from| {
+            matches!(from, DataType::Boolean | DataType::Null)
+                || (from.is_integer() && from.primitive_width() <= Some(4))
+        }),
+        Expr::Case(case) => {
+            case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr).all(|it| is_small(it, schema))
+        }
+        _ => false,
+    }
+}

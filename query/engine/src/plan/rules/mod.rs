@@ -1,0 +1,178 @@
+//! The rules of our dialect: what an expression means here, whichever version of DataFusion computes it.
+//!
+//! **Invariant.** A rule depends only on the types and the [lineage](Scope) of an operation's operands. So neither a
+//! column's name, nor the columns beside it, nor its later use changes a result. A likely mistake gets a note in
+//! `meaning`, and no rule.
+mod comparisons;
+mod constants;
+mod extremes;
+pub(crate) mod integers;
+mod intervals;
+mod times;
+
+use super::meaning::Scope;
+use crate::functions::hive;
+use crate::walk::{Walk, WalkPlan, map_expressions};
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, NullEquality};
+use datafusion::error::Result;
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{
+    Aggregate, Expr, ExprSchemable, Join, JoinConstraint, LogicalPlan, Operator, Projection, Window, binary_expr, ident,
+};
+use datafusion::optimizer::AnalyzerRule;
+use datafusion::sql::sqlparser::ast::BinaryOperator::{Minus, Multiply, Plus};
+use std::sync::Arc;
+
+/// The rules that run while SQL is planned, since they change the type of a result, and those that run on coerced
+/// types.
+#[derive(Debug)]
+pub(crate) struct Rules;
+
+impl ExprPlanner for Rules {
+    fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+        let planned = match raw.op {
+            Multiply => intervals::product(&raw.left, &raw.right, schema),
+            Minus => integers::signed_difference(&raw.left, &raw.right, schema),
+            _ => None,
+        };
+        // Finding the type of a long sum for each of its terms would be slow, so the right operand decides.
+        if matches!(raw.op, Plus | Minus) && raw.right.get_type(schema).is_ok_and(|kind| kind.is_temporal()) {
+            times::keep_hours(&mut raw.left, &raw.right, schema);
+            times::keep_hours(&mut raw.right, &raw.left, schema);
+        }
+        Ok(planned.map_or(PlannerResult::Original(raw), PlannerResult::Planned))
+    }
+}
+
+impl AnalyzerRule for Rules {
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        let apply = |node| map_expressions(node, after_coercion)?.transform_data(intervals::sort);
+        Ok(plan.rewrite_up_with_subqueries(apply)?.data)
+    }
+
+    fn name(&self) -> &str {
+        "rules"
+    }
+}
+
+/// Applies the rules to a plan as it was written. Once its types are coerced, DataFusion's casts look like the user's.
+///
+/// # Errors
+/// If a comparison cannot mean what was intended, as `severity > 'error'` cannot.
+pub(crate) fn as_written(plan: LogicalPlan, outer: &Scope) -> Result<Transformed<LogicalPlan>> {
+    // The right side of a join may be lateral, and then refers to the left.
+    let mut scope = Scope::within(outer);
+    let node = plan.rewrite_children(|input| {
+        let input = as_written(input, &scope)?;
+        scope.add(input.data.clone());
+        Ok(input)
+    })?;
+    apply_to_node(node.transform_data(|node| node.rewrite_subqueries(|subquery| as_written(subquery, &scope)))?, &scope)
+}
+
+fn apply_to_node(node: Transformed<LogicalPlan>, scope: &Scope) -> Result<Transformed<LogicalPlan>> {
+    let node = node
+        .transform_data(|node| Ok(keys_as_condition(node)))?
+        .transform_data(|node| map_expressions(node, |expr, schema| before_coercion(expr, schema, scope)))?
+        .transform_data(times::share_zone_in_union)?;
+    // The rules for the nodes above must see the types that the rules for this node have changed.
+    let node = if node.transformed { node.map_data(LogicalPlan::recompute_schema)? } else { node };
+    node.transform_data(|node| extremes::order_numbers(node, scope))
+}
+
+/// Like [`as_written`], for one expression.
+pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema, scope: &Scope) -> Result<Transformed<Expr>> {
+    expr.rewrite_up(|mut node| {
+        let has_changed = match &mut node {
+            Expr::ScalarFunction(call) if call.name() == "concat_ws" => hive::join_lists(&mut call.args, schema),
+            other => {
+                constants::apply(other, schema, scope)?
+                    | comparisons::apply(other, schema, scope)?
+                    | extremes::compare_with_texts(other, schema, scope)
+                    | times::apply(other, schema)
+            }
+        };
+        Ok(Transformed::new_transformed(node, has_changed))
+    })
+}
+
+/// Applies the rules to an expression whose types are coerced.
+pub(crate) fn after_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    expr.rewrite_up(|node| {
+        let node = intervals::operation(node, schema)?.transform_data(|node| Ok(times::add_seconds(node)))?;
+        node.transform_data(|node| integers::check_overflow(node, schema))
+    })
+}
+
+/// Writes the keys of `USING`, `NATURAL`, `INTERSECT` and `EXCEPT` as the comparisons that they stand for, if a rule
+/// may apply to those.
+fn keys_as_condition(mut node: LogicalPlan) -> Transformed<LogicalPlan> {
+    let LogicalPlan::Join(Join { left, right, on, filter, join_constraint, null_equality, .. }) = &mut node else {
+        return Transformed::no(node);
+    };
+    let is_plain = |(one, other): &(Expr, Expr)| {
+        let kind = one.get_type(left.schema()).ok();
+        kind == other.get_type(right.schema()).ok() && kind != Some(intervals::INTERVAL)
+    };
+    if on.iter().all(is_plain) {
+        return Transformed::no(node);
+    }
+    let is_null_safe = *null_equality == NullEquality::NullEqualsNull;
+    let equals = if is_null_safe { Operator::IsNotDistinctFrom } else { Operator::Eq };
+    *filter = conjunction(on.drain(..).map(|(one, other)| binary_expr(one, equals, other)).chain(filter.take()));
+    *join_constraint = JoinConstraint::On;
+    *null_equality = NullEquality::NullEqualsNothing;
+    Transformed::yes(node)
+}
+
+/// Replaces each call of an aggregate or window with those that `replace` gives, if any. A projection applies `finish`
+/// to their results, and gives that the old name and type.
+fn replace_calls(
+    node: LogicalPlan,
+    replace: impl Fn(Expr, &DFSchema) -> Option<Vec<Expr>>,
+    finish: fn(Vec<Expr>) -> Expr,
+) -> Result<Transformed<LogicalPlan>> {
+    let (LogicalPlan::Aggregate(Aggregate { input, schema, aggr_expr: calls, .. })
+    | LogicalPlan::Window(Window { input, schema, window_expr: calls })) = &node
+    else {
+        return Ok(Transformed::no(node));
+    };
+    let mut results = Vec::new();
+    let mut new_calls = Vec::new();
+    for (at, call) in (schema.fields().len() - calls.len()..).zip(calls) {
+        let Some(parts) = replace(call.clone().unalias(), input.schema()) else {
+            new_calls.push(call.clone());
+            continue;
+        };
+        let name = |part: usize| format!("part {part} of {}", schema.field(at).name());
+        results.push((at, finish((0..parts.len()).map(name).map(ident).collect())));
+        new_calls.extend(parts.into_iter().enumerate().map(|(part, call)| call.alias(name(part))));
+    }
+    let input = Arc::clone(input);
+    let replaced = match &node {
+        _ if results.is_empty() => return Ok(Transformed::no(node)),
+        LogicalPlan::Aggregate(it) => {
+            LogicalPlan::Aggregate(Aggregate::try_new(input, it.group_expr.clone(), new_calls)?)
+        }
+        _ => LogicalPlan::Window(Window::try_new(new_calls, input)?),
+    };
+    let mut columns: Vec<Expr> = schema.iter().map(Expr::from).collect();
+    for (at, result) in results {
+        let (table, field) = schema.qualified_field(at);
+        columns[at] =
+            result.cast_to(field.data_type(), replaced.schema())?.alias_qualified(table.cloned(), field.name());
+    }
+    Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(replaced))?)))
+}
+
+/// The first argument of an aggregate or window function that has one of these names.
+fn argument_of<'e>(call: &'e mut Expr, names: &[&str]) -> Option<&'e mut Expr> {
+    match call {
+        Expr::AggregateFunction(call) if names.contains(&call.func.name()) => call.params.args.first_mut(),
+        Expr::WindowFunction(call) => names.contains(&call.fun.name()).then(|| call.params.args.first_mut())?,
+        _ => None,
+    }
+}

@@ -1,0 +1,174 @@
+//! Dates and times keep their hours, their zone and the fraction of a second, and may be written without seconds.
+use super::intervals::{INTERVAL, in_days};
+use crate::functions::simple;
+use crate::plan::operands::{compared, is_local, text};
+use arrow::array::{AsArray, Int64Array};
+use arrow::compute::kernels::cast_utils::IntervalUnit;
+use arrow::datatypes::{DataType, IntervalMonthDayNanoType, TimeUnit};
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::functions::datetime::to_local_time;
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
+use datafusion::logical_expr::{
+    BinaryExpr, Cast, Expr, ExprSchemable, LogicalPlan, Operator, Projection, TryCast, Union, cast, lit,
+};
+use std::mem::take;
+use std::sync::Arc;
+
+const MINUTE_NANOS: i64 = 60_000_000_000;
+
+/// The form of a time up to its minutes, with 0 for any digit.
+const TO_THE_MINUTE: &str = "0000-00-00 00:00";
+
+/// The functions whose arguments get one type.
+const UNIFYING: [&str; 6] = ["coalesce", "greatest", "least", "make_array", "nullif", "nvl"];
+
+/// Makes a time of a date to which more than whole days may be added. The sum would otherwise be a date again.
+pub(super) fn keep_hours(date: &mut Expr, length: &Expr, schema: &DFSchema) {
+    let is_whole =
+        matches!(length.as_literal(), Some(ScalarValue::IntervalMonthDayNano(Some(it))) if it.nanoseconds == 0);
+    if !is_whole
+        && matches!(length.get_type(schema), Ok(DataType::Interval(_) | DataType::Duration(_)))
+        && matches!(date.get_type(schema), Ok(DataType::Date32))
+    {
+        *date = cast(take(date), DataType::Timestamp(TimeUnit::Microsecond, None));
+    }
+}
+
+/// Applies to the outermost operation of an expression as it was written, and returns whether that has changed.
+pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) -> bool {
+    if let Some(part) = part_of_length(expr, schema) {
+        *expr = part;
+        return true;
+    }
+    match expr {
+        Expr::InSubquery(InSubquery { expr: value, subquery, .. })
+        | Expr::SetComparison(SetComparison { expr: value, subquery, .. }) => {
+            let listed = subquery.subquery.schema().fields().first().map(|field| field.data_type());
+            **value = match (value.get_type(schema), listed) {
+                (Ok(DataType::Date32), Some(local)) if is_local(local) => in_zone(take(value), local),
+                (Ok(local), Some(DataType::Date32)) if is_local(&local) => to_local_time().call(vec![take(value)]),
+                _ => return false,
+            };
+            true
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) => share_zone(vec![left, right], schema),
+        Expr::ScalarFunction(call) => {
+            let results = call.args.len().saturating_sub(2);
+            match call.name() {
+                "nvl2" => share_zone(call.args[results..].iter_mut().collect(), schema),
+                name => UNIFYING.contains(&name) && share_zone(call.args.iter_mut().collect(), schema),
+            }
+        }
+        Expr::Case(case) => {
+            let results = case.when_then_expr.iter_mut().map(|(_, then)| then).chain(&mut case.else_expr);
+            share_zone(results.map(|result| &mut **result).collect(), schema) | share_zone(compared(expr), schema)
+        }
+        other => share_zone(compared(other), schema),
+    }
+}
+
+/// Beside a local time, a date or a time without a zone is local too. Rows such as `(a, b)` are taken by column.
+fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema) -> bool {
+    let local = values.iter().filter_map(|value| value.get_type(schema).ok()).find(is_local);
+    let mut has_changed = false;
+    let mut rows = Vec::new();
+    for value in values {
+        if let Some(local) = local.as_ref().filter(|_| value.get_type(schema).is_ok_and(|kind| lacks_zone(&kind))) {
+            *value = in_zone(take(value), local);
+            has_changed = true;
+        } else if let Expr::ScalarFunction(call) = value
+            && call.name() == "struct"
+        {
+            rows.push(call.args.iter_mut());
+        }
+    }
+    for _ in 0..rows.first().map_or(0, ExactSizeIterator::len) {
+        has_changed |= share_zone(rows.iter_mut().filter_map(Iterator::next).collect(), schema);
+    }
+    has_changed
+}
+
+/// Like [`share_zone`], for each column of a union. The union also takes over the types that other rules have changed.
+pub(super) fn share_zone_in_union(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Union(union) = &node else { return Ok(Transformed::no(node)) };
+    let zone = |at: usize| union.inputs.iter().map(|it| it.schema().field(at).data_type()).find(|it| is_local(it));
+    let zones: Vec<Option<&DataType>> = (0..union.schema.fields().len()).map(zone).collect();
+    if zones.iter().all(Option::is_none) {
+        return Ok(Transformed::no(node));
+    }
+    let mut inputs = Vec::new();
+    for input in &union.inputs {
+        let columns = input.schema().iter().zip(&zones).map(|((table, field), zone)| match zone {
+            Some(local) if lacks_zone(field.data_type()) => {
+                in_zone(Expr::from((table, field)), local).alias_qualified(table.cloned(), field.name())
+            }
+            _ => Expr::from((table, field)),
+        });
+        inputs.push(Arc::new(LogicalPlan::Projection(Projection::try_new(columns.collect(), Arc::clone(input))?)));
+    }
+    Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)))
+}
+
+fn lacks_zone(kind: &DataType) -> bool {
+    matches!(kind, DataType::Date32 | DataType::Timestamp(_, None))
+}
+
+fn in_zone(value: Expr, local: &DataType) -> Expr {
+    cast(cast(value, DataType::Timestamp(TimeUnit::Nanosecond, None)), local.clone())
+}
+
+/// Completes a literal such as `'2019-01-22 00:28+01'` that is cast to a time, since Arrow's parser wants seconds.
+pub(super) fn add_seconds(mut expr: Expr) -> Transformed<Expr> {
+    if let Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field }) = &mut expr
+        && matches!(field.data_type(), DataType::Timestamp(..))
+        && let Some((time, zone)) = text(value).and_then(|text| text.split_at_checked(TO_THE_MINUTE.len()))
+        && time.replace(|letter: char| letter.is_ascii_digit(), "0").replace(['T', 't'], " ") == TO_THE_MINUTE
+        && (zone.is_empty() || zone.starts_with([' ', '+', '-', 'Z', 'z']))
+    {
+        **value = lit(format!("{time}:00{zone}"));
+        return Transformed::yes(expr);
+    }
+    Transformed::no(expr)
+}
+
+/// The replacement for `extract` from a length of time. DataFusion loses the fraction from 2.147 seconds on
+/// (datafusion#26676, datafusion#26686), and counts the days between two times among their hours.
+fn part_of_length(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let ("date_part", [part, length]) = (call.name(), &call.args[..]) else { return None };
+    let name = text(part)?.trim_matches(['\'', '"']);
+    let interval = match length.get_type(schema).ok()? {
+        DataType::Duration(unit) if name.eq_ignore_ascii_case("epoch") => return Some(seconds(length.clone(), unit)),
+        DataType::Duration(_) => in_days(cast(length.clone(), INTERVAL)),
+        DataType::Interval(_) => length.clone(),
+        _ => return None,
+    };
+    Some(match name.parse().ok()? {
+        IntervalUnit::Nanosecond => nanos_of_minute(interval),
+        IntervalUnit::Microsecond => cast(nanos_of_minute(interval) / lit(1_000_i64), DataType::Int32),
+        IntervalUnit::Millisecond => cast(nanos_of_minute(interval) / lit(1_000_000_i64), DataType::Int32),
+        _ => call.func.call(vec![part.clone(), interval]),
+    })
+}
+
+fn seconds(duration: Expr, unit: TimeUnit) -> Expr {
+    let per_second: f64 = match unit {
+        TimeUnit::Second => 1.0,
+        TimeUnit::Millisecond => 1e3,
+        TimeUnit::Microsecond => 1e6,
+        TimeUnit::Nanosecond => 1e9,
+    };
+    // Coercion may yet change the unit of the duration.
+    cast(cast(duration, DataType::Duration(unit)), DataType::Float64) / lit(per_second)
+}
+
+fn nanos_of_minute(interval: Expr) -> Expr {
+    let function = simple::function("nanos_of_minute", vec![INTERVAL], DataType::Int64, |arguments| {
+        let intervals = arguments[0].as_primitive::<IntervalMonthDayNanoType>();
+        let nanos: Int64Array = intervals.unary(|interval| interval.nanoseconds % MINUTE_NANOS);
+        Ok(Arc::new(nanos))
+    });
+    function.call(vec![interval])
+}

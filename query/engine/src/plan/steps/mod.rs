@@ -1,0 +1,176 @@
+//! Gives a `WITH` step the same rows wherever it is used.
+//!
+//! DataFusion copies a step to each use, and the copies may differ: a limit, for example, breaks ties by chance. So
+//! such a step becomes a table. It has a plan of its own, which runs once and computes only what the uses read.
+//!
+//! 1. [`mark`] finds these steps as soon as SQL is planned, while their copies still share one allocation.
+//! 2. [`extract`] replaces the copies with scans of a [`Step`].
+//! 3. Once its readers are optimised, [`Step::plan_for`] gives the step's own plan.
+//! 4. [`Step::set_rows`] takes the physical form of that plan, before the readers get theirs.
+mod rows;
+mod table;
+
+pub(crate) use rows::StepExec;
+pub(crate) use table::Step;
+
+use super::workarounds::{is_correlated, lacks_its_recursion};
+use crate::functions::short_circuit::fallible::node_can_fail;
+use crate::walk::{Walk, WalkPlan, any_expression, any_node};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{DFSchema, TableReference};
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::{
+    Distinct, Expr, ExprSchemable, Filter, LogicalPlan, LogicalPlanBuilder, Projection, SubqueryAlias,
+};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// The schema in the alias that marks a step. No alias in SQL has a schema.
+const MARK: &str = "with";
+
+/// The aggregates whose result does not depend on the order of rows, besides sums of exact numbers.
+const STEADY: [&str; 10] =
+    ["approx_distinct", "bit_and", "bit_or", "bit_xor", "bool_and", "bool_or", "count", "grouping", "max", "min"];
+
+/// Marks the steps that are used more than once, if their copies could differ or they have one of these names.
+///
+/// # Errors
+/// Only if DataFusion rejects a rebuilt node, which would be a defect.
+pub(crate) fn mark(plan: LogicalPlan, materialized: &[String]) -> Result<LogicalPlan> {
+    let mut uses = Uses { materialized, seen: HashSet::new(), shared: Vec::new() };
+    uses.visit(&plan, false)?;
+    if uses.shared.is_empty() {
+        return Ok(plan);
+    }
+    let marked = plan.rewrite_down_with_subqueries(|mut node| {
+        if let LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. }) = &mut node
+            && let Some(at) = uses.shared.iter().position(|step| Arc::ptr_eq(step, input))
+        {
+            let name = TableReference::partial(MARK, format!("step {}", at + 1));
+            *input = Arc::new(with_mark(LogicalPlan::clone(input), &name)?);
+            return Ok(Transformed::yes(node));
+        }
+        Ok(Transformed::no(node))
+    });
+    Ok(marked?.data)
+}
+
+/// Marks the part of a step that is shared. Its last columns stay outside if they can fail, so that each use computes
+/// them only for the rows that it keeps.
+fn with_mark(step: LogicalPlan, name: &TableReference) -> Result<LogicalPlan> {
+    if ends_with_fallible(&step) {
+        return Ok(step.rewrite_children(|input| with_mark(input, name).map(Transformed::yes))?.data);
+    }
+    // Below the last projection, columns of two tables may have one name.
+    let columns = step.schema().columns();
+    let numbered = columns.iter().zip(1..).map(|(it, at)| Expr::Column(it.clone()).alias(format!("{at} {}", it.name)));
+    let shared = LogicalPlanBuilder::from(step).project(numbered.collect::<Vec<_>>())?.alias(name.clone())?.build()?;
+    let restored = shared.schema().iter().map(Expr::from).zip(columns);
+    let restored = restored.map(|(value, column)| value.alias_qualified(column.relation, column.name)).collect();
+    Ok(LogicalPlan::Projection(Projection::try_new(restored, Arc::new(shared))?))
+}
+
+/// True if one of the last nodes of a step can fail, and each use would get the same rows from those nodes.
+fn ends_with_fallible(step: &LogicalPlan) -> bool {
+    let (LogicalPlan::Projection(Projection { input, .. }) | LogicalPlan::Filter(Filter { input, .. })) = step else {
+        return false;
+    };
+    let may_differ = |part: &Expr| {
+        use Expr::{Exists, InSubquery, ScalarSubquery, SetComparison};
+        part.is_volatile_node() || matches!(part, Exists(_) | InSubquery(_) | ScalarSubquery(_) | SetComparison(_))
+    };
+    !any_expression(step, may_differ)
+        && (any_expression(step, |part| node_can_fail(part, input.schema())) || ends_with_fallible(input))
+}
+
+/// The plan with a scan in place of each marked step, and those steps. A step comes after all that it reads.
+///
+/// # Errors
+/// If the types of a step cannot be coerced.
+pub(crate) fn extract(plan: &LogicalPlan, state: &SessionState) -> Result<(LogicalPlan, Vec<Arc<Step>>)> {
+    let mut steps: Vec<Arc<Step>> = Vec::new();
+    if !any_node(plan, is_mark) {
+        return Ok((plan.clone(), steps));
+    }
+    let rest = plan.clone().rewrite_up_with_subqueries(|node| {
+        let name = match &node {
+            LogicalPlan::SubqueryAlias(mark) if is_mark(&node) => mark.alias.clone(),
+            _ => return Ok(Transformed::no(node)),
+        };
+        let at = steps.iter().position(|step| step.name == name).unwrap_or(steps.len());
+        if at == steps.len() {
+            steps.push(Arc::new(Step::new(name, node, state)?));
+        }
+        steps[at].reader().map(Transformed::yes)
+    })?;
+    Ok((rest.data, steps))
+}
+
+fn is_mark(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::SubqueryAlias(it) if it.alias.schema() == Some(MARK))
+}
+
+/// One walk through a plan, in search of the steps to share.
+struct Uses<'n> {
+    materialized: &'n [String],
+    /// The addresses of the plans below the aliases so far; the pointers are never dereferenced.
+    seen: HashSet<*const LogicalPlan>,
+    shared: Vec<Arc<LogicalPlan>>,
+}
+
+impl Uses<'_> {
+    /// `is_repeated` is true within a recursion, each round of which is a use. The limit on the depth of plans bounds
+    /// the depth of the calls.
+    fn visit(&mut self, plan: &LogicalPlan, is_repeated: bool) -> Result<TreeNodeRecursion> {
+        plan.walk_with_subqueries(|node| {
+            match node {
+                LogicalPlan::RecursiveQuery(recursion) => {
+                    self.visit(&recursion.static_term, is_repeated)?;
+                    self.visit(&recursion.recursive_term, true)?;
+                }
+                LogicalPlan::SubqueryAlias(step) => {
+                    let is_first = self.seen.insert(Arc::as_ptr(&step.input));
+                    if (is_first && !is_repeated) || !self.needs_sharing(step) {
+                        return Ok(TreeNodeRecursion::Continue);
+                    }
+                    if !self.shared.iter().any(|known| Arc::ptr_eq(known, &step.input)) {
+                        self.shared.push(Arc::clone(&step.input));
+                    }
+                    if is_first {
+                        self.visit(&step.input, false)?;
+                    }
+                }
+                _ => return Ok(TreeNodeRecursion::Continue),
+            }
+            Ok(TreeNodeRecursion::Jump)
+        })
+    }
+
+    /// A step that reads an outer query, or the last round of a recursion, has no rows by itself.
+    fn needs_sharing(&self, step: &SubqueryAlias) -> bool {
+        let is_wanted = self.materialized.iter().any(|name| name == step.alias.table());
+        let is_lateral = matches!(*step.input, LogicalPlan::Subquery(_));
+        (is_wanted || any_node(&step.input, may_vary))
+            && !(is_lateral || is_correlated(&step.input) || lacks_its_recursion(&step.input))
+    }
+}
+
+/// True if a node may give other rows for the same input.
+fn may_vary(node: &LogicalPlan) -> bool {
+    match node {
+        LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::Distinct(Distinct::On(_)) => true,
+        LogicalPlan::Aggregate(it) if any_expression(node, |part| depends_on_order(part, it.input.schema())) => true,
+        _ => any_expression(node, Expr::is_volatile_node),
+    }
+}
+
+/// True for an aggregate such as `any_value` or `array_agg`, and for one that rounds as it adds.
+fn depends_on_order(expr: &Expr, schema: &DFSchema) -> bool {
+    let Expr::AggregateFunction(call) = expr else { return false };
+    let is_exact = |term: &Expr| term.get_type(schema).is_ok_and(|kind| kind.is_integer() || kind.is_decimal());
+    match call.func.name() {
+        "sum" => !call.params.args.iter().all(is_exact),
+        name => !STEADY.contains(&name),
+    }
+}

@@ -1,0 +1,250 @@
+//! Runs the plan of a shared step once, and keeps its rows for all readers: in the query's memory while there is room,
+//! and the rest in a spill file.
+//!
+//! The plan runs only as far as the fastest reader has asked, so a limit still ends an endless step.
+use crate::output::batch_bytes;
+use arrow::array::{ArrayRef, Int64Array, RecordBatch, RecordBatchOptions};
+use arrow::compute::cast;
+use arrow::datatypes::{FieldRef, SchemaRef};
+use datafusion::common::Statistics;
+use datafusion::common::stats::Precision;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::{SendableRecordBatchStream, SpillFile, TaskContext};
+use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
+use datafusion::physical_plan::display::DisplayableExecutionPlan;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet, SpillMetrics};
+use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, SpillManager, execute_stream,
+};
+use futures::future::{BoxFuture, Shared};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// The name under which a step reserves memory and disk.
+const CONSUMER: &str = "WITH step";
+
+/// What a held batch takes besides its rows, once and again for each column.
+const PART_BYTES: usize = 512;
+
+/// Joins are ordered as if a step of unknown size had this many rows.
+const USUAL_ROWS: usize = 1_000;
+
+#[derive(Clone)]
+enum Part {
+    Held(RecordBatch),
+    /// All remaining rows.
+    Spilled(SpillManager, Arc<dyn SpillFile>),
+}
+
+/// `None` after the last part. Any reader that waits for a part also drives the plan, so none depends on another
+/// reader being polled.
+type NextPart = Shared<BoxFuture<'static, Result<Option<Part>, Arc<DataFusionError>>>>;
+
+/// The rows of one step.
+pub(super) struct Rows {
+    plan: Plan,
+    metrics: ExecutionPlanMetricsSet,
+    /// A part is added only once the one before it is complete, so only one at a time uses `producer`.
+    parts: Mutex<Vec<NextPart>>,
+    producer: Arc<tokio::sync::Mutex<Option<Producer>>>,
+    has_reader: AtomicBool,
+}
+
+impl Rows {
+    pub(super) fn new(plan: Plan) -> Rows {
+        Rows {
+            plan,
+            metrics: ExecutionPlanMetricsSet::new(),
+            parts: Mutex::default(),
+            producer: Arc::default(),
+            has_reader: AtomicBool::new(false),
+        }
+    }
+
+    fn part(&self, at: usize, context: &Arc<TaskContext>) -> NextPart {
+        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        if at == parts.len() {
+            let next =
+                produce(Arc::clone(&self.producer), Arc::clone(&self.plan), self.metrics.clone(), Arc::clone(context));
+            parts.push(next.map(|part| part.map_err(Arc::new)).boxed().shared());
+        }
+        parts[at].clone()
+    }
+
+    fn batches(self: Arc<Self>, context: Arc<TaskContext>) -> BoxStream<'static, Result<RecordBatch>> {
+        let parts = stream::try_unfold(0, move |at| {
+            let next = self.part(at, &context);
+            async move {
+                let batches = match next.await.map_err(DataFusionError::Shared)? {
+                    Some(Part::Held(batch)) => stream::iter([Ok(batch)]).boxed(),
+                    Some(Part::Spilled(files, file)) => files.read_spill_as_stream(file, None)?.boxed(),
+                    None => return Ok(None),
+                };
+                Ok::<_, DataFusionError>(Some((batches, at + 1)))
+            }
+        });
+        parts.try_flatten().boxed()
+    }
+}
+
+impl fmt::Debug for Rows {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.debug_struct("Rows").field("plan", &self.plan).finish_non_exhaustive()
+    }
+}
+
+/// The running plan.
+struct Producer {
+    /// `None` once the plan has ended or failed, so that its operators give back their memory.
+    rows: Option<SendableRecordBatchStream>,
+    reserved: MemoryReservation,
+}
+
+async fn produce(
+    producer: Arc<tokio::sync::Mutex<Option<Producer>>>,
+    plan: Plan,
+    metrics: ExecutionPlanMetricsSet,
+    context: Arc<TaskContext>,
+) -> Result<Option<Part>> {
+    let mut producer = producer.lock().await;
+    let producer = match &mut *producer {
+        Some(running) => running,
+        unstarted => unstarted.insert(Producer {
+            rows: Some(execute_stream(plan, Arc::clone(&context))?),
+            reserved: MemoryConsumer::new(CONSUMER).with_can_spill(true).register(context.memory_pool()),
+        }),
+    };
+    let Some(mut rows) = producer.rows.take() else { return Ok(None) };
+    let Some(batch) = rows.try_next().await? else { return Ok(None) };
+    match producer.reserved.try_grow(batch_bytes(&batch) + PART_BYTES * (1 + batch.num_columns())) {
+        Ok(()) => {
+            producer.rows = Some(rows);
+            Ok(Some(Part::Held(batch)))
+        }
+        Err(refusal) if !context.runtime_env().disk_manager.tmp_files_enabled() => Err(refusal),
+        Err(_) => {
+            let files = SpillManager::new(context.runtime_env(), SpillMetrics::new(&metrics, 0), batch.schema());
+            let mut file = files.create_in_progress_file(CONSUMER)?;
+            file.append_batch(&batch)?;
+            while let Some(batch) = rows.try_next().await? {
+                file.append_batch(&batch)?;
+            }
+            Ok(file.finish()?.map(|file| Part::Spilled(files, file)))
+        }
+    }
+}
+
+/// One use of a step.
+#[derive(Debug)]
+pub(crate) struct StepExec {
+    name: String,
+    rows: Arc<Rows>,
+    /// True for the one use that stands for the step's own plan, in `EXPLAIN` and in statistics.
+    is_first: bool,
+    properties: Arc<PlanProperties>,
+}
+
+impl StepExec {
+    /// The one column of `schema` that the step's plan may lack is the position of a row.
+    pub(super) fn new(name: &str, rows: Arc<Rows>, schema: SchemaRef) -> StepExec {
+        let properties = Arc::new(PlanProperties::new(
+            EquivalenceProperties::new(schema),
+            Partitioning::UnknownPartitioning(1),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        ));
+        let is_first = !rows.has_reader.swap(true, Ordering::Relaxed);
+        StepExec { name: name.to_owned(), rows, is_first, properties }
+    }
+
+    /// The step's own plan, for one of its uses only. It is no child, since no optimisation of a reader may reach it.
+    pub(crate) fn plan(&self) -> Option<&Plan> {
+        self.is_first.then_some(&self.rows.plan)
+    }
+}
+
+/// The columns of a batch that a use reads. `first` is the position of the batch's first row.
+fn projected(batch: &RecordBatch, first: i64, schema: &SchemaRef) -> Result<RecordBatch> {
+    let column = |field: &FieldRef| match batch.column_by_name(field.name()) {
+        // The optimiser may have changed which parts of a nested type can be null.
+        Some(values) => cast(values, field.data_type()),
+        None => Ok(Arc::new(Int64Array::from_iter_values(first..first + batch.num_rows() as i64)) as ArrayRef),
+    };
+    let columns = schema.fields().iter().map(column).collect::<Result<_, _>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)?)
+}
+
+impl DisplayAs for StepExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(f, "StepExec: {}", self.name)?;
+        if let Some(plan) = self.plan() {
+            let has_run = !self.rows.parts.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+            let shown = if has_run { DisplayableExecutionPlan::with_metrics } else { DisplayableExecutionPlan::new };
+            for line in shown(plan.as_ref()).indent(false).to_string().lines() {
+                write!(f, "\n| {line}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ExecutionPlan for StepExec {
+    fn name(&self) -> &str {
+        "StepExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        Vec::new()
+    }
+
+    fn replace_children(self: Arc<Self>, _: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Plan>) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        self.is_first.then(|| self.rows.metrics.clone_inner())
+    }
+
+    fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        let known = StatisticsContext::new().compute(self.rows.plan.as_ref(), &StatisticsArgs::new())?;
+        let rows = known.num_rows.get_value().copied().unwrap_or(USUAL_ROWS);
+        Ok(Arc::new(Statistics::new_unknown(&self.schema()).with_num_rows(Precision::Inexact(rows))))
+    }
+
+    fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let schema = self.schema();
+        let mut position = 0;
+        let batches = Arc::clone(&self.rows).batches(context).map(move |batch| {
+            let batch = projected(&batch?, position, &schema)?;
+            position += batch.num_rows() as i64;
+            Ok(batch)
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+}

@@ -1,0 +1,138 @@
+//! A shared step as a table: the columns and conditions that its scans ask for become part of its own plan.
+use super::rows::{Rows, StepExec};
+use crate::functions::short_circuit::fallible::can_fail;
+use crate::scan::forward::forward_scan;
+use crate::walk::WalkPlan;
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Column, DFSchema, TableReference, internal_datafusion_err};
+use datafusion::datasource::provider_as_source;
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::utils::{conjunction, disjunction};
+use datafusion::logical_expr::{
+    Distinct, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Projection, TableProviderFilterPushDown, TableScan,
+    TableType,
+};
+use datafusion::physical_plan::ExecutionPlan;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+#[derive(Debug)]
+pub(crate) struct Step {
+    pub(super) name: TableReference,
+    /// As it was written, with its columns in the table `name`.
+    plan: LogicalPlan,
+    /// The columns of the plan, and then one with each row's position.
+    schema: SchemaRef,
+    rows: OnceLock<Arc<Rows>>,
+}
+
+impl Step {
+    pub(super) fn new(name: TableReference, plan: LogicalPlan, state: &SessionState) -> Result<Step> {
+        let coerced = state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| ())?;
+        let columns = coerced.schema().fields().iter().map(|it| Field::new(it.name(), it.data_type().clone(), true));
+        let position = Field::new(format!("position in {}", name.table()), DataType::Int64, false);
+        let schema = Arc::new(Schema::new(Vec::from_iter(columns.chain([position]))));
+        Ok(Step { name, plan, schema, rows: OnceLock::new() })
+    }
+
+    /// The plan of one use. A step that sorts its rows passes them on in that order, as a subquery does.
+    pub(super) fn reader(self: &Arc<Self>) -> Result<LogicalPlan> {
+        let mut rows = LogicalPlanBuilder::scan(self.name.clone(), provider_as_source(Arc::clone(self) as _), None)?;
+        let mut columns: Vec<Expr> = rows.schema().iter().map(Expr::from).collect();
+        if let Some(position) = columns.pop().filter(|_| ends_with_sort(&self.plan)) {
+            rows = rows.sort([position.sort(true, false)])?;
+        }
+        rows.project(columns)?.build()
+    }
+
+    /// The step's plan, with only the columns and rows that these optimised plans read; `None` if none reads the step.
+    ///
+    /// # Errors
+    /// Only if DataFusion rejects a new node, which would be a defect.
+    pub(crate) fn plan_for(&self, readers: &[LogicalPlan]) -> Result<Option<LogicalPlan>> {
+        let scans = self.scans_in(readers)?;
+        if scans.is_empty() {
+            return Ok(None);
+        }
+        let mut rows = Arc::new(self.plan.clone());
+        let conditions: Option<Vec<Expr>> = scans.iter().map(|scan| conjunction(scan.filters.clone())).collect();
+        if let Some(is_wanted) = conditions.and_then(disjunction) {
+            rows = Arc::new(LogicalPlan::Filter(Filter::try_new(is_wanted, rows)?));
+        }
+        let read: BTreeSet<Column> = scans.iter().flat_map(|scan| scan.projected_schema.columns()).collect();
+        let columns = rows.schema().columns().into_iter().filter(|column| read.contains(column)).map(Expr::Column);
+        Ok(Some(LogicalPlan::Projection(Projection::try_new(columns.collect(), rows)?)))
+    }
+
+    fn scans_in(&self, readers: &[LogicalPlan]) -> Result<Vec<TableScan>> {
+        let mut scans = Vec::new();
+        for reader in readers {
+            reader.walk_with_subqueries(|node| {
+                if let LogicalPlan::TableScan(scan) = node
+                    && scan.table_name == self.name
+                {
+                    scans.push(scan.clone());
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })?;
+        }
+        Ok(scans)
+    }
+
+    /// Takes the physical form of the result of [`Step::plan_for`].
+    pub(crate) fn set_rows(&self, plan: Arc<dyn ExecutionPlan>) {
+        _ = self.rows.set(Arc::new(Rows::new(plan)));
+    }
+
+    async fn plan_scan(
+        &self,
+        _: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        _: &[Expr],
+        _: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let rows = self.rows.get().ok_or_else(|| internal_datafusion_err!("{} has no plan yet", self.name))?;
+        let schema = match projection {
+            Some(columns) => Arc::new(self.schema.project(columns)?),
+            None => Arc::clone(&self.schema),
+        };
+        Ok(Arc::new(StepExec::new(self.name.table(), Arc::clone(rows), schema)))
+    }
+}
+
+/// True if a plan returns its rows in the order of an `ORDER BY`.
+fn ends_with_sort(plan: &LogicalPlan) -> bool {
+    use LogicalPlan::{Filter, Limit, Projection, Sort, SubqueryAlias};
+    match plan {
+        Sort(_) => true,
+        LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.sort_expr.is_some(),
+        Filter(_) | Limit(_) | Projection(_) | SubqueryAlias(_) => plan.inputs().into_iter().all(ends_with_sort),
+        _ => false,
+    }
+}
+
+impl TableProvider for Step {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    /// The step keeps the rows that any use wants, so each use must filter them again. A condition that can fail stays
+    /// behind its guards.
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        let schema = DFSchema::try_from_qualified_schema(self.name.clone(), &self.schema)?;
+        let support = |filter: &&Expr| match can_fail(filter, &schema) || filter.contains_outer() {
+            true => TableProviderFilterPushDown::Unsupported,
+            false => TableProviderFilterPushDown::Inexact,
+        };
+        Ok(filters.iter().map(support).collect())
+    }
+
+    forward_scan!(Step::plan_scan);
+}
