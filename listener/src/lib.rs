@@ -81,6 +81,9 @@ pub use status::{Health, JournalRow, SinkRow, metric};
 pub use stop::Stopped;
 pub use undated::Undated;
 
+/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+pub use arrow;
+
 use clock::SystemClock;
 use config::{Config, Options};
 use delivery::{Reports, SinkStates};

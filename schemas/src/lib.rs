@@ -19,6 +19,9 @@ pub use metlog_model::{carbon, ddl, fleet, hot, merge_status, object_path, rows,
 pub use metlog_model::{status, table, time, trace_index, trace_summary, warehouse_status, window, wire};
 pub use metlog_runtime::{budget, error, openapi};
 
+/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+pub use arrow;
+
 /// The former name of the module `table`.
 #[deprecated = "use `table`"]
 pub mod tables {

@@ -32,6 +32,11 @@ pub mod set_aside;
 
 pub use compat::store;
 
+/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+pub use arrow;
+/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+pub use object_store;
+
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
 use metlog_model::table::{Table, TableMap};

@@ -6,3 +6,8 @@ pub use metlog_catalog::{Catalog, DailyPart, Day, Error, Hot, Object, Place, Res
 pub use metlog_catalog::{rollup, search, substitute_daily};
 pub use metlog_compactor::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Retention, Role, RowFilter};
 pub use metlog_compactor::{Settings, Step, default_workers, merge_status, status};
+
+/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+pub use arrow;
+/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+pub use object_store;

@@ -72,6 +72,23 @@ async fn query(store: Store, pool: Arc<Pool>, graphite: metlog_query::graphite::
     Ok(())
 }
 
+/// A program needs no dependency of its own on the crates whose types are in our signatures.
+async fn with_reexported_crates(batch: Batch) -> Result<(), Error> {
+    use metlog_query::object_store::{memory::InMemory, path::Path};
+    let objects: Arc<dyn metlog_sink::object_store::ObjectStore> = Arc::new(InMemory::new());
+    let _: Catalog = Catalog::new(metlog_warehouse::object_store::path::Path::default(), None);
+    let engine = Engine::new(metlog_query::Config::default(), objects, Path::default(), None)?;
+    let rows: Vec<metlog_query::arrow::array::RecordBatch> = engine.query("select 1").await?.collect().await?;
+    let _: metlog_schemas::arrow::datatypes::SchemaRef = Table::Messages.schema();
+    let _: &[metlog_sink::arrow::array::RecordBatch] = &batch.rows[Table::Messages];
+    let _: &[metlog_listener::arrow::array::RecordBatch] = &rows;
+    let _: &[metlog_logs::arrow::array::RecordBatch] = &rows;
+    let _: &[metlog_warehouse::arrow::array::RecordBatch] = &rows;
+    let _: &[metlog_fleet::arrow::array::RecordBatch] = &rows;
+    let _: &[metlog_web::arrow::array::RecordBatch] = &rows;
+    Ok(())
+}
+
 fn worker(opened: [Opened; 2], decoder: Decoder, evaluator: Evaluator) -> std::io::Result<()> {
     let [first, second] = opened;
     metlog_query::run_worker(|_| Ok(first), Arc::clone(&decoder))?;

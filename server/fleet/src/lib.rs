@@ -41,3 +41,6 @@ pub use service::router;
 pub use tail::TailEvent;
 pub use token::Token;
 pub use trust::reachable_address;
+
+/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+pub use arrow;

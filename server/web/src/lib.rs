@@ -35,6 +35,9 @@ pub use view::login::{LOGIN_POLICY, Notice, login_page};
 pub use view::page::Page;
 pub use watch::{Sample, Watch};
 
+/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+pub use arrow;
+
 use axum::Router;
 
 /// All of the web UI's routes, to merge into the server's router.
