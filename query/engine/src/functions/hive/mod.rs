@@ -18,7 +18,7 @@ use datafusion::common::{DFSchema, exec_err};
 use datafusion::error::Result;
 use datafusion::functions::expr_fn::nullif;
 use datafusion::functions_nested::string::array_to_string_udf;
-use datafusion::logical_expr::TypeSignature::{Any, Exact};
+use datafusion::logical_expr::TypeSignature::{self, Any, Exact};
 use datafusion::logical_expr::{Expr, ExprSchemable, ScalarUDF, lit};
 use padding::Side;
 use std::sync::Arc;
@@ -26,36 +26,46 @@ use std::sync::Arc;
 pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     use DataType::{Date32, Int32, Int64, Utf8};
     let texts = |count: usize| Exact(vec![Utf8; count]);
+    let list = || DataType::new_list(Utf8, true);
+    let part = |name, evaluate| simple::with_forms(name, usually(&[Utf8], 1), Int32, evaluate);
+    let shift = |name, evaluate| simple::with_forms(name, usually(&[Date32, Int64], 2), Date32, evaluate);
+    let pad = |name, evaluate| simple::with_forms(name, usually(&[Utf8, Int64, Utf8], 2), Utf8, evaluate);
     let fixed = [
-        simple::with_forms("size", vec![Any(1)], Int32, size),
-        simple::with_forms("datediff", vec![Any(2)], Int32, dates::difference),
-        simple::with_forms("date_add", vec![Any(2)], Date32, |arguments| dates::shift(arguments, i64::checked_add)),
-        simple::with_forms("date_sub", vec![Any(2)], Date32, |arguments| dates::shift(arguments, i64::checked_sub)),
-        simple::with_forms("unix_timestamp", vec![Any(1), Any(2)], Int64, dates::unix_timestamp),
-        simple::with_forms("year", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Year)),
-        simple::with_forms("quarter", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Quarter)),
-        simple::with_forms("month", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Month)),
-        simple::with_forms("weekofyear", vec![Any(1)], Int32, |times| dates::part(times, DatePart::WeekISO)),
-        simple::with_forms("day", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Day)),
-        simple::with_forms("dayofmonth", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Day)),
-        simple::with_forms("dayofweek", vec![Any(1)], Int32, |times| dates::part(times, DatePart::DayOfWeekSunday1)),
-        simple::with_forms("hour", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Hour)),
-        simple::with_forms("minute", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Minute)),
-        simple::with_forms("second", vec![Any(1)], Int32, |times| dates::part(times, DatePart::Second)),
+        simple::with_forms("size", usually(&[list()], 1), Int32, size),
+        simple::with_forms("datediff", usually(&[Date32, Date32], 2), Int32, dates::difference),
+        shift("date_add", |arguments| dates::shift(arguments, i64::checked_add)),
+        shift("date_sub", |arguments| dates::shift(arguments, i64::checked_sub)),
+        simple::with_forms("unix_timestamp", usually(&[Utf8, Utf8], 1), Int64, dates::unix_timestamp),
+        part("year", |times| dates::part(times, DatePart::Year)),
+        part("quarter", |times| dates::part(times, DatePart::Quarter)),
+        part("month", |times| dates::part(times, DatePart::Month)),
+        part("weekofyear", |times| dates::part(times, DatePart::WeekISO)),
+        part("day", |times| dates::part(times, DatePart::Day)),
+        part("dayofmonth", |times| dates::part(times, DatePart::Day)),
+        part("dayofweek", |times| dates::part(times, DatePart::DayOfWeekSunday1)),
+        part("hour", |times| dates::part(times, DatePart::Hour)),
+        part("minute", |times| dates::part(times, DatePart::Minute)),
+        part("second", |times| dates::part(times, DatePart::Second)),
     ];
     let growing = [
-        simple::with_forms("split", vec![texts(2)], DataType::new_list(Utf8, true), texts::split),
+        simple::with_forms("split", vec![texts(2)], list(), texts::split),
         simple::with_forms("parse_url", vec![texts(2), texts(3)], Utf8, texts::parse_url),
-        simple::with_forms("locate", vec![Any(2), Any(3)], Int32, texts::locate),
-        simple::with_forms("lpad", vec![Any(2), Any(3)], Utf8, |arguments| padding::pad(arguments, Side::Left)),
-        simple::with_forms("rpad", vec![Any(2), Any(3)], Utf8, |arguments| padding::pad(arguments, Side::Right)),
-        simple::with_forms("repeat", vec![Any(2)], Utf8, padding::repeat),
-        simple::with_forms("hex", vec![Any(1)], Utf8, digests::hex),
-        simple::with_forms("md5", vec![Any(1)], Utf8, digests::md5),
-        simple::with_forms("sha2", vec![Any(2)], Utf8, digests::sha2),
+        simple::with_forms("locate", usually(&[Utf8, Utf8, Int64], 2), Int32, texts::locate),
+        pad("lpad", |arguments| padding::pad(arguments, Side::Left)),
+        pad("rpad", |arguments| padding::pad(arguments, Side::Right)),
+        simple::with_forms("repeat", usually(&[Utf8, Int64], 2), Utf8, padding::repeat),
+        simple::with_forms("hex", usually(&[Utf8], 1), Utf8, digests::hex),
+        simple::with_forms("md5", usually(&[Utf8], 1), Utf8, digests::md5),
+        simple::with_forms("sha2", usually(&[Utf8, Int64], 2), Utf8, digests::sha2),
     ];
     let guarded = growing.map(|function| growth::guarded(Arc::new(function), Growth::Text));
     fixed.map(Arc::new).into_iter().chain(guarded).collect()
+}
+
+/// The forms of a function that converts its own arguments, of which `required` must be given. `SHOW FUNCTIONS` lists
+/// only functions that also name their usual types.
+fn usually(types: &[DataType], required: usize) -> Vec<TypeSignature> {
+    (required..=types.len()).map(Any).chain([Exact(types.to_vec())]).collect()
 }
 
 /// Makes `concat_ws` join the items of the lists among its arguments, and returns whether there are any.

@@ -54,13 +54,18 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) -> bool {
             true
         }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) => share_zone(vec![left, right], schema),
-        Expr::ScalarFunction(call) => {
-            let results = call.args.len().saturating_sub(2);
-            match call.name() {
-                "nvl2" => share_zone(call.args[results..].iter_mut().collect(), schema),
-                name => UNIFYING.contains(&name) && share_zone(call.args.iter_mut().collect(), schema),
-            }
-        }
+        Expr::ScalarFunction(call) => match (call.func.name(), &mut call.args[..]) {
+            ("nvl2", [_, results @ ..]) => share_zone(results.iter_mut().collect(), schema),
+            (name, values) if UNIFYING.contains(&name) => share_zone(values.iter_mut().collect(), schema),
+            // A list of local times, and an item to find or add.
+            (name, [list, item, ..]) if name.starts_with("array_") => match list.get_type(schema) {
+                Ok(DataType::List(times)) if is_local(times.data_type()) => {
+                    share_zone(vec![item, &mut cast(lit(ScalarValue::Null), times.data_type().clone())], schema)
+                }
+                _ => false,
+            },
+            _ => false,
+        },
         Expr::Case(case) => {
             let results = case.when_then_expr.iter_mut().map(|(_, then)| then).chain(&mut case.else_expr);
             share_zone(results.map(|result| &mut **result).collect(), schema) | share_zone(compared(expr), schema)
