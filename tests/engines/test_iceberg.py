@@ -12,7 +12,20 @@ import requests
 from pyiceberg import exceptions
 from pyiceberg.catalog import load_catalog
 from pyiceberg.table import StaticTable
-from sample_warehouse import INDEXED_ROWS, NEW_DAY, OLD_DAY, RECENT_DAY, TABLES, UNKNOWN, has_index, page_views
+from reloading import token
+from s3_server import CREDENTIALS, create_bucket
+from sample_warehouse import INDEXED_ROWS, NEW_DAY, OLD_DAY, RECENT_DAY, REPOSITORY, TABLES, UNKNOWN, has_index, page_views
+from stub_store import RemoteMetlog
+
+
+def line_of_manual(engine, url):
+    """What the manual says to attach the catalog with."""
+    (line,) = re.findall(rf"^\| {engine} \| `(.*)` \|$", (REPOSITORY / "docs/reference/scaling.md").read_text(), re.M)
+    return line.replace("'URL'", f"'{url}'").replace("'TOKEN'", "'analyst'")
+
+
+def attach_pyiceberg(url):
+    return eval(line_of_manual("PyIceberg", url), {"load_catalog": load_catalog, "URL": url, "TOKEN": "analyst"})
 
 
 def load(warehouse, table):
@@ -71,7 +84,7 @@ def test_pyiceberg_reads_objects_with_an_index(warehouse):
 
 
 def test_pyiceberg_follows_the_catalog(exported, catalog):
-    messages = load_catalog(uri=catalog, token="analyst").load_table("warehouse.messages")
+    messages = attach_pyiceberg(catalog).load_table("warehouse.messages")
 
     def execute(sql):
         messages.refresh()
@@ -94,11 +107,46 @@ def test_duckdb_reads_all_tables_and_follows_snapshots(exported):
 
 
 def test_duckdb_attaches_the_catalog(exported, catalog):
-    attach = f"ATTACH '' AS metlog (TYPE iceberg, ENDPOINT '{catalog}', TOKEN 'analyst')"
-    execute = connect(exported, ["SET enable_external_file_cache = false", attach, "USE metlog.warehouse"])
+    execute = connect(exported, [line_of_manual("DuckDB", catalog), "USE metlog.warehouse"])
     assert {name for (name,) in execute("show tables")} == set(TABLES)
     exported.check_tables(execute, first_index=1)
     exported.check_snapshots(execute)
+
+
+def test_attached_engines_lose_erased_rows_in_a_bucket(binary, seaweedfs, tmp_path, monkeypatch):
+    """Each engine has its own credentials. PyIceberg learns from the catalog where the store is."""
+    create_bucket(seaweedfs, "logs")
+    key, secret = CREDENTIALS.values()
+    options = {"endpoint": seaweedfs, "region": "local", "access_key_id": key, "secret_access_key": secret}
+    for name, value in CREDENTIALS.items():
+        monkeypatch.setenv(name, value)
+    extra = token("access", "analyst") + '[warehouse]\ncompactor = "none"\n'
+    (directory := tmp_path / "metlog").mkdir()
+    with RemoteMetlog(binary, directory, "s3://logs/metlog", options, extra=extra, token="analyst") as metlog:
+        for payload, age in [("erased", 3), ("kept", 3), ("new", 0)]:
+            metlog.store(payload, age)
+        assert metlog.run("compact")[0] == 0
+        # An engine without this endpoint would turn to Amazon's.
+        assert json.loads(metlog.get("/iceberg/v1/config"))["defaults"] == {
+            "s3.endpoint": seaweedfs,
+            "s3.region": "local",
+            "client.region": "local",
+            "s3.path-style-access": "true",
+        }
+        assert secret.encode() not in metlog.get("/iceberg/v1/namespaces/warehouse/tables/messages")
+        url = f"http://127.0.0.1:{metlog.http}/iceberg"
+        address = f"ENDPOINT '{seaweedfs.removeprefix('http://')}', URL_STYLE 'path', USE_SSL false"
+        credentials = f"CREATE SECRET (TYPE s3, KEY_ID '{key}', SECRET '{secret}', REGION 'local', {address})"
+        execute = connect(None, [credentials, line_of_manual("DuckDB", url)])
+        client = attach_pyiceberg(url)
+
+        def check(expected):
+            assert [it for (it,) in execute("select payload from metlog.warehouse.messages order by 1")] == expected
+            assert sorted(client.load_table("warehouse.messages").scan().to_arrow()["payload"].to_pylist()) == expected
+
+        check(["erased", "kept", "new"])
+        assert metlog.run("delete", "--table", "messages", "--where", "payload = 'erased'", "--yes")[0] == 0
+        check(["kept", "new"])
 
 
 def test_catalog_lists_what_exists_and_refuses_the_rest(exported, catalog):

@@ -51,6 +51,8 @@ def test_retention_works_without_bulk_delete(start, scheme):
         ("If-None-Match", "ignores the condition If-None-Match"),
         ("If-Match", "ignores the condition If-Match"),
         ("no conditions", "rejects writes with the condition If-None-Match"),
+        ("no copies", "cannot copy an object"),
+        ("stale listings", "listings do not show each write"),
     ],
 )
 def test_check_names_the_quirk(start, quirk, cause):
@@ -61,7 +63,19 @@ def test_check_names_the_quirk(start, quirk, cause):
     def rejects_conditions(request):
         return (501, {}, b"NotImplemented") if request.headers["If-None-Match"] else None
 
-    fault = {"forbids missing": forbids_missing, "no conditions": rejects_conditions}.get(quirk, ignores(quirk))
+    def rejects_copies(request):
+        return (501, {}, b"NotImplemented") if request.headers["x-amz-copy-source"] else None
+
+    def lists_nothing_new(request):
+        return (200, {}, b"<ListBucketResult/>") if "_probe" in request.query.get("prefix", "") else None
+
+    faults = {
+        "forbids missing": forbids_missing,
+        "no conditions": rejects_conditions,
+        "no copies": rejects_copies,
+        "stale listings": lists_nothing_new,
+    }
+    fault = faults.get(quirk, ignores(quirk))
     with StubStore("s3", fault) as store, start(store) as metlog:
         code, output = metlog.run("check", "--online")
         assert code == 1

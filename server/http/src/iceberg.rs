@@ -13,11 +13,12 @@ use metlog_model::ddl::{ICEBERG_CURRENT_METADATA, ICEBERG_DIRECTORY};
 use metlog_model::table::Table;
 use metlog_read::Permissions;
 use metlog_runtime::openapi::Description;
-use metlog_store::Store;
 use metlog_store::checksum::decode_json;
+use metlog_store::{Address, Store, address};
 use object_store::ObjectStoreExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// The description of this file's routes.
 pub const OPENAPI: Description = Description::new(include_str!("iceberg.json"));
@@ -101,9 +102,28 @@ async fn refuse() -> Error {
     Error::ReadOnly
 }
 
-async fn config() -> Json<Value> {
+/// The store's address is a default, since a client may reach the store under another name than the server does.
+async fn config(State(store): State<Store>) -> Json<Value> {
+    let defaults = address(&store).map(store_properties).unwrap_or_default();
     // Older Java clients would post a report after every scan.
-    Json(json!({"defaults": {}, "overrides": {"rest-metrics-reporting-enabled": "false"}, "endpoints": ENDPOINTS}))
+    let overrides = json!({"rest-metrics-reporting-enabled": "false"});
+    Json(json!({"defaults": defaults, "overrides": overrides, "endpoints": ENDPOINTS}))
+}
+
+/// A store's address as Iceberg's properties. Java's client and PyIceberg have different names for some.
+fn store_properties(address: Address) -> BTreeMap<&'static str, String> {
+    let properties = match address {
+        Address::S3 { endpoint, region, is_virtual_hosted } => vec![
+            ("s3.path-style-access", endpoint.as_ref().map(|_| (!is_virtual_hosted).to_string())),
+            // With a host for each bucket, the endpoint names the bucket, which engines would add once more.
+            ("s3.endpoint", endpoint.filter(|_| !is_virtual_hosted)),
+            ("s3.region", region.clone()),
+            ("client.region", region),
+        ],
+        Address::Gs { endpoint } => vec![("gcs.service.host", endpoint)],
+        Address::Az { account } => vec![("adls.account-name", account)],
+    };
+    properties.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
 #[derive(Deserialize)]

@@ -60,7 +60,7 @@ impl Readiness {
         }
         // Only a listing tells a missing bucket from a missing object. Queries need this one, which is usually empty.
         let mut listing = self.store.objects.list(Some(&self.store.path(MISSING_KEY)));
-        let problem = match tokio::time::timeout(STORE_WAIT, listing.try_next()).await {
+        let problem = match metlog_store::timeout(STORE_WAIT, listing.try_next()).await {
             Ok(outcome) => outcome.err().map(|error| format!("the warehouse cannot be read: {error}")),
             Err(_) => Some(format!("the warehouse has not responded within {STORE_WAIT:?}")),
         };

@@ -33,7 +33,7 @@ pub(super) async fn try_to_mark_if_new(writer: &ObjectWriter) {
 
 async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> {
     let store = writer.store();
-    let listing = tokio::time::timeout(LISTING_TIMEOUT, store.objects.list_with_delimiter(Some(&store.prefix))).await;
+    let listing = metlog_store::timeout(LISTING_TIMEOUT, store.objects.list_with_delimiter(Some(&store.prefix))).await;
     let top = listing.map_err(SinkError::retry)?.map_err(SinkError::retry)?;
     let has_tables = top.common_prefixes.iter().any(|path| path.filename().and_then(Table::from_name).is_some());
     if has_tables {
@@ -58,7 +58,7 @@ pub(super) async fn announce(writer: &ObjectWriter, path: &ObjectPath) -> Result
         marker = object.and_then(|object| key(path, object.last_modified.timestamp_micros()));
     }
     let Some(marker) = marker else { return Ok(()) };
-    match tokio::time::timeout(writer.timeout(), store.objects.head(&store.path(COMPACTOR_KEY))).await {
+    match metlog_store::timeout(writer.timeout(), store.objects.head(&store.path(COMPACTOR_KEY))).await {
         Ok(Err(object_store::Error::NotFound { .. })) => Ok(()),
         // Also write the marker if it is unknown whether a compactor exists: a needless marker costs only a listing.
         _ => writer.put(&marker, Bytes::new()).await,

@@ -50,7 +50,7 @@ impl ObjectWriter {
     /// True if a warehouse folder contains anything.
     pub async fn has_any(&self, folder: &str) -> Result<bool, SinkError> {
         let mut listed = self.store.objects.list(Some(&self.store.path(folder)));
-        let first = tokio::time::timeout(self.timeout, listed.next());
+        let first = metlog_store::timeout(self.timeout, listed.next());
         match first.await {
             Ok(Some(Err(error))) => Err(sink_error(error)),
             Ok(found) => Ok(found.is_some()),
@@ -71,7 +71,7 @@ impl ObjectWriter {
     /// Runs a request with the time limit for one object.
     pub async fn in_time<T>(&self, request: impl Future<Output = T>) -> Result<T, SinkError> {
         let late = |_| SinkError::retry(format!("the store did not respond within {:?}", self.timeout));
-        tokio::time::timeout(self.timeout, request).await.map_err(late)
+        metlog_store::timeout(self.timeout, request).await.map_err(late)
     }
 
     /// A listed object's key in the warehouse.
@@ -107,7 +107,7 @@ impl ObjectWriter {
             }
         };
         let late = |_| SinkError::retry(format!("not written within {limit:?}"));
-        let error = match tokio::time::timeout(limit, put).await.map_err(late) {
+        let error = match metlog_store::timeout(limit, put).await.map_err(late) {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) | Err(error) => error,
         };

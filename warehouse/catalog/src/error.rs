@@ -9,6 +9,14 @@ pub enum Error {
     /// A request to the store failed.
     #[error(transparent)]
     Store(#[from] object_store::Error),
+    /// The store works, but does not deliver this object, for example because it is archived.
+    #[error("the store refuses {key}: {cause}")]
+    Refused {
+        /// Its key in the warehouse.
+        key: String,
+        /// The store's response.
+        cause: object_store::Error,
+    },
     /// A manifest was written by a newer release.
     #[error("cannot read {key}: {reason}")]
     Manifest {
@@ -68,6 +76,13 @@ pub enum Error {
     /// A replacement is incomplete, and the catalog does not know it.
     #[error("{0} marks an interrupted replacement that the catalog does not record; run `metlog verify --repair`")]
     UnknownGuard(String),
+}
+
+impl Error {
+    /// True if the error concerns one object, which cannot be decoded or is refused, so that work on others can go on.
+    pub fn is_unreadable(&self) -> bool {
+        matches!(self, Error::Parquet(_) | Error::Refused { .. })
+    }
 }
 
 impl From<metlog_store::checksum::Damage> for Error {

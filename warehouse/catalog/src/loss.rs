@@ -12,6 +12,8 @@ pub enum Defect {
     Damaged,
     /// Some of its rows are, or may be, also in another object.
     Doubled,
+    /// The store does not deliver it, for example because it is archived. That is no loss.
+    Refused,
 }
 
 /// An object that keeps a result from having each stored row once.
@@ -30,6 +32,7 @@ impl fmt::Display for Loss {
             Defect::Missing => "is missing",
             Defect::Damaged => "is damaged",
             Defect::Doubled => "may repeat the rows of other objects",
+            Defect::Refused => "is refused by the store",
         };
         write!(f, "{} {defect}", self.path.key())
     }

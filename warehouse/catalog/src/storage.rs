@@ -11,9 +11,9 @@ use futures::{StreamExt, TryStreamExt};
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
-use metlog_store::Store;
 use metlog_store::checksum::{Checksums, Damage, Integrity, Tail, tail_start};
 use metlog_store::files::{self, TEMPORARY};
+use metlog_store::{ErrorClass, Store, names_refusal};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
 use parquet::DecodeResult;
@@ -166,19 +166,42 @@ impl Storage {
         self.found(path, async { self.store.get(path).await?.bytes().await }.await).await
     }
 
-    /// The response to a read; `None` if the object does not exist. Some stores respond with 403 then, if the
-    /// permission to list is limited to a prefix, and only a listing tells that from a forbidden object.
+    /// The response to a read; `None` if the object is gone. This is where a read's error gets its class.
     async fn found<T>(&self, path: &Path, response: object_store::Result<T>) -> Result<Option<T>> {
-        if matches!(response, Err(object_store::Error::PermissionDenied { .. })) {
-            let mut parts: Vec<_> = path.parts().collect();
-            parts.pop();
-            let parent = Path::from_iter(parts);
-            let listing = self.store.list_with_delimiter(Some(&parent)).await;
-            if listing.is_ok_and(|listing| listing.objects.iter().all(|meta| meta.location != *path)) {
-                return Ok(None);
-            }
+        let cause = match response {
+            Ok(value) => return Ok(Some(value)),
+            Err(cause) => cause,
+        };
+        let class = match ErrorClass::from(&cause) {
+            ErrorClass::Refused if !names_refusal(&cause) => self.class_of_forbidden(path).await,
+            class => class,
+        };
+        match class {
+            ErrorClass::Gone => Ok(None),
+            ErrorClass::Refused => Err(Error::Refused { key: self.key(path).to_owned(), cause }),
+            ErrorClass::Failing => Err(cause.into()),
         }
-        optional(response)
+    }
+
+    /// What a bare 403 means. Some stores give it for a missing object, if the permission to list is limited to a
+    /// prefix, and all give it for credentials that allow nothing. Only a listing tells those from a forbidden object.
+    async fn class_of_forbidden(&self, path: &Path) -> ErrorClass {
+        let mut parts: Vec<_> = path.parts().collect();
+        parts.pop();
+        match self.store.list_with_delimiter(Some(&Path::from_iter(parts))).await {
+            Ok(listing) if listing.objects.iter().any(|meta| meta.location == *path) => ErrorClass::Refused,
+            Ok(_) => ErrorClass::Gone,
+            Err(_) => ErrorClass::Failing,
+        }
+    }
+
+    /// True if the store still refuses to deliver an object.
+    pub async fn is_refused(&self, key: &str) -> Result<bool> {
+        let path = self.path(key);
+        match self.found(&path, self.store.get_range(&path, 0..1).await).await {
+            Err(Error::Refused { .. }) => Ok(true),
+            other => other.map(|_| false),
+        }
     }
 
     /// A range of an object. One that has gone or changed since it was listed is a conflict.
@@ -302,20 +325,20 @@ impl Storage {
 
     /// Stores an object unless its key exists. Returns true if it did.
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool> {
-        use object_store::Error::{AlreadyExists, NotImplemented, NotSupported, Precondition};
+        use object_store::Error::{NotImplemented, NotSupported};
         if let Some(root) = &self.directory {
             return files::create(root, key, bytes).await.map_err(file_error);
         }
-        match self.store.put_opts(&self.path(key), bytes.into(), PutMode::Create.into()).await {
-            Ok(_) => Ok(true),
-            Err(AlreadyExists { .. } | Precondition { .. }) => Ok(false),
+        match metlog_store::create(&*self.store, &self.path(key), bytes).await {
+            Ok(is_created) => Ok(is_created),
             Err(NotImplemented { .. } | NotSupported { .. }) => Err(Error::NoConditionalWrites),
             Err(error) if error.to_string().contains("501 Not Implemented") => Err(Error::NoConditionalWrites),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Overwrites an object, provided that it has not changed since it was listed.
+    /// Overwrites an object, provided that it has not changed since it was listed. That is only for the trace index,
+    /// which no other engine reads, and for objects that are damaged.
     pub async fn update(&self, listed: &ObjectMeta, bytes: Bytes) -> Result<()> {
         use object_store::Error::{NotFound, Precondition};
         let key = self.key(&listed.location);
@@ -355,7 +378,10 @@ impl Storage {
         }
         let mut deleted = self.store.delete_stream(futures::stream::iter(paths).map(Ok).boxed());
         while let Some(result) = deleted.next().await {
-            optional(result)?;
+            match result {
+                Err(error) if ErrorClass::from(&error) != ErrorClass::Gone => return Err(error.into()),
+                _ => (),
+            }
         }
         Ok(())
     }
@@ -406,14 +432,6 @@ fn decode_footer(tail: &Bytes, size: u64) -> Option<ParquetMetaData> {
 /// Some stores quote ETags in headers but not in listings.
 pub(crate) fn unquoted(meta: &ObjectMeta) -> Option<&str> {
     meta.e_tag.as_deref().map(|tag| tag.trim_matches('"'))
-}
-
-fn optional<T>(result: object_store::Result<T>) -> Result<Option<T>> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(object_store::Error::NotFound { .. }) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
 }
 
 fn file_error(error: io::Error) -> Error {

@@ -15,6 +15,7 @@
 //! - An object appears whole or not at all, in a directory too.
 //! - A marker or a note is written after the object that it names, so whoever sees it can also see the object.
 //! - No credential appears in an error.
+//! - A listing has every object that it should, or fails. Its order is not relied on.
 //!
 //! # Example
 //!
@@ -22,8 +23,11 @@
 //! the object, the listener writes an empty marker under [`late::key`]. The marker makes readers list the hour again,
 //! until a compactor has committed a manifest that knows the object, and has deleted the marker.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+mod address;
 pub mod checksum;
+mod class;
 pub mod clock;
+mod create;
 mod error;
 pub mod files;
 pub mod late;
@@ -38,13 +42,16 @@ pub mod size;
 mod status;
 pub mod stored;
 
+pub use address::{Address, address};
+pub use class::{ErrorClass, names_refusal};
+pub use create::create;
 pub use error::StoreError;
 pub use open::{
     CONNECT_TIMEOUT, Fault, REQUEST_TIMEOUT, Store, check_option, faults, open_renewable, open_store, usual_options,
     warnings,
 };
 pub use quirks::{Quirk, REWRITE_PAUSE, quirks};
-pub use remote::{Remote, UNHURRIED_BYTES_MIN};
+pub use remote::{Remote, UNHURRIED_BYTES_MIN, timeout};
 pub use settings::{credential_files, is_credential, is_location};
 pub use status::redact_stored_status;
 

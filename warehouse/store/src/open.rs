@@ -1,10 +1,11 @@
 //! The object store for a URL, where the writer puts objects and the reader finds them.
 //!
 //! The binary opens it once and hands it to both, since neither may know the other.
+use crate::address::{self, Address, public_endpoint};
 use crate::error::StoreError;
-use crate::remote::{Connector, Remote, S3Signer, redacted};
+use crate::remote::{Connector, RETRY_TIME, Remote, S3Signer, redacted};
 use crate::secret::{redact, register_option};
-use crate::settings::{self, Settings};
+use crate::settings::{self, Settings, is_on};
 use metlog_runtime::error::with_causes;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -22,7 +23,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout per request to a remote store, unless the `timeout` option overrides it. For an upload, only the time
 /// without progress counts.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Retries within the store's own client; longer-term retrying is up to the caller.
+/// Retries of a request that got no response. One that is throttled is repeated for [`RETRY_TIME`] instead.
 const RETRIES_MAX: usize = 2;
 
 /// The supported remote stores.
@@ -127,26 +128,41 @@ pub fn open_renewable(
         return Ok((open_folder(&url, options, wrong)?, None));
     }
     let connector = Connector::default();
-    let client: Box<dyn ObjectStore> = match provider_of(url.scheme()) {
+    let (client, address): (Box<dyn ObjectStore>, Address) = match provider_of(url.scheme()) {
         Some(Provider::S3) => {
             let builder = s3_builder(options, environment)?.with_url(given).with_http_connector(connector.clone());
+            let address = s3_address(&builder);
             let s3 = builder.build().map_err(redacted)?;
             let signer: S3Signer = Arc::downgrade(s3.credentials());
             connector.signer.get_or_init(|| signer);
-            Box::new(s3)
+            (Box::new(s3), address)
         }
         Some(Provider::Gs) => {
             let builder = gcs_builder(options, environment)?.with_url(given).with_http_connector(connector);
-            Box::new(builder.build().map_err(redacted)?)
+            let endpoint = builder.get_config_value(&GoogleConfigKey::BaseUrl).as_deref().and_then(public_endpoint);
+            (Box::new(builder.build().map_err(redacted)?), Address::Gs { endpoint })
         }
         Some(Provider::Az) => {
             let builder = azure_builder(options, environment)?.with_url(given).with_http_connector(connector);
-            Box::new(builder.build().map_err(redacted)?)
+            let account = builder.get_config_value(&AzureConfigKey::AccountName);
+            (Box::new(builder.build().map_err(redacted)?), Address::Az { account })
         }
         None => return Err(wrong(String::new())),
     };
-    let remote = Arc::new(Remote::new(client.into()));
-    Ok((Store { objects: remote.clone(), prefix: prefix()?, folder: None }, Some(remote)))
+    let remote = Arc::new(Remote::new(client.into(), matches!(address, Address::Az { .. })));
+    let store = Store { objects: remote.clone(), prefix: prefix()?, folder: None };
+    address::register(&store, address);
+    Ok((store, Some(remote)))
+}
+
+fn s3_address(builder: &AmazonS3Builder) -> Address {
+    let setting = |key| builder.get_config_value(&key);
+    let endpoint = setting(AmazonS3ConfigKey::S3Endpoint).or_else(|| setting(AmazonS3ConfigKey::Endpoint));
+    Address::S3 {
+        endpoint: endpoint.as_deref().and_then(public_endpoint),
+        region: setting(AmazonS3ConfigKey::Region),
+        is_virtual_hosted: setting(AmazonS3ConfigKey::VirtualHostedStyleRequest).is_some_and(|value| is_on(&value)),
+    }
 }
 
 fn client_options() -> ClientOptions {
@@ -154,7 +170,7 @@ fn client_options() -> ClientOptions {
 }
 
 fn retry() -> RetryConfig {
-    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: REQUEST_TIMEOUT, ..RetryConfig::default() }
+    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIME, ..RetryConfig::default() }
 }
 
 pub(crate) fn s3_builder(

@@ -1,5 +1,6 @@
 //! Finds out whether a remote store behaves as the warehouse needs, beyond granting permissions.
 use crate::Store;
+use futures::TryStreamExt;
 use metlog_runtime::boxed;
 use object_store::path::Path;
 use object_store::{Error, ObjectStoreExt, PutMode, UpdateVersion};
@@ -24,20 +25,56 @@ pub enum Quirk {
     /// It fails a write with the condition in this header, for this reason.
     #[error("the store rejects writes with the condition {0}; {NEEDS_CONDITIONS}: {1}")]
     RejectsCondition(&'static str, String),
+    /// A listing lacks an object that has just been written, or has one that has just been deleted.
+    #[error("the store's listings do not show each write and delete at once, so queries can miss rows or repeat them")]
+    StaleListings,
+    /// A copy within the store fails or has other content, for this reason.
+    #[error(
+        "the store cannot copy an object, which replacing originals, retention by logger and `metlog delete` need: {0}"
+    )]
+    CannotCopy(String),
 }
 
-/// Tries a store that is known to allow writing and deleting, with one object in `_probe`.
+/// Tries a store that is known to allow writing and deleting, with two objects in `_probe`.
+///
+/// Offsets, delimiters, paging and bulk deletes are not tried here: the store's client checks those as it uses them.
 #[boxed]
 pub async fn quirks(store: &Store) -> Vec<Quirk> {
     if store.folder.is_some() {
         return Vec::new();
     }
-    let path = store.path(&format!("_probe/conditions-{:016x}", rand::random::<u64>()));
+    let directory = store.path(&format!("_probe/{:016x}", rand::random::<u64>()));
+    let path = directory.clone().join("conditions");
+    let copy = directory.clone().join("below").join("copy");
     let is_forbidden = matches!(store.objects.get(&path).await, Err(Error::PermissionDenied { .. }));
     let conditions = try_conditions(store, &path).await.err();
+    let others = if conditions.is_none() { try_copy_and_listings(store, &directory, &path, &copy).await } else { None };
     // The check of permissions reports a store that does not delete.
     let _ = store.objects.delete(&path).await;
-    is_forbidden.then_some(Quirk::ForbidsMissing).into_iter().chain(conditions).collect()
+    is_forbidden.then_some(Quirk::ForbidsMissing).into_iter().chain(conditions).chain(others).collect()
+}
+
+/// Copies the object at `path`, and deletes the copy. A listener's credentials need not allow reading or listing, so
+/// a request that is denied shows nothing.
+async fn try_copy_and_listings(store: &Store, directory: &Path, path: &Path, copy: &Path) -> Option<Quirk> {
+    let read = async |path: &Path| store.objects.get(path).await?.bytes().await;
+    let is_listed = async || {
+        let listing: Vec<_> = store.objects.list(Some(directory)).try_collect().await.ok()?;
+        Some(listing.iter().any(|object| object.location == *copy))
+    };
+    let content = read(path).await.ok()?;
+    match store.objects.copy(path, copy).await {
+        Ok(()) => (),
+        Err(Error::PermissionDenied { .. }) => return None,
+        Err(error) => return Some(Quirk::CannotCopy(error.to_string())),
+    }
+    let is_wrong = read(copy).await.is_ok_and(|copied| copied != content);
+    let is_missed = is_listed().await == Some(false);
+    let is_kept = store.objects.delete(copy).await.is_ok() && is_listed().await == Some(true);
+    if is_wrong {
+        return Some(Quirk::CannotCopy("the copy has other content".to_owned()));
+    }
+    (is_missed || is_kept).then_some(Quirk::StaleListings)
 }
 
 async fn try_conditions(store: &Store, path: &Path) -> Result<(), Quirk> {

@@ -67,6 +67,11 @@ const IDENTITIES: &[&str] =
 /// Settings besides the addresses that decide where requests go.
 const LOCATIONS: &[&str] = &["bucket", "account_name", "container_name", "use_emulator", "use_fabric_endpoint"];
 
+/// True for the spellings of "true" that `object_store` accepts.
+pub(crate) fn is_on(value: &str) -> bool {
+    ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())
+}
+
 /// True if this option of a store says who makes the requests.
 pub fn is_credential(option: &str) -> bool {
     is_among(option, |rules| [&rules.credentials.concat(), IDENTITIES].concat())

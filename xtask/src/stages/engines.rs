@@ -8,7 +8,7 @@ use std::process::Command;
 const ICEBERG: Tool = Python("iceberg");
 const DISTRIBUTED: Tool = Python("distributed");
 
-pub const ICEBERG_NEEDS: &[Tool] = &[ICEBERG];
+pub const ICEBERG_NEEDS: &[Tool] = &[ICEBERG, SEAWEEDFS];
 pub const HIVE_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("hive"), SEAWEEDFS, GRAPHITE, CURL];
 pub const TRINO_NEEDS: &[Tool] = &[DISTRIBUTED, Conda("trino", &["trino-server=434"])];
 pub const SPARK_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("spark"), SEAWEEDFS];

@@ -35,7 +35,7 @@ pub const LOGS: Area = Area {
 };
 pub const FLEET: Area =
     Area { stage: "fleet", needs: &[PYTEST, OPENSSL, System("systemd-socket-activate", "systemd")] };
-pub const WAREHOUSE: Area = Area { stage: "warehouse", needs: &[PYTEST, FAKETIME] };
+pub const WAREHOUSE: Area = Area { stage: "warehouse", needs: &[PYTEST, FAKETIME, super::SEAWEEDFS] };
 pub const QUERIES: Area =
     Area { stage: "queries", needs: &[PYTEST, OPENSSL, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")] };
 pub const METRICS: Area = Area { stage: "metrics", needs: &[PYTEST, OPENSSL, Node("otlp")] };

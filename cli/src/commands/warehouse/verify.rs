@@ -57,7 +57,8 @@ pub fn run(options: &VerifyOptions) -> Result<(), Failure> {
     }
     let repairable = count(FindingOutcome::Repairable);
     let lost = count(FindingOutcome::Lost);
-    if repairable + lost == 0 {
+    let skipped = count(FindingOutcome::Skipped);
+    if repairable + lost + skipped == 0 {
         return print(&(text + "nothing is damaged, missing or doubled\n"));
     }
     print(&text)?;
@@ -67,7 +68,9 @@ pub fn run(options: &VerifyOptions) -> Result<(), Failure> {
     };
     let restore =
         format!("restore {} from a backup, or give up the rows with `--accept-loss`", counted(lost, "object"));
-    let advice = [(repairable, repair), (lost, restore)].into_iter().filter(|(count, _)| *count > 0);
+    let unchecked = format!("could not check {}, which the store refuses", counted(skipped, "object"));
+    let advice =
+        [(repairable, repair), (lost, restore), (skipped, unchecked)].into_iter().filter(|(count, _)| *count > 0);
     Err(Failure::failed(advice.map(|(_, advice)| advice).collect::<Vec<_>>().join("; ")))
 }
 
@@ -92,6 +95,7 @@ fn describe(finding: &Finding) -> String {
     let defect = match finding.defect {
         Defect::Missing => "missing",
         Defect::Doubled => "doubled",
+        Defect::Refused => "refused",
         _ => "damaged",
     };
     let outcome = match finding.outcome {
@@ -99,6 +103,7 @@ fn describe(finding: &Finding) -> String {
         FindingOutcome::Lost => "LOST",
         FindingOutcome::Repaired => "repaired",
         FindingOutcome::Accepted => "given up",
+        FindingOutcome::Skipped => "not checked",
     };
     let hours = finding.hours.as_ref().map_or_else(|| "any hour".to_owned(), span);
     let rows = finding.rows.map_or_else(|| "rows unknown".to_owned(), |rows| counted(rows, "row"));

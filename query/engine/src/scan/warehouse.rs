@@ -130,29 +130,6 @@ impl Warehouse {
         Ok(all)
     }
 
-    /// Takes out of `busy` the hours that may have lost an object since they were sealed.
-    pub(crate) async fn drop_changed_hours(&self, table: Table, busy: &mut BusyHours) -> Result<()> {
-        let now = chrono::Utc::now().timestamp_micros();
-        let mut due: Vec<Hour> = busy.totals.iter().map(|totals| totals.hour).collect();
-        due.retain(|hour| self.store.shared.catalog.is_check_due(table, *hour, now));
-        if due.is_empty() {
-            return Ok(());
-        }
-        let outcome = match self.view(table).await {
-            Ok(view) => view.changed_hours(&due, self.store.spare_listed()).await,
-            Err(error) => Err(error),
-        };
-        let changed = match outcome {
-            Ok(changed) => changed,
-            Err(metlog_catalog::Error::Store(error)) if self.gaps().is_strict() => return Err(error.into()),
-            // The hours are read instead, which reports the failure.
-            Err(_) => due,
-        };
-        busy.totals.retain(|totals| !changed.contains(&totals.hour));
-        busy.tallies.retain(|tally| !tally.hours.iter().any(|hour| changed.contains(hour)));
-        Ok(())
-    }
-
     async fn busy_day(&self, table: Table, day: Day) -> Result<Arc<Listing>, metlog_catalog::Error> {
         let of = Of::Busy(table, day);
         if let Some(listing) = self.known(&of) {
@@ -466,7 +443,7 @@ impl Warehouse {
 
 fn store_error(error: metlog_catalog::Error) -> object_store::Error {
     match error {
-        metlog_catalog::Error::Store(error) => error,
+        metlog_catalog::Error::Store(error) | metlog_catalog::Error::Refused { cause: error, .. } => error,
         // This makes the query start again.
         moved @ metlog_catalog::Error::Moved(table) => {
             object_store::Error::NotFound { path: table.name().to_owned(), source: Box::new(moved) }

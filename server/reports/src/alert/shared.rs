@@ -16,7 +16,7 @@ use metlog_model::time::{HOUR, SECOND};
 use metlog_store::checksum::{decode_json, encode_json};
 use metlog_store::{Quirk, REWRITE_PAUSE};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
@@ -105,7 +105,7 @@ fn path(directory: &Path, version: u64) -> Path {
 }
 
 async fn bounded<T>(requests: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(STORE_TIMEOUT, requests).await?
+    metlog_store::timeout(STORE_TIMEOUT, requests).await?
 }
 
 impl NotificationLog {
@@ -140,13 +140,12 @@ impl NotificationLog {
 
     async fn try_record(&self, directory: &Path) -> io::Result<()> {
         self.newest(directory).await?;
-        let bytes = encode_json(&Record::default());
-        for _ in 0..2 {
-            match self.store.put_opts(&path(directory, 0), bytes.clone().into(), PutMode::Create.into()).await {
-                Ok(_) => (),
-                // A store checks the permission before the condition.
-                Err(object_store::Error::AlreadyExists { .. }) => return Ok(()),
-                Err(error) => return Err(error.into()),
+        for attempt in 0..2 {
+            // With the same content, a retry of the second create could take the first one's object for its own.
+            let record = Record { lease: (self.server.clone(), attempt), ..Record::default() };
+            // A store checks the permission before the condition.
+            if !metlog_store::create(&*self.store, &path(directory, 0), encode_json(&record)).await? {
+                return Ok(());
             }
         }
         Err(io::Error::other(Quirk::IgnoresCondition("If-None-Match")))
@@ -189,12 +188,8 @@ impl NotificationLog {
         let lease = (self.server.clone(), due.now + due.every + LEASE_MARGIN);
         let previous_lease = std::mem::replace(&mut record.lease, lease);
         let version = version.saturating_add(1);
-        let bytes = encode_json(&record).into();
-        match self.store.put_opts(&path(&directory, version), bytes, PutMode::Create.into()).await {
-            Ok(_) => Ok(Some(Claim { directory, version, record, previous_lease })),
-            Err(object_store::Error::AlreadyExists { .. }) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let is_claimed = metlog_store::create(&*self.store, &path(&directory, version), encode_json(&record)).await?;
+        Ok(is_claimed.then_some(Claim { directory, version, record, previous_lease }))
     }
 
     async fn newest(&self, directory: &Path) -> io::Result<(u64, Record)> {

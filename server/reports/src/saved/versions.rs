@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metlog_runtime::error::with_causes;
 use metlog_store::files;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -164,13 +164,9 @@ impl Versions {
 
     /// Stores an object unless it exists. Returns true if it did.
     async fn put_new(&self, path: Path, file: String) -> object_store::Result<bool> {
-        use object_store::Error::{AlreadyExists, Generic, Precondition};
+        use object_store::Error::Generic;
         let Some(root) = &self.directory else {
-            return match self.store.put_opts(&path, file.into(), PutMode::Create.into()).await {
-                Ok(_) => Ok(true),
-                Err(AlreadyExists { .. } | Precondition { .. }) => Ok(false),
-                Err(error) => Err(error),
-            };
+            return metlog_store::create(&*self.store, &path, file.into()).await;
         };
         let written = files::create(root, path.as_ref(), file.into()).await;
         written.map_err(|error| Generic { store: "warehouse directory", source: error.into() })
@@ -194,5 +190,5 @@ impl Versions {
 async fn in_time<T>(request: impl Future<Output = object_store::Result<T>>) -> object_store::Result<T> {
     let late =
         |_| object_store::Error::Generic { store: "store", source: format!("no response in {TIMEOUT:?}").into() };
-    tokio::time::timeout(TIMEOUT, request).await.map_err(late)?
+    metlog_store::timeout(TIMEOUT, request).await.map_err(late)?
 }

@@ -68,7 +68,7 @@ impl Claim<'_> {
     /// Claims the name. Succeeds if this directory already owns the name, or if the name was free.
     pub async fn acquire(&self, stored: Stored, timeout: Duration) -> Result<(), ClaimError> {
         let late = |_| ClaimError::Unavailable(format!("the store did not respond within {timeout:?}"));
-        tokio::time::timeout(timeout, self.compete(stored)).await.map_err(late)?
+        metlog_store::timeout(timeout, self.compete(stored)).await.map_err(late)?
     }
 
     /// Succeeds only if this directory already owns the name.

@@ -1,8 +1,9 @@
 //! What a manifest knows about the rows in its objects, so that a query can skip or count them unopened.
 //!
-//! **Invariant.** An erasure overwrites objects, so what was read from a footer counts only for that very version.
-use super::manifest::{Checked, HourState, Merged};
-use crate::layout::{MERGED, MergedId};
+//! An object is written once, so its key and size identify what was read from its footer.
+use super::cover::Cover;
+use super::manifest::HourState;
+use crate::layout::{COPIES, MERGED, MergedId};
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -33,7 +34,7 @@ pub struct HourTotals {
     pub rows: Option<u64>,
     /// The first and the last time, in µs, if they are known for every object that has rows.
     pub times: Option<(i64, i64)>,
-    /// Changes when an object is added, removed or overwritten.
+    /// Changes when an object is added or removed.
     pub digest: u64,
 }
 
@@ -63,31 +64,17 @@ fn spanning(a: (i64, i64), b: (i64, i64)) -> (i64, i64) {
     (a.0.min(b.0), a.1.max(b.1))
 }
 
-impl Checked {
-    /// The [`Checked::tag`] of a copy, which is never overwritten.
-    pub const COPY_TAG: u32 = 0;
-
-    /// The [`Checked::tag`] of an object in the table.
-    pub fn tag_for(e_tag: &str) -> u32 {
-        crc32c::crc32c(e_tag.trim_matches('"').as_bytes())
-    }
-}
-
-impl Merged {
-    /// True if its replacement, which has this size, is known to be what was merged. Before an erasure overwrites one,
-    /// it takes the side objects out of the manifest, and those that are built later name their source.
-    fn is_unchanged(&self, size: u64) -> bool {
-        size == self.size && self.sides.values().any(|side| side.source.is_none())
-    }
-}
-
 impl HourState {
-    /// The rows in this version of an object, if they are known. A copy has no `e_tag`.
-    pub fn contents(&self, key: &str, size: u64, e_tag: Option<&str>) -> Option<Contents> {
-        let checked = self.checked.get(key)?;
-        let tag = e_tag.map_or(Checked::COPY_TAG, Checked::tag_for);
-        let contents = Contents { rows: checked.rows, times: checked.times };
-        (checked.size == size && checked.tag == Some(tag)).then_some(contents)
+    /// The rows in an object of this size, if all that its footer tells is known.
+    pub fn contents(&self, key: &str, size: u64) -> Option<Contents> {
+        let checked = self.checked.get(key).filter(|checked| checked.size == size)?;
+        Some(Contents { rows: checked.rows, times: checked.times }).filter(Contents::is_complete)
+    }
+
+    /// The objects in the table that are known to have no rows. Nothing is lost with such an object.
+    pub fn rowless(&self) -> Cover {
+        let keys = self.checked.iter().filter(|(_, checked)| checked.rows == 0);
+        Vec::from_iter(keys.filter_map(|(key, _)| ObjectPath::parse(key))).iter().collect()
     }
 
     /// The size and the ETag of each replacement that its seal names.
@@ -112,44 +99,62 @@ impl HourState {
         for original in self.sealed_objects.iter().filter(|object| object.listener != MERGED) {
             let listener = original.listener.clone();
             let key = ObjectPath { table, partition: hour.into(), listener, segment: original.segment }.key();
-            all.push(self.contents(&key, original.size, Some(&original.e_tag)));
+            all.push(self.contents(&key, original.size));
             digest = digest.wrapping_add(hash(&key, original.size, &original.e_tag));
         }
         let replacements = self.sealed_versions();
         for merged in &self.merged {
             let key = merged.id.path(table, hour).key();
-            let replacement = replacements.get(&merged.id).copied();
-            all.push(match replacement {
-                Some((size, e_tag)) => self.contents(&key, size, Some(e_tag)),
-                None => self.contents(&merged.id.copy_key(table, hour), merged.size, None),
+            let size_in_table = replacements.get(&merged.id).map(|(size, _)| *size);
+            all.push(match size_in_table {
+                Some(size) => self.contents(&key, size),
+                None => self.contents(&merged.id.copy_key(table, hour), merged.size),
             });
             // A copy keeps its digest when it moves into the table.
-            let changed = replacement.filter(|(size, _)| !merged.is_unchanged(*size));
-            let (size, e_tag) = changed.unwrap_or((merged.size, ""));
-            digest = digest.wrapping_add(hash(&key, size, e_tag));
+            digest = digest.wrapping_add(hash(&key, size_in_table.unwrap_or(merged.size), ""));
         }
         let rows = all.iter().map(|contents| contents.map(|it| it.rows)).sum();
-        let is_complete = all.iter().all(|contents| contents.is_some_and(|it| it.is_complete()));
+        let is_complete = all.iter().all(Option::is_some);
         let times = all.iter().flatten().filter_map(|it| it.times).reduce(spanning).filter(|_| is_complete);
         Some(HourTotals { hour, objects: all.len() as u64, rows, times, digest })
     }
 
-    /// Earlier releases recorded numbers of rows without a tag. Adds it for the replacements that have only ever had
-    /// one version.
-    pub(super) fn add_missing_tags(&mut self) {
-        if self.checked.values().all(|checked| checked.tag.is_some()) {
+    /// Earlier releases overwrote objects to erase rows, and may have read a footer before that. Forgets the times of
+    /// each object in the table whose tag is not the seal's, so that its rows count as unknown until it is read again.
+    pub(super) fn doubt_overwritten(&mut self) {
+        if self.checked.values().all(|checked| checked.tag.is_none()) {
             return;
         }
-        let versions = self.sealed_versions();
-        let mut tags = BTreeMap::new();
-        for merged in &self.merged {
-            if let Some((size, e_tag)) = versions.get(&merged.id).filter(|(size, _)| merged.is_unchanged(*size)) {
-                tags.insert((merged.id, *size), Checked::tag_for(e_tag));
+        let replacements = self.sealed_replacements.iter().map(|it| ((MERGED, it.id.segment()), &it.e_tag));
+        let others = self.sealed_objects.iter().map(|it| ((it.listener.as_str(), it.segment), &it.e_tag));
+        let sealed: BTreeMap<_, _> = replacements.chain(others).collect();
+        for (key, checked) in &mut self.checked {
+            let Some(tag) = checked.tag.take().filter(|_| !key.starts_with(COPIES)) else { continue };
+            let e_tag = ObjectPath::parse(key).and_then(|path| sealed.get(&(&*path.listener, path.segment)).copied());
+            if e_tag.is_none_or(|e_tag| crc32c::crc32c(e_tag.trim_matches('"').as_bytes()) != tag) {
+                checked.times = None;
+                self.is_described = false;
             }
         }
-        for (key, checked) in self.checked.iter_mut().filter(|(_, checked)| checked.tag.is_none()) {
-            let id = key.rsplit('/').next().and_then(MergedId::parse);
-            checked.tag = id.and_then(|id| tags.get(&(id, checked.size)).copied());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_that_were_counted_before_an_earlier_release_overwrote_the_object_are_unknown() {
+        let key = MergedId::from_segment(7).path(Table::Messages, Hour(0)).key();
+        for (sealed_tag, rows) in [("\"read\"", Some(4)), ("\"overwritten\"", None)] {
+            let stored = serde_json::json!({
+                "listed_at": 0,
+                "sealed_replacements": [{"id": 7, "size": 64, "e_tag": sealed_tag}],
+                "checked": {&key: {"size": 64, "rows": 4, "times": [0, 1], "tag": crc32c::crc32c(b"read")}},
+            });
+            let mut state: HourState = serde_json::from_value(stored).unwrap();
+            state.doubt_overwritten();
+            assert_eq!(state.contents(&key, 64).map(|contents| contents.rows), rows);
         }
     }
 }

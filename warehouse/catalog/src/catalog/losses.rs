@@ -1,5 +1,5 @@
 //! What an hour should hold and does not. A manifest keeps this until the objects are back, or their owner gives them up.
-use super::{Cover, Manifest, Merged, StoredSide};
+use super::{Cover, Manifest, Merged, version_of};
 use crate::loss::{Defect, Loss};
 use crate::storage::Listed;
 use metlog_model::object_path::{ObjectPath, Partition};
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub struct Losses {
     /// The objects that should exist and do not.
     pub missing: Cover,
-    /// The damaged objects by key, each with the [version](StoredSide::version_of) that is damaged.
+    /// The damaged objects by key, each with the [version](super::version_of) that is damaged.
     pub damaged: BTreeMap<String, u32>,
     /// Replacements that share only some of their originals with another. They are hidden, and hold rows of their own.
     pub doubled: Cover,
@@ -30,12 +30,12 @@ impl Losses {
 
     /// True if this very version of an object was found damaged.
     pub fn is_damaged(&self, object: &Listed) -> bool {
-        !self.damaged.is_empty() && self.damaged.get(&object.path.key()) == Some(&StoredSide::version_of(&object.meta))
+        !self.damaged.is_empty() && self.damaged.get(&object.path.key()) == Some(&version_of(&object.meta))
     }
 
     /// Marks this version of an object as damaged.
     pub fn note_damaged(&mut self, object: &Listed) {
-        self.damaged.insert(object.path.key(), StoredSide::version_of(&object.meta));
+        self.damaged.insert(object.path.key(), version_of(&object.meta));
     }
 
     pub(super) fn damaged_paths(&self) -> Vec<ObjectPath> {

@@ -33,7 +33,7 @@ pub struct Manifest {
     /// From the file name; 0 if the day has no manifest.
     #[serde(skip)]
     pub version: u64,
-    /// The [version](StoredSide::version_of) of its file, which damage or a restore changes.
+    /// The [version](super::version_of) of its file, which damage or a restore changes.
     #[serde(skip)]
     pub stored_as: Option<u32>,
     /// Background passes leave the day alone until then, because rows are being erased. This only saves work.
@@ -80,10 +80,11 @@ impl Manifest {
         // During a join, earlier releases added an entry for each input, which replaces itself and has no copy.
         for hour in self.hours.iter_mut() {
             hour.merged.retain(|merged| merged.joined().all(|id| id != merged.id));
+            hour.doubt_overwritten();
         }
         for merged in self.hours.iter_mut().flat_map(|hour| &mut hour.merged) {
             if let Some(size) = merged.summary_size.take() {
-                merged.sides.insert(Side::Summary.name().to_owned(), StoredSide { id: merged.id, size, source: None });
+                merged.sides.insert(Side::Summary.name().to_owned(), StoredSide { id: merged.id, size });
             }
         }
         self
@@ -203,11 +204,11 @@ pub struct Checked {
     /// True for an original that is searched as fast as a merged object.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_indexed: bool,
-    /// The first and the last time of its rows, in µs. Earlier releases drop this and the following field.
+    /// The first and the last time of its rows, in µs. Earlier releases drop this field.
     #[serde(default, skip_serializing_if = "is_default")]
     pub times: Option<(i64, i64)>,
-    /// Identifies the version that was read.
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// Only in manifests of releases that overwrote objects: identifies the version that was read.
+    #[serde(default, skip_serializing)]
     pub tag: Option<u32>,
 }
 
@@ -312,7 +313,8 @@ impl HourState {
 pub enum State {
     /// Beside the table. It stands in for its inputs only while they are all there.
     Copy,
-    /// Its inputs may be gone, and the table may hold its replacement. Readers use the copy.
+    /// Readers use the copy, whatever becomes of its inputs. Once running queries have had their time, the inputs are
+    /// deleted, and the table gets its replacement.
     Replacing,
     /// In the table, like any other object. It hides inputs that are stored again.
     Replaced,
@@ -338,6 +340,9 @@ pub struct Merged {
     /// True for a copy that cannot replace its inputs yet, because a listener may store one of them again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_held: bool,
+    /// True if rows of its inputs were left out of it, because they have expired or were erased.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_filtered: bool,
     /// Identifies its inputs as they were listed, so that a change to them shows.
     pub inputs: Fingerprint,
     /// The objects whose rows it has.
@@ -351,22 +356,12 @@ pub struct StoredSide {
     pub id: MergedId,
     /// 0 if there was nothing worth storing.
     pub size: u64,
-    /// The version of the replacement that it was built from, which an erasure may have been about to overwrite.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub source: Option<u32>,
 }
 
-impl StoredSide {
-    /// A checksum that changes when the object is overwritten.
-    pub fn version_of(replacement: &ObjectMeta) -> u32 {
-        let tag = unquoted(replacement).map_or_else(|| replacement.last_modified.to_rfc3339(), str::to_owned);
-        crc32c::crc32c(format!("{} {tag}", replacement.size).as_bytes())
-    }
-
-    /// False if it was built from another version of this object.
-    pub fn describes(&self, object: &ObjectMeta) -> bool {
-        self.source.is_none_or(|source| source == StoredSide::version_of(object))
-    }
+/// A checksum that changes when an object is overwritten, as a restore or a repair does.
+pub fn version_of(object: &ObjectMeta) -> u32 {
+    let tag = unquoted(object).map_or_else(|| object.last_modified.to_rfc3339(), str::to_owned);
+    crc32c::crc32c(format!("{} {tag}", object.size).as_bytes())
 }
 
 impl Merged {

@@ -25,7 +25,7 @@ pub use indexed::{IndexedSegments, covered_segments};
 pub use losses::Losses;
 pub use manifest::{
     CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, Checked, Expired, HourState, Manifest, Merged, State, StoredSide,
-    TRUST_MICROS, fingerprint,
+    TRUST_MICROS, fingerprint, version_of,
 };
 pub use moves::{Move, Moves};
 pub use outline::{DailyShare, HourOutline, Outline, STAYING_BYTES_MIN};
@@ -89,7 +89,7 @@ impl Versions {
     /// The split of a version, as that is stored now.
     pub fn split(&self, day: Day, version: u64) -> Option<(SplitName, &ObjectMeta)> {
         let manifest = self.manifests.get(&day)?.get(&version)?;
-        self.splits(day).find(|(name, _)| name.version == version && name.stored_as == StoredSide::version_of(manifest))
+        self.splits(day).find(|(name, _)| name.version == version && name.stored_as == version_of(manifest))
     }
 }
 
@@ -117,9 +117,8 @@ pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Resu
         let format = any["format"].as_u64().filter(|format| *format > manifest::FORMAT.into()).ok_or_else(damaged)?;
         return Err(Error::Manifest { key: key.to_owned(), reason: format!("it has format {format}; upgrade metlog") });
     };
-    let stored_as = Some(StoredSide::version_of(meta));
+    let stored_as = Some(version_of(meta));
     let mut manifest = Manifest { version, stored_as, ..manifest.upgraded() };
-    manifest.hours.iter_mut().for_each(HourState::add_missing_tags);
     if integrity == Integrity::NoChecksum {
         manifest.note_unmarked_expiry();
     }
@@ -183,6 +182,6 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
     // After a long stall, the version may have been free only because it was pruned.
     let versions = Versions::list(storage, table).await?;
     let (_, stored) = versions.newest(day).filter(|(newest, _)| *newest == manifest.version).ok_or(Error::Conflict)?;
-    manifest.stored_as = Some(StoredSide::version_of(stored));
+    manifest.stored_as = Some(version_of(stored));
     Ok(versions)
 }

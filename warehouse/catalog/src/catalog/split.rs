@@ -174,7 +174,10 @@ impl Split {
         let content = fetch(storage, &self.meta, self.root_bytes + start..self.root_bytes + end).await?;
         let Some(content) = content else { return Ok(None) };
         let state = |part: &Part| -> Option<HourState> {
-            decode(content.get((part.start - start) as usize..(part.end - start) as usize)?, 0, part.checksum)
+            let frame = content.get((part.start - start) as usize..(part.end - start) as usize)?;
+            let mut state: HourState = decode(frame, 0, part.checksum)?;
+            state.doubt_overwritten();
+            Some(state)
         };
         Ok(parts.iter().map(state).collect())
     }

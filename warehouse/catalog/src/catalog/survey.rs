@@ -3,10 +3,10 @@
 //! After a restore either may be the newer one, and the table may hold objects from before and after a replacement. So a
 //! replacement names what it replaces in its own footer, and one that the manifest lacks is entered from there.
 //!
-//! **Invariant.** An object leaves the manifest only if another holds its rows, or its hour has expired. Any other that
-//! is not listed is a loss.
+//! **Invariant.** An object leaves the manifest only if another holds its rows, it has none, or its hour has
+//! expired. Any other that is not listed is a loss.
 use super::{Cover, HourState, Losses, Merged, State};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId};
 use crate::storage::{Listed, Storage};
 use metlog_model::table::Table;
@@ -32,6 +32,7 @@ impl Merged {
             sides: Default::default(),
             summary_size: None,
             is_held: false,
+            is_filtered: false,
             inputs: Default::default(),
             cover: value.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
         }
@@ -55,13 +56,15 @@ impl HourState {
     }
 
     /// The entries for the listed replacements that this manifest does not know. Those without a footer are noted as
-    /// damaged.
+    /// damaged, and those that the store refuses stay unknown.
     pub async fn find_unknown(&mut self, storage: &Storage, listing: &[Listed]) -> Result<Vec<Merged>> {
         let mut unknown = Vec::new();
         for (id, object) in self.unexplained(listing) {
-            match storage.footer(&object.meta).await? {
-                Some(footer) => unknown.push(Merged::from_footer(id, State::Replaced, &object.meta, &footer)),
-                None => self.losses.note_damaged(object),
+            match storage.footer(&object.meta).await {
+                Ok(Some(footer)) => unknown.push(Merged::from_footer(id, State::Replaced, &object.meta, &footer)),
+                Ok(None) => self.losses.note_damaged(object),
+                Err(Error::Refused { .. }) => (),
+                Err(error) => return Err(error),
             }
         }
         Ok(unknown)
@@ -106,9 +109,9 @@ impl HourState {
         {
             let size_in_table = merged.replacement_in(listing).map(|listed| listed.meta.size);
             let is_in_table = size_in_table.is_some();
-            // A manifest from before an erasure names side objects that have the erased rows.
+            // A repair or an earlier release has written it again, so its side objects may have other rows.
             if size_in_table.is_some_and(|size| size != merged.size) {
-                merged.sides.retain(|_, side| side.source.is_some());
+                merged.sides.clear();
             }
             let has_inputs = || merged.inputs.objects > 0 && merged.is_intact(listing);
             if merged.state == State::Copy {
@@ -146,7 +149,17 @@ impl HourState {
             listing.extend(void);
             listing.sort_by(|a, b| a.path.cmp(&b.path));
         }
-        let missing = expected.without(&listed).without(&replaced);
+        // In Azure, the target of a pending copy is empty.
+        let is_arriving = |object: &Listed| {
+            let is_target = |it: &Merged| Kind::from(&object.path) == Kind::Replacement(it.id);
+            object.meta.size == 0 && self.merged.iter().any(|it| it.state == State::Replacing && is_target(it))
+        };
+        damaged.retain(|object| !is_arriving(object));
+        let absent = expected.without(&listed).without(&replaced);
+        let rowless = absent.intersection(&self.rowless());
+        lost.retain(|it| it.state == State::Copy || !rowless.includes(&name(it)));
+        self.unmerged = self.unmerged.without(&rowless);
+        let missing = absent.without(&rowless);
         let unreadable = missing.union(&damaged.iter().map(|object| &object.path).collect());
         lost.retain(|it| it.state != State::Copy || (has_copy(it) && it.cover.overlaps(&unreadable)));
         let gone = self.losses.doubled.without(&listed);

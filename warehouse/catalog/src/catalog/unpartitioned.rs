@@ -28,7 +28,7 @@ impl HourState {
     /// was read.
     pub fn unpartitioned_losses(&self, listing: &[Listed]) -> Losses {
         let missing = self.unmerged.without(&listing.iter().map(|object| &object.path).collect());
-        let mut losses = Losses { missing, ..Losses::default() };
+        let mut losses = Losses { missing: missing.without(&self.rowless()), ..Losses::default() };
         let damaged = listing.iter().filter(|object| object.meta.size == 0 || self.losses.is_damaged(object));
         damaged.for_each(|object| losses.note_damaged(object));
         losses

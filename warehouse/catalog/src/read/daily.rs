@@ -149,10 +149,10 @@ impl TableView {
         let daily = Arc::new(Daily { object, hours });
         let entries = states.iter().flat_map(|(hour, state)| state.merged.iter().map(move |merged| (hour, merged)));
         let parts = entries.filter_map(|(hour, merged)| {
-            let mark = stored.mark(&name, merged)?;
+            stored.mark(&name, merged)?;
             let path = merged.id.path(self.table, *hour);
             let object = &objects[objects.binary_search_by(|object| object.path.cmp(&path)).ok()?];
-            let meta = object.part(kind).filter(|_| mark.describes(&object.meta))?.clone();
+            let meta = object.part(kind).filter(|_| object.meta.size == merged.size)?.clone();
             Some(DailyPart { hour: *hour, meta, daily: Arc::clone(&daily) })
         });
         (daily.hours.len() == stored.parts).then(|| parts.collect())

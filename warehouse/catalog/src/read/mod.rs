@@ -3,9 +3,9 @@
 //! The order of requests is the protocol. Markers are listed before manifests, because a compactor deletes a marker only
 //! after committing what it announced. Manifests are listed again after the objects, because a replacement that started
 //! in between invalidates the listing. Neither depends on timing: a slow reader can fail, but not be wrong.
+mod compat;
 mod daily;
 mod locate;
-mod presence;
 mod resolve;
 mod tallies;
 mod unpartitioned;
@@ -30,7 +30,6 @@ use metlog_model::time::Hour;
 use metlog_runtime::boxed;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
-use presence::Presence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -49,7 +48,6 @@ pub struct Catalog {
     prefix: Path,
     directory: Option<PathBuf>,
     manifests: Arc<ManifestCache>,
-    presence: Arc<Presence>,
     invalidated_at: Mutex<Option<Instant>>,
     /// The epoch of each table's moves, as last seen.
     epochs: Mutex<TableMap<u64>>,
@@ -63,7 +61,6 @@ impl Catalog {
             prefix,
             directory,
             manifests: Arc::default(),
-            presence: Arc::default(),
             invalidated_at: Mutex::default(),
             epochs: Mutex::default(),
         }
@@ -118,7 +115,6 @@ impl Catalog {
             let manifests = Arc::clone(&self.manifests);
             return Ok(TableView {
                 manifests,
-                presence: Arc::clone(&self.presence),
                 storage,
                 table,
                 hot,
@@ -137,7 +133,6 @@ impl Catalog {
 #[derive(Debug)]
 pub struct TableView {
     manifests: Arc<ManifestCache>,
-    presence: Arc<Presence>,
     storage: Storage,
     table: Table,
     hot: Option<Hot>,
@@ -206,6 +201,16 @@ impl TableView {
         day.hours().filter(|hour| is_expected(hour) || self.late.contains(hour)).collect()
     }
 
+    /// The hours of a day whose objects are being deleted for their age.
+    ///
+    /// # Errors
+    /// If the store fails, or the day's manifest cannot be read.
+    #[boxed]
+    pub async fn expired_hours(&self, day: Day) -> Result<Vec<Hour>> {
+        let outline = self.outline(day).await?;
+        Ok(day.hours().filter(|hour| outline.head.hour(*hour).is_expired).collect())
+    }
+
     /// What those of a day's hours hold that need no listing and have no hot rows. It reads no list of objects.
     ///
     /// # Errors
@@ -238,7 +243,6 @@ impl TableView {
             && !doubts_versions
             && (state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + TRUST_MICROS).contains(&self.now)
             && !self.late.contains(&hour)
-            && !self.presence.refutes(self.table, hour, state.listed_at)
             && !outline.is_modified(&self.storage, self.table, hour)
     }
 

@@ -141,7 +141,7 @@ impl Resolver<'_> {
 
     fn with_contents(&self, state: &HourState, objects: Vec<Object>, losses: Vec<Loss>) -> FoundObjects {
         let entry = |Object { path, meta, .. }: &Object| {
-            let contents = state.contents(self.storage.key(&meta.location), meta.size, meta.e_tag.as_deref())?;
+            let contents = state.contents(self.storage.key(&meta.location), meta.size)?;
             Some((path.clone(), contents))
         };
         // A damaged object may no longer have what its footer once said.
@@ -151,7 +151,7 @@ impl Resolver<'_> {
 
     /// A merged object, given its copy or its replacement.
     pub fn stored_at(&self, hour: Hour, merged: &Merged, meta: ObjectMeta) -> Object {
-        let sides = merged.stored_sides(self.table).filter(|(_, stored)| stored.describes(&meta));
+        let sides = merged.stored_sides(self.table).filter(|_| meta.size == merged.size);
         let sides =
             sides.map(|(side, it)| (side, self.meta(merged.created_at, &side.key(self.table, hour, it.id), it.size)));
         Object { path: merged.id.path(self.table, hour), sides: sides.collect(), meta, is_summary: false }

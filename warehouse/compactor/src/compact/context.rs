@@ -1,9 +1,10 @@
 //! What all parts of a compactor share: the store, the codec, the clock, the settings and the limits.
 //!
-//! A context remembers nothing about the warehouse's contents. Its methods are the reads and checks that several parts
-//! need.
+//! A context remembers nothing about the warehouse's contents, except which objects the store refuses.
+//! Its methods are the reads and checks that several parts need.
 use super::clock::Clock;
 use super::policy;
+use super::refusals::Refusals;
 use super::report::Report;
 use super::settings::{Cutoffs, Mode, Settings, micros};
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
@@ -13,7 +14,7 @@ use crate::layout::{self, Day, Kind};
 use crate::read::{Catalog, TableView};
 use crate::storage::{CONCURRENT_REQUESTS, Listed, Storage};
 use bytes::Bytes;
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -21,7 +22,7 @@ use metlog_model::trace_index::{self, IndexPath};
 use metlog_store::Store;
 use metlog_store::late::COMPACTOR_KEY;
 use object_store::ObjectMeta;
-use parquet::errors::ParquetError;
+use object_store::path::Path;
 use rand::distr::{Distribution, StandardUniform};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -47,6 +48,9 @@ pub(super) type SkippedObjects = BTreeSet<(String, u64)>;
 pub(crate) struct Context {
     pub(super) storage: Storage,
     pub(super) settings: Settings,
+    /// The warehouse's URL, if tables are exported.
+    pub(super) export_url: Option<String>,
+    pub(super) refusals: Refusals,
     pub(crate) codec: Arc<dyn Codec>,
     /// False if objects are not Parquet, as in the simulation.
     pub(crate) reads_footers: bool,
@@ -82,10 +86,10 @@ pub(crate) struct Limits {
     pub(crate) shard_entries_max: u64,
 }
 
-/// An input of a merged object that cannot be decoded.
+/// An input of a merged object that cannot be decoded, or that the store refuses.
 pub(super) struct UnreadableInput {
     pub(super) key: String,
-    pub(super) reason: ParquetError,
+    pub(super) reason: Error,
 }
 
 impl Context {
@@ -94,6 +98,8 @@ impl Context {
             storage: store.into(),
             codec: Arc::new(codec::Parquet::new(settings.compression_level)),
             settings,
+            export_url: None,
+            refusals: Refusals::default(),
             reads_footers: true,
             clock: Clock::system(),
             limits: Limits {
@@ -199,9 +205,11 @@ impl Context {
     /// Fails unless the store refuses to create an object twice, which every commit relies on. The object that it
     /// creates also tells listeners, before anything is listed, that late objects need markers.
     pub(super) async fn check_conditional_writes(&self) -> Result<()> {
-        let content = Bytes::from_static(b"metlog checks here that the store rejects a second create.\n");
         for _ in 0..2 {
-            if !self.storage.create(COMPACTOR_KEY, content.clone()).await? {
+            // With the same content, a retry of the second create could take the first one's object for its own.
+            let content =
+                format!("metlog checks here that the store rejects a second create: {:x}\n", rand::random::<u64>());
+            if !self.storage.create(COMPACTOR_KEY, content.into()).await? {
                 return Ok(());
             }
         }
@@ -238,7 +246,7 @@ impl Context {
         Ok(hour.into())
     }
 
-    /// Counts the matching rows of these objects. Those that cannot be decoded are reported, and left out.
+    /// Counts the matching rows of these objects. Those that cannot be read are reported, and left out.
     pub(super) async fn count_rows(
         &self,
         table: Table,
@@ -246,27 +254,58 @@ impl Context {
         filter: &dyn RowFilter,
         report: &mut Report,
     ) -> Result<u64> {
-        let mut rows = 0;
-        let mut downloads = std::pin::pin!(download(&self.storage, objects));
-        while let Some((meta, bytes)) = downloads.next().await.transpose()? {
-            rows += self.skip_unreadable(&meta, self.codec.count(table, bytes, filter), report)?.unwrap_or_default();
-        }
-        Ok(rows)
+        Ok(self.find_matching(table, objects, filter, report).await?.iter().map(|(_, rows)| rows).sum())
     }
 
-    /// Turns the failure to decode an object into `None`, and reports it.
+    /// Those of these objects that have matching rows, each with their number.
+    pub(super) async fn find_matching(
+        &self,
+        table: Table,
+        objects: Vec<ObjectMeta>,
+        filter: &dyn RowFilter,
+        report: &mut Report,
+    ) -> Result<Vec<(ObjectMeta, u64)>> {
+        let mut matching = Vec::new();
+        let mut downloads = std::pin::pin!(download_each(&self.storage, objects));
+        while let Some((meta, bytes)) = downloads.next().await {
+            let count = bytes.and_then(|bytes| self.codec.count(table, bytes, filter));
+            if let Some(rows @ 1..) = self.skip_unreadable(&meta, count, report)? {
+                matching.push((meta, rows));
+            }
+        }
+        Ok(matching)
+    }
+
+    /// Turns the failure to get or decode one object into `None`, and reports it.
     pub(super) fn skip_unreadable<T>(
         &self,
         meta: &ObjectMeta,
         result: Result<T>,
         report: &mut Report,
     ) -> Result<Option<T>> {
-        let Err(Error::Parquet(error)) = result else { return result.map(Some) };
+        let Err(Error::Parquet(error)) = result else { return self.skip_refused(result) };
         report.note_unreadable(self.storage.key(&meta.location), &error);
         Ok(None)
     }
 
-    /// The first of these inputs that cannot be decoded. Their sizes do not show all damage, so a
+    /// Turns the store's refusal of one object into `None`, and remembers it.
+    pub(super) fn skip_refused<T>(&self, result: Result<T>) -> Result<Option<T>> {
+        let Err(Error::Refused { key, cause }) = result else { return result.map(Some) };
+        self.refusals.note(&key, &cause);
+        Ok(None)
+    }
+
+    /// The content of an object; `None` if it is gone, or refused.
+    pub(super) async fn get_unless_refused(&self, path: &Path) -> Result<Option<Bytes>> {
+        Ok(self.skip_refused(self.storage.get(path).await)?.flatten())
+    }
+
+    /// Adds the refused objects to the report of a finished pass.
+    pub(super) fn report_refusals(&self, report: &mut Report) {
+        report.unreadable.extend(self.refusals.all().into_keys());
+    }
+
+    /// The first of these inputs that cannot be read. Their sizes do not show all damage, so a
     /// good copy is given up only after this.
     pub(super) async fn unreadable_input<'l>(
         &self,
@@ -274,10 +313,14 @@ impl Context {
         inputs: impl Iterator<Item = &'l Listed>,
     ) -> Result<Option<UnreadableInput>> {
         let inputs = inputs.filter(|_| self.reads_footers).map(|input| input.meta.clone()).collect();
-        let mut downloads = std::pin::pin!(download(&self.storage, inputs));
-        while let Some((meta, bytes)) = downloads.try_next().await? {
-            if let Err(Error::Parquet(reason)) = self.codec.count(table, bytes, &self.cutoffs(table, 0)) {
-                return Ok(Some(UnreadableInput { key: self.storage.key(&meta.location).to_owned(), reason }));
+        let mut downloads = std::pin::pin!(download_each(&self.storage, inputs));
+        while let Some((meta, bytes)) = downloads.next().await {
+            match bytes.and_then(|bytes| self.codec.count(table, bytes, &self.cutoffs(table, 0))) {
+                Ok(_) => (),
+                Err(reason) if reason.is_unreadable() => {
+                    return Ok(Some(UnreadableInput { key: self.storage.key(&meta.location).to_owned(), reason }));
+                }
+                Err(error) => return Err(error),
             }
         }
         Ok(None)
@@ -286,17 +329,34 @@ impl Context {
 
 /// Downloads objects in order, several at a time. One that has gone or changed since it was listed is a conflict.
 pub(super) fn download(storage: &Storage, objects: Vec<ObjectMeta>) -> impl Stream<Item = Result<(ObjectMeta, Bytes)>> {
+    download_each(storage, objects).map(|(meta, bytes)| Ok((meta, bytes?)))
+}
+
+/// Like [`download`], for a caller that goes on after an object has failed.
+pub(super) fn download_each(
+    storage: &Storage,
+    objects: Vec<ObjectMeta>,
+) -> impl Stream<Item = (ObjectMeta, Result<Bytes>)> {
     let largest = objects.iter().map(|meta| meta.size).max().unwrap_or_default().max(1);
     let concurrency = ((PREFETCH_BYTES / largest) as usize).clamp(1, CONCURRENT_REQUESTS);
     let get = move |meta: ObjectMeta| async move {
-        let bytes = storage.get(&meta.location).await?.filter(|bytes| bytes.len() as u64 == meta.size);
-        Ok((meta, bytes.ok_or(Error::Conflict)?))
+        let stored = storage.get(&meta.location).await;
+        let bytes = stored.and_then(|it| it.filter(|bytes| bytes.len() as u64 == meta.size).ok_or(Error::Conflict));
+        (meta, bytes)
     };
     futures::stream::iter(objects).map(get).buffered(concurrency)
 }
 
 pub(super) fn is_guard(object: &Listed) -> bool {
     matches!(Kind::from(&object.path), Kind::Guard(_))
+}
+
+/// True if an error says that the store is failing, and not just one object or one day.
+pub(super) fn is_store_failing(error: &Error) -> bool {
+    match error {
+        Error::Export(cause) => is_store_failing(cause),
+        error => matches!(error, Error::Store(_)),
+    }
 }
 
 /// True if a write failed for lack of space.

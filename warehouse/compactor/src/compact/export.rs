@@ -1,15 +1,19 @@
 //! Keeps each table's Iceberg export equal to what a query would read, and skips the days that have not changed.
+//!
+//! **Invariant.** The newest snapshot names only objects that exist. Whoever deletes an object that queries may have read
+//! first commits the change that hides it, and then [releases](Exporter::release) its partition.
 use super::context::Context;
 use super::garbage::GRACE_MICROS;
 use super::lease::Lease;
 use super::outlines::Outlines;
 use super::report::Report;
 use super::settings::Cutoffs;
+use crate::catalog::Cover;
 use crate::error::{Error, Result};
-use crate::iceberg::{ManifestFile, RECEIVED_AT, Transaction};
+use crate::iceberg::{Files, ManifestFile, RECEIVED_AT, Transaction};
 use crate::layout::Day;
-use crate::read::Catalog;
-use metlog_model::object_path::Partition;
+use crate::read::{Catalog, FoundObjects, TableView};
+use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use std::collections::BTreeSet;
@@ -19,15 +23,15 @@ use std::sync::Arc;
 /// An export is given up for this pass after this many conflicts with other compactors.
 const ATTEMPTS_MAX: usize = 4;
 
-/// The days whose objects an export looks up again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Refresh {
-    /// Those with hours that retention is about to delete.
-    Expiring,
-    /// Those that the pass found changed.
-    Changed,
-    /// All: an erasure changes objects in place, which their sizes need not show.
-    All,
+/// The partitions from which objects are about to be deleted.
+#[derive(Debug, Default)]
+pub(super) struct Release {
+    pub(super) partitions: BTreeSet<Partition>,
+    /// The objects of the unknown partition whose rows have just moved, all of them to those partitions.
+    pub(super) moved: Cover,
+    /// True if objects go without a successor. The newest snapshot then cannot show whether another compactor is about
+    /// to export them, so a version is committed in any case, which makes that compactor look again.
+    pub(super) is_final: bool,
 }
 
 /// Writes the Iceberg metadata of tables.
@@ -35,95 +39,163 @@ pub(super) struct Exporter<'a> {
     pub(super) context: &'a Context,
     pub(super) outlines: &'a Outlines,
     pub(super) lease: &'a mut Lease,
-    /// The warehouse's URL, or `None` if tables are not exported.
-    pub(super) export_url: Option<&'a str>,
+}
+
+/// One attempt at the next version of a table.
+struct Attempt<'a> {
+    context: &'a Context,
+    catalog: &'a Arc<Catalog>,
+    table: Table,
+    cutoffs: &'a Cutoffs,
+    transaction: Transaction,
+    /// Made when it is first needed, which is after the transaction has begun.
+    view: Option<TableView>,
 }
 
 impl Exporter<'_> {
-    /// Exports a table. After a failure the previous version remains, and the rest of the pass goes on.
-    pub(super) async fn export(&mut self, table: Table, cutoffs: &Cutoffs, refresh: Refresh, report: &mut Report) {
-        let Some(url) = self.export_url else { return };
-        let catalog = self.context.new_catalog();
-        for attempt in 1..=ATTEMPTS_MAX {
-            match self.try_export(url, &catalog, table, cutoffs, refresh).await {
-                Ok(()) => return,
-                Err(Error::Conflict | Error::Moved(_)) if attempt < ATTEMPTS_MAX => catalog.invalidate(),
-                Err(error) => {
-                    return report.errors.push((
-                        table,
-                        Hour::of(self.context.now()).into(),
-                        Error::Export(error.into()),
-                    ));
-                }
-            }
+    /// Exports the days that have changed. After a failure the previous version remains, and the pass goes on.
+    pub(super) async fn export(&mut self, table: Table, cutoffs: &Cutoffs, report: &mut Report) {
+        if let Err(error) = Box::pin(self.run(table, cutoffs, None)).await {
+            report.errors.push((table, Hour::of(self.context.now()).into(), Error::Export(error.into())));
         }
     }
 
-    async fn try_export(
-        &mut self,
-        url: &str,
-        catalog: &Arc<Catalog>,
-        table: Table,
-        cutoffs: &Cutoffs,
-        refresh: Refresh,
-    ) -> Result<()> {
-        let storage = self.context.storage.clone();
-        let mut transaction = Transaction::begin(storage.clone(), url, table).await?;
-        let is_expiring = |manifest: &ManifestFile| manifest.hours.is_some_and(|(it, _)| cutoffs.expires_all(Hour(it)));
-        let days: BTreeSet<Day> = match refresh {
-            Refresh::Expiring if !transaction.manifests().iter().any(is_expiring) => return Ok(()),
-            Refresh::Expiring => transaction.manifests().iter().filter_map(ManifestFile::day).collect(),
-            // Listed again, because another compactor may have exported a day that this pass has not seen.
-            Refresh::Changed | Refresh::All => storage.days(table.name()).await?.into_iter().collect(),
+    /// Brings some partitions of the newest snapshot up to date, so that what the catalog hides there may be deleted.
+    pub(super) async fn release(&mut self, table: Table, release: &Release) -> Result<()> {
+        if release.partitions.is_empty() {
+            return Ok(());
+        }
+        match Box::pin(self.run(table, &self.context.cutoffs(table, 0), Some(release))).await {
+            Err(Error::Conflict | Error::Moved(_)) => Err(Error::Conflict),
+            other => other.map_err(|error| Error::Export(error.into())),
+        }
+    }
+
+    async fn run(&mut self, table: Table, cutoffs: &Cutoffs, release: Option<&Release>) -> Result<()> {
+        let context = self.context;
+        let Some(url) = &context.export_url else { return Ok(()) };
+        let catalog = context.new_catalog();
+        let mut attempts = 1;
+        loop {
+            let transaction = Transaction::begin(context.storage.clone(), url, table).await?;
+            if release.is_some() && !transaction.has_snapshot() {
+                return Ok(());
+            }
+            let attempt = Attempt { context, catalog: &catalog, table, cutoffs, transaction, view: None };
+            match self.try_export(attempt, release).await {
+                Err(Error::Conflict | Error::Moved(_)) if attempts < ATTEMPTS_MAX => catalog.invalidate(),
+                other => return other,
+            }
+            attempts += 1;
+        }
+    }
+
+    async fn try_export(&mut self, mut attempt: Attempt<'_>, release: Option<&Release>) -> Result<()> {
+        let old = attempt.transaction.files(None).await?;
+        let is_released = release.is_none_or(|release| release.partitions.contains(&Partition::Unknown));
+        let is_needed = is_released || old.as_ref().is_none_or(|old| !old.is_empty());
+        let unpartitioned = if is_needed { attempt.find_unpartitioned().await? } else { FoundObjects::default() };
+        // If rows have left the unknown partition since the last version, any hour may have them now.
+        let kept: Cover = unpartitioned.objects.iter().map(|object| &object.path).collect();
+        let is_explained =
+            |path: ObjectPath| kept.contains(&path) || release.is_some_and(|it| it.moved.contains(&path));
+        let has_moved = old.as_ref().is_none_or(|old| !old.keys().filter_map(ObjectPath::parse).all(is_explained));
+
+        let partial = release.filter(|_| !has_moved);
+        let mut manifests = match partial {
+            Some(release) => self.export_hours(&mut attempt, release).await?,
+            None => self.export_days(&mut attempt, has_moved).await?,
         };
+        if partial.is_some() && !is_released {
+            manifests.extend(attempt.transaction.manifest(None).cloned());
+        } else {
+            let old = old.unwrap_or_default();
+            manifests.extend(attempt.transaction.add_manifest(None, old, &|_| false, &unpartitioned, None).await?);
+        }
+        let now = self.context.now();
+        attempt.transaction.commit(&manifests, release.is_some_and(|it| it.is_final), now, now - GRACE_MICROS).await
+    }
+
+    /// The manifests of all days. Unless it `doubts_all`, it looks up only the days that the pass has found changed.
+    async fn export_days(&mut self, attempt: &mut Attempt<'_>, doubts_all: bool) -> Result<Vec<ManifestFile>> {
         let mut manifests = Vec::new();
-        let mut view = None;
-        for day in days {
-            let hours: Vec<Hour> = day.hours().filter(|hour| !cutoffs.expires_all(*hour)).collect();
-            let digest = self.digest(table, day, &hours).filter(|_| refresh != Refresh::Expiring);
-            let is_current = |manifest: &&ManifestFile| match refresh {
-                Refresh::Expiring => !is_expiring(manifest),
-                Refresh::Changed => digest.is_some() && manifest.digest == digest,
-                Refresh::All => false,
-            };
-            if let Some(manifest) = transaction.manifest(Some(day)).filter(is_current) {
+        // The days are listed again, because another compactor may have exported one that this pass has not seen.
+        for day in self.context.storage.days(attempt.table.name()).await? {
+            let digest = self.digest(attempt.table, day, attempt.cutoffs);
+            let is_current = |manifest: &&ManifestFile| !doubts_all && digest.is_some() && manifest.digest == digest;
+            if let Some(manifest) = attempt.transaction.manifest(Some(day)).filter(is_current) {
                 manifests.push(manifest.clone());
                 continue;
             }
-            let now = self.context.now();
-            self.lease.renew(&storage, now).await?;
-            let view = match &mut view {
-                Some(view) => view,
-                none => none.insert(catalog.table(Arc::clone(&storage.store), table, None, now).await?),
-            };
-            let objects = view.objects(&hours.into_iter().map(Partition::Hour).collect::<Vec<_>>()).await?;
-            manifests.extend(transaction.add_manifest(&objects, digest).await?);
+            self.lease.renew(&self.context.storage, self.context.now()).await?;
+            manifests.extend(attempt.export_day(day, &|_| true, digest).await?);
         }
-        if !self.context.list_unpartitioned(table).await?.is_empty() {
-            let view = match view {
-                Some(view) => view,
-                None => catalog.table(Arc::clone(&storage.store), table, None, self.context.now()).await?,
-            };
-            manifests.extend(transaction.add_manifest(&view.objects(&[Partition::Unknown]).await?, None).await?);
-        }
-        transaction.commit(&manifests, self.context.now(), self.context.now() - GRACE_MICROS).await
+        Ok(manifests)
     }
 
-    /// Identifies the objects of these hours of a day, as last listed. `None` while work on them is unfinished.
-    fn digest(&self, table: Table, day: Day, hours: &[Hour]) -> Option<u32> {
+    /// The manifests of all days, of which only the released hours are looked up again.
+    async fn export_hours(&mut self, attempt: &mut Attempt<'_>, release: &Release) -> Result<Vec<ManifestFile>> {
+        let days: BTreeSet<Day> = release.partitions.iter().filter_map(|it| it.hour()).map(Day::from).collect();
+        let mut manifests = attempt.transaction.manifests().to_vec();
+        manifests.retain(|manifest| manifest.day().is_some_and(|day| !days.contains(&day)));
+        for day in days {
+            self.lease.renew(&self.context.storage, self.context.now()).await?;
+            let is_released = |hour: Hour| release.partitions.contains(&hour.into());
+            manifests.extend(attempt.export_day(day, &is_released, None).await?);
+        }
+        manifests.sort_by_key(ManifestFile::day);
+        Ok(manifests)
+    }
+
+    /// Identifies the objects of a day that have not expired, as last listed. `None` while work on them is unfinished.
+    fn digest(&self, table: Table, day: Day, cutoffs: &Cutoffs) -> Option<u32> {
         let outline = self.outlines.days.get(&(table, day))?;
         let mut text = String::new();
         // A manifest without this column's bounds has another digest, and so is written again.
         if table.schema().index_of(RECEIVED_AT).is_ok() {
             text.push_str(RECEIVED_AT);
         }
-        for hour in hours {
-            let state = outline.head.hour(*hour);
-            if state.pending_since.is_some() {
+        for hour in day.hours().filter(|hour| !cutoffs.expires_all(*hour)) {
+            let state = outline.head.hour(hour);
+            if state.pending_since.is_some() || state.is_expired {
                 return None;
             }
-            let _ = write!(text, "{:?}", (state.listed, state.checked_rules, outline.hour(*hour).merged_checksum));
+            let _ = write!(text, "{:?}", (state.listed, state.checked_rules, outline.hour(hour).merged_checksum));
         }
         Some(crc32c::crc32c(text.as_bytes()))
+    }
+}
+
+impl Attempt<'_> {
+    async fn view(&mut self) -> Result<&TableView> {
+        let store = Arc::clone(&self.context.storage.store);
+        Ok(match &mut self.view {
+            Some(view) => view,
+            none => none.insert(self.catalog.table(store, self.table, None, self.context.now()).await?),
+        })
+    }
+
+    async fn find_unpartitioned(&mut self) -> Result<FoundObjects> {
+        if self.context.list_unpartitioned(self.table).await?.is_empty() {
+            return Ok(FoundObjects::default());
+        }
+        self.view().await?.find(&[Partition::Unknown]).await
+    }
+
+    /// A day's manifest, in which the hours that are not `wanted` stay as they were, if that can still be read.
+    async fn export_day(
+        &mut self,
+        day: Day,
+        wanted: &dyn Fn(Hour) -> bool,
+        digest: Option<u32>,
+    ) -> Result<Option<ManifestFile>> {
+        let old: Option<Files> = self.transaction.files(Some(day)).await?;
+        let cutoffs = self.cutoffs;
+        let view = self.view().await?;
+        let expired = view.expired_hours(day).await?;
+        let hours = day.hours().filter(|hour| wanted(*hour) || old.is_none());
+        let hours = hours.filter(|hour| !cutoffs.expires_all(*hour) && !expired.contains(hour));
+        let found = view.find(&Vec::from_iter(hours.map(Partition::Hour))).await?;
+        self.transaction.add_manifest(Some(day), old.unwrap_or_default(), &|hour| !wanted(hour), &found, digest).await
     }
 }

@@ -2,9 +2,10 @@
 use super::context::Context;
 use super::report::Report;
 use crate::catalog::{Detail, Manifest, ManifestCache, Merged, State, Versions};
-use crate::error::{Error, Result};
-use crate::layout::{Day, MergedId};
+use crate::error::Result;
+use crate::layout::{COPIES, Day, MergedId};
 use crate::storage::Storage;
+use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::{HOUR, Hour};
 use object_store::ObjectMeta;
@@ -16,34 +17,58 @@ pub(super) const GRACE_MICROS: i64 = HOUR;
 
 /// Which of the unused copies are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Collect {
+pub(super) enum Collect<'h> {
     /// Those whose grace period is over, provided that a manifest's is over too.
     IfDue,
     /// Those whose grace period is over, and those that were never committed.
     Now,
+    /// Also all those with rows of these hours, which have expired.
+    Expired(&'h [Hour]),
     /// All of them: their rows must not outlive the originals.
     WithoutGrace,
 }
 
-/// Deletes the garbage of one day of a table.
+/// The objects of a day that only take up space.
+#[derive(Debug, Default)]
+pub(super) struct Garbage {
+    /// Copies, side objects and daily objects.
+    pub(super) copies: Vec<Path>,
+    /// Old manifests and their splits.
+    manifests: Vec<Path>,
+}
+
+impl Garbage {
+    /// The hours whose copies it has, which an export may still name.
+    pub(super) fn hours(&self, storage: &Storage) -> Vec<Hour> {
+        let in_table = |path| ObjectPath::parse(storage.key(path).strip_prefix(COPIES)?.trim_start_matches('/'));
+        self.copies.iter().filter_map(|path| in_table(path)?.partition.hour()).collect()
+    }
+
+    /// The manifests go last, so that the next pass tries again after a failure.
+    pub(super) async fn delete(self, storage: &Storage) -> Result<()> {
+        storage.delete(self.copies).await?;
+        storage.delete(self.manifests).await
+    }
+}
+
+/// Finds the garbage of one day of a table.
 pub(super) struct GarbageCollector<'a> {
     pub(super) context: &'a Context,
     pub(super) table: Table,
     pub(super) day: Day,
     /// The day's copies and side objects at the start of this round, with their sizes.
     pub(super) copies: &'a BTreeMap<Path, u64>,
-    pub(super) report: &'a mut Report,
 }
 
 impl GarbageCollector<'_> {
-    pub(super) async fn collect(&mut self, versions: &Versions, collect: Collect) -> Result<()> {
-        let storage = &self.context.storage.clone();
+    pub(super) async fn find(&self, versions: &Versions, collect: Collect<'_>) -> Result<Garbage> {
+        let storage = &self.context.storage;
         let now = self.context.now();
         let all: Vec<_> = versions.all(self.day).collect();
-        let Some((newest, _)) = all.last() else { return Ok(()) };
+        let Some((newest, _)) = all.last() else { return Ok(Garbage::default()) };
         let first_kept = first_kept_version(all.iter().map(|(_, meta)| meta.last_modified.timestamp_micros()), now);
         if collect == Collect::IfDue && first_kept == 0 {
-            return Ok(());
+            return Ok(Garbage::default());
         }
         let mut garbage = storage.list_copies(self.table, self.day).await?;
         // A later version may yet introduce the others. But one that is older than the newest version and names a later
@@ -55,38 +80,40 @@ impl GarbageCollector<'_> {
             if garbage.is_empty() {
                 break;
             }
-            Box::pin(self.spare_used(versions, *listed, &mut garbage)).await?;
-        }
-        let garbage = garbage.into_keys().collect();
-        if collect == Collect::WithoutGrace {
-            storage.delete(garbage).await?;
-        } else if !self.tidy(garbage).await {
-            // The old manifests stay, so that the next pass tries again.
-            return Ok(());
+            let expired = match collect {
+                Collect::Expired(hours) if listed.0 != *newest => hours,
+                _ => &[],
+            };
+            Box::pin(self.spare_used(versions, *listed, expired, &mut garbage)).await?;
         }
         let kept = all[first_kept..].iter().filter_map(|(version, _)| versions.split(self.day, *version));
         let kept: Vec<_> = kept.map(|(name, _)| name).collect();
         let splits = versions.splits(self.day).filter(|(name, _)| !kept.contains(name)).map(|(_, meta)| meta);
         let old = splits.chain(all[..first_kept].iter().map(|(_, meta)| *meta));
-        let old = old.map(|meta| meta.location.clone()).collect();
-        self.tidy(old).await;
-        Ok(())
+        Ok(Garbage {
+            copies: garbage.into_keys().collect(),
+            manifests: old.map(|meta| meta.location.clone()).collect(),
+        })
     }
 
-    /// Takes what a version of the manifest uses out of `garbage`. It looks only into the hours that have any.
+    /// Takes what a version of the manifest uses out of `garbage`, unless that may have rows of `expired` hours. It looks
+    /// only into the hours that have garbage.
     async fn spare_used(
         &self,
         versions: &Versions,
         listed: (u64, &ObjectMeta),
+        expired: &[Hour],
         garbage: &mut BTreeMap<Path, u64>,
     ) -> Result<()> {
         let storage = &self.context.storage;
         let cache = ManifestCache::default();
         let open = cache.open_version(storage, (self.table, self.day), versions, listed).await?;
         let with_garbage: BTreeSet<i64> = garbage.keys().filter_map(hour_of_day).collect();
-        let hours: Vec<Hour> = self.day.hours().filter(|hour| with_garbage.contains(&hour.of_day())).collect();
+        let hours: Vec<Hour> =
+            self.day.hours().filter(|hour| with_garbage.contains(&hour.of_day()) && !expired.contains(hour)).collect();
         let states = cache.hours(storage, &open, &hours, Detail::Objects).await?;
-        let mut used: Vec<String> = open.outline.head.daily_files(self.table, self.day).map(|(key, _)| key).collect();
+        let daily = open.outline.head.daily_files(self.table, self.day).filter(|_| expired.is_empty());
+        let mut used: Vec<String> = daily.map(|(key, _)| key).collect();
         for (hour, state) in hours.into_iter().zip(states) {
             // The copy of a lost object may be the last that has its rows.
             let copies = state.merged.iter().filter(|it| it.state != State::Replaced).chain(&state.losses.merged);
@@ -100,17 +127,13 @@ impl GarbageCollector<'_> {
         Ok(())
     }
 
-    /// Deletes the copies that were written since `started_at`, and are in the table now. They get no grace, as
+    /// The copies that were written since `started_at`, and are in the table now. They get no grace, as
     /// their originals got none: only a query that began in those seconds can be reading them.
-    pub(super) async fn delete_replaced_copies(&mut self, manifest: &Manifest, started_at: i64) {
+    pub(super) fn replaced_copies(&self, manifest: &Manifest, started_at: i64) -> Vec<Path> {
         let is_new = |merged: &Merged| merged.state == State::Replaced && merged.created_at >= started_at;
         let new = manifest.merged_by_hour(self.day).filter(|(_, merged)| is_new(merged));
         let paths = new.map(|(hour, merged)| self.context.storage.path(&merged.id.copy_key(self.table, hour)));
-        self.tidy(paths.filter(|path| self.copies.contains_key(path)).collect()).await;
-    }
-
-    async fn tidy(&mut self, paths: Vec<Path>) -> bool {
-        tidy(&self.context.storage, self.table, self.day, paths, self.report).await
+        paths.filter(|path| self.copies.contains_key(path)).collect()
     }
 }
 
@@ -130,10 +153,7 @@ fn first_kept_version(stored_at: impl Iterator<Item = i64>, now: i64) -> usize {
 /// and does not stop the merging.
 pub(super) async fn tidy(storage: &Storage, table: Table, day: Day, paths: Vec<Path>, report: &mut Report) -> bool {
     let Err(error) = storage.delete(paths).await else { return true };
-    let is_same = |(of, on, _): &(_, _, Error)| (*of, *on) == (table, day);
-    if !report.errors.iter().any(is_same) {
-        report.errors.push((table, day, error));
-    }
+    report.note_once(table, day, error);
     false
 }
 

@@ -12,14 +12,14 @@
 //! |---|---|---|
 //! | `plan` | `Planner` | decides what an hour needs; its `rules` say which objects survive |
 //! | `merge` | `HourMerger` | merges originals into copies, as `policy` chooses; `work` runs the jobs |
-//! | `replace` | `Replacer` | puts a copy in the place of its originals |
-//! | `expire` | `Expirer`, `CapPlanner`, `Sweeper` | removes rows for their age, for the size cap, or for an erasure |
-//! | `moves` | `Mover` | moves rows from the unknown partition to their hours |
+//! | `replace` | `Replacer` | puts a copy in the place of its inputs, also one that joins others or leaves out rows |
+//! | `expire` | `Expirer`, `CapPlanner`, `Sweeper` | finds the rows to remove for their age, for the size cap, or for an erasure |
+//! | `moves` | `Mover` | moves rows from the unknown partition to their hours, or removes them from it |
 //! | `shards` | `ShardMerger` | merges the trace index across listeners |
 //! | `garbage` | `GarbageCollector` | deletes the copies and manifests that no query needs |
 //! | `daily` | `DailyBuilder`, `TallyBuilder` | builds daily objects and tallies |
 //! | `export` | `Exporter` | writes the Iceberg metadata |
-//! | `erase` | `Eraser` | erases the rows of the unknown partition, which no pass over the days reaches |
+//! | `refusals` | `Refusals` | remembers the objects that the store does not deliver |
 //! | `verify` | `Inspector` | reads objects whole and names their problems, without changing anything |
 //! | `integrity` | several | notices losses, restores and damage |
 //!
@@ -45,6 +45,7 @@ mod parts;
 mod pass;
 mod plan;
 mod policy;
+mod refusals;
 mod replace;
 mod report;
 mod room;
@@ -90,8 +91,6 @@ pub struct Compactor {
 
     // How it was set up.
     replacement: Replacement,
-    /// The warehouse's URL, if tables are exported.
-    export_url: Option<String>,
     workers: usize,
     pub(crate) patience: Patience,
     /// False if it only finishes the moves that others have begun.
@@ -127,7 +126,6 @@ impl Compactor {
         Compactor {
             context: Context::new(store, settings),
             replacement: Replacement::AsSet,
-            export_url: None,
             workers: 1,
             patience: PATIENCE,
             begins_moves: true,
@@ -192,8 +190,9 @@ impl Compactor {
 
     /// Also exports each table as Iceberg metadata. `url` is the warehouse's, under which other engines will read it.
     #[must_use]
-    pub fn with_export(self, url: &str) -> Compactor {
-        Compactor { export_url: Some(url.to_owned()), ..self }
+    pub fn with_export(mut self, url: &str) -> Compactor {
+        self.context.export_url = Some(url.to_owned());
+        self
     }
 
     /// Unless `replace_after` is set, replaces originals after half an hour in a warehouse that was created to keep
@@ -226,7 +225,7 @@ impl Compactor {
     /// works on the tables that the other has not reached, and gives a report without a status.
     ///
     /// # Errors
-    /// If the store fails or lacks conditional writes. Failures of single days are in [`Report::errors`].
+    /// If the store fails or lacks conditional writes. Failures of single tables and days are in [`Report::errors`].
     #[boxed(?Send)]
     pub async fn run_in_turn(&mut self, interval: Duration) -> Result<Option<Report>> {
         let pass = async |this: &mut Compactor| this.run_tables_in_turn(interval, &Table::ALL).await;
@@ -238,7 +237,7 @@ impl Compactor {
     /// Runs one pass over all tables.
     ///
     /// # Errors
-    /// If the store fails or lacks conditional writes. Failures of single days are in [`Report::errors`].
+    /// If the store fails or lacks conditional writes. Failures of single tables and days are in [`Report::errors`].
     #[boxed(?Send)]
     pub async fn run(&mut self, mode: Mode) -> Result<Report> {
         let pass = async |this: &mut Compactor| this.run_tables(mode, &Table::ALL).await.map(Some);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The default delay between the end of an hour and the replacement of its originals. By then an hour has been merged
 /// for the last time, unless rows come late.
-const REPLACE_AFTER: Duration = Duration::from_secs(30 * 60);
+pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(30 * 60);
 
 /// What decides whether originals are replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

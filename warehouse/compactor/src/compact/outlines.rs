@@ -2,13 +2,15 @@
 //!
 //! That is the [`Outline`] of each day's newest manifest: about 20 KiB, however many objects the day has.
 use super::context::Context;
-use crate::catalog::{self, Loss, Losses, Manifest, ManifestCache, Outline, StoredSide, Versions};
+use super::report::Report;
+use crate::catalog::{self, Loss, Losses, Manifest, ManifestCache, Outline, Versions, version_of};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
 use crate::storage::Storage;
 use futures::{StreamExt, TryStreamExt};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
+use metlog_model::time::Hour;
 use metlog_model::warehouse_status::TableStatus;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -34,28 +36,41 @@ impl Outlines {
         of_hours.chain(self.unpartitioned.iter().flat_map(|(table, losses)| losses.iter(*table, Partition::Unknown)))
     }
 
+    /// True if any hour of a table had objects at its last listing, or should have had.
+    pub(super) fn expects_objects(&self, table: Table) -> bool {
+        let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
+        days.any(|((_, day), outline)| day.hours().any(|hour| outline.head.hour(hour).expects_objects()))
+    }
+
     /// Adds up what each table holds. The `empty` tables are known to have nothing in the unknown partition.
     pub(super) async fn measure(
         &self,
         context: &Context,
         tables: &[Table],
         empty: &[Table],
-    ) -> Result<BTreeMap<String, TableStatus>> {
+        report: &mut Report,
+    ) -> BTreeMap<String, TableStatus> {
         let mut statuses = BTreeMap::new();
         for table in tables {
             let mut status = TableStatus::default();
             let outlines = self.days.iter().filter(|((of, _), _)| of == table);
             outlines.for_each(|((_, day), outline)| add_day(&mut status, *day, outline));
-            let unpartitioned = match empty.contains(table) {
-                true => Vec::new(),
-                false => context.storage.list(&layout::directory(table.name(), Partition::Unknown)).await?,
+            let others = async {
+                let directory = layout::directory(table.name(), Partition::Unknown);
+                let unpartitioned =
+                    if empty.contains(table) { Vec::new() } else { context.storage.list(&directory).await? };
+                Result::Ok((unpartitioned, context.index_objects(*table).await?))
             };
-            status.originals += unpartitioned.len() as u64;
-            status.bytes +=
-                unpartitioned.iter().chain(&context.index_objects(*table).await?).map(|it| it.size).sum::<u64>();
+            match others.await {
+                Ok((unpartitioned, index)) => {
+                    status.originals += unpartitioned.len() as u64;
+                    status.bytes += unpartitioned.iter().chain(&index).map(|it| it.size).sum::<u64>();
+                }
+                Err(error) => report.note_once(*table, Hour::of(context.now()).into(), error),
+            }
             statuses.insert(table.name().to_owned(), status);
         }
-        Ok(statuses)
+        statuses
     }
 
     /// Reads the manifests of a table that another server works on.
@@ -109,7 +124,7 @@ impl Outlines {
     ) -> Result<()> {
         let newest = versions.newest(day);
         let known = self.days.get(&(table, day)).map(|outline| (outline.head.version, outline.head.stored_as));
-        if known != newest.map(|(version, meta)| (version, Some(StoredSide::version_of(meta)))) {
+        if known != newest.map(|(version, meta)| (version, Some(version_of(meta)))) {
             let open = ManifestCache::default().open(storage, table, day, versions).await?;
             self.keep(table, day, Arc::unwrap_or_clone(open.outline));
         }

@@ -26,8 +26,8 @@ impl Compactor {
     }
 
     pub(super) fn exporter(&mut self) -> Exporter<'_> {
-        let Compactor { context, outlines, lease, export_url, .. } = self;
-        Exporter { context, outlines, lease, export_url: export_url.as_deref() }
+        let Compactor { context, outlines, lease, .. } = self;
+        Exporter { context, outlines, lease }
     }
 
     pub(super) fn cap_planner(&self) -> CapPlanner<'_> {
@@ -36,8 +36,7 @@ impl Compactor {
     }
 
     pub(super) fn sweeper(&mut self) -> Sweeper<'_> {
-        let Compactor { context, freed, outlines, index_health, lease, export_url, .. } = self;
-        Sweeper { context, freed, outlines, index_health, lease, export_url: export_url.as_deref() }
+        Sweeper { index: self.index_keeper() }
     }
 
     pub(super) fn daily_builder(&mut self) -> DailyBuilder<'_> {

@@ -2,17 +2,18 @@
 //!
 //! For each table in turn, a pass moves rows out of the unknown partition, works through the days, and updates the
 //! export. Then, for the whole warehouse, it checks the listeners' notes, applies the size cap, expires what has no
-//! hour, builds tallies and daily objects, and writes the status.
+//! hour, builds tallies and daily objects, and writes the status. A table that fails is reported, and the others go on.
 use super::Compactor;
 use super::backlog::Pace;
+use super::context::{Context, is_store_failing};
 use super::crashes::Step;
 use super::day::DayJob;
 use super::expire::cap::{CapObstacle, CapPlan};
-use super::export::Refresh;
 use super::garbage::GRACE_MICROS;
 use super::integrity::indexed::IndexKeeper;
 use super::integrity::notes::{Notes, read_notes};
-use super::moves::Extent;
+use super::integrity::oldest::changed_hours;
+use super::moves::{Extent, delete_staged};
 use super::one_copy::Replacement;
 use super::report::{Progress, Report, STATUS_KEY, read_status};
 use super::settings::{Mode, Task};
@@ -32,6 +33,15 @@ use std::time::Duration;
 /// A table is given up for this pass after this many days failed because of the store.
 const STORE_ERRORS_MAX: usize = 3;
 
+/// What came of a pass's turn at one table.
+enum Visit {
+    /// It still has no rows.
+    Empty,
+    Finished,
+    /// Some of its work has failed, or is another server's.
+    Unfinished,
+}
+
 impl Compactor {
     pub(crate) async fn run_tables_in_turn(&mut self, interval: Duration, tables: &[Table]) -> Result<Option<Report>> {
         self.lease.removal_digest = self.replacement.removal_digest(&self.context.settings);
@@ -49,6 +59,7 @@ impl Compactor {
             self.check_store(mode).await?;
         }
         self.context.check_clock(mode).await?;
+        self.forget_refusals(mode).await?;
         let mut report = Report::default();
         let mut status = read_status(&self.context.storage).await?.unwrap_or_default();
         let sweeps = mode != Mode::Background
@@ -60,26 +71,14 @@ impl Compactor {
         let mut finished = Vec::new();
         let mut empty = Vec::new();
         for table in tables.iter().copied() {
-            // A table without rows needs no work, and so no lease, which would cost as much as this look at it.
-            if !sweeps && self.outlines.is_still_empty(&self.context.storage, table).await? {
-                self.lease.skip_table(table);
-                empty.push(table);
-                finished.push(table);
-            } else if self.lease.acquire_table(&self.context.storage, table, self.context.clock.unchecked()).await? {
-                self.outlines.finished_tables.remove(&table);
-                self.context.check_clock(mode).await?;
-                let task = Task { mode, cutoffs: self.context.cutoffs(table, 0), erase: None };
-                Box::pin(self.run_and_export(&task, table, &mut report)).await?;
-                if mode != Mode::DryRun {
-                    self.tend_unpartitioned(table, mode, &mut report).await?;
-                }
-                let has_failed = report.errors.iter().any(|(of, ..)| *of == table);
-                if self.lease.release_table() && !has_failed {
+            let outcome = Box::pin(self.visit_table(table, mode, sweeps, &mut report)).await;
+            match self.or_report(table, outcome, &mut report) {
+                Some(Visit::Empty) => {
+                    empty.push(table);
                     finished.push(table);
-                    self.outlines.finished_tables.extend((mode != Mode::DryRun).then_some(table));
                 }
-            } else {
-                self.outlines.observe(&self.context.storage, table).await?;
+                Some(Visit::Finished) => finished.push(table),
+                Some(Visit::Unfinished) | None => (),
             }
         }
         if self.lease.is_guest() {
@@ -93,7 +92,7 @@ impl Compactor {
             index.complete(lease, &mut report).await;
             ShardMerger { index, lease }.run(mode, &mut report).await;
         }
-        status.tables = self.outlines.measure(&self.context, tables, &empty).await?;
+        status.tables = self.outlines.measure(&self.context, tables, &empty, &mut report).await;
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
         let cap = match self.context.settings.max_bytes.filter(|max_bytes| total > *max_bytes) {
             // The size cap waits, since it would delete history to make room for originals that may go in the next
@@ -114,16 +113,18 @@ impl Compactor {
         for table in tables {
             let task = Task { mode: Mode::Background, cutoffs: self.context.cutoffs(*table, floor), erase: None };
             if floor > 0 && mode != Mode::DryRun {
-                Box::pin(self.run_and_export(&task, *table, &mut report)).await?;
+                let outcome = Box::pin(self.run_and_export(&task, *table, &mut report)).await;
+                self.or_report(*table, outcome, &mut report);
             }
             if sweeps || !cap.to_sweep.is_empty() {
                 let wanted = |meta: &ObjectMeta| sweeps || cap.to_sweep.contains(&meta.location);
-                Box::pin(self.sweeper().sweep(*table, &task.cutoffs, mode, wanted, &mut report)).await?;
+                let outcome = Box::pin(self.sweep(&Task { mode, ..task }, *table, &wanted, &mut report)).await;
+                self.or_report(*table, outcome, &mut report);
             }
         }
         if mode != Mode::DryRun {
             if floor > 0 || sweeps || !cap.to_sweep.is_empty() {
-                status.tables = self.outlines.measure(&self.context, tables, &empty).await?;
+                status.tables = self.outlines.measure(&self.context, tables, &empty, &mut report).await;
             }
             Box::pin(self.tally_builder().update(mode, &mut status, &mut report)).await;
             Box::pin(self.daily_builder().update(mode, tables, &mut status, &mut report)).await;
@@ -138,6 +139,7 @@ impl Compactor {
             let obstacle = self.cap_outcome.obstacle.as_ref().map(CapObstacle::to_string);
             let problems = [
                 unfinished,
+                self.context.refusals.warning(),
                 low_disk,
                 obstacle,
                 self.context.clock.leap_warning(&self.context.settings),
@@ -149,7 +151,78 @@ impl Compactor {
             self.context.storage.remove_temporary_files(Duration::from_micros(GRACE_MICROS.unsigned_abs()));
             report.status = status;
         }
+        self.context.report_refusals(&mut report);
         Ok(report)
+    }
+
+    /// Lets a pass try the refused objects again: all of them, or in the background those that the store now delivers.
+    pub(super) async fn forget_refusals(&mut self, mode: Mode) -> Result<()> {
+        let Context { refusals, storage, .. } = &mut self.context;
+        let keys = if mode == Mode::Background { refusals.ask_again(storage).await? } else { refusals.clear() };
+        let keys = BTreeSet::from_iter(keys);
+        self.skipped.retain(|(key, _)| !keys.contains(key));
+        Ok(())
+    }
+
+    /// Reports the failure of one table, so that the pass can go on to the next.
+    fn or_report<T>(&mut self, table: Table, outcome: Result<T>, report: &mut Report) -> Option<T> {
+        let error = match outcome {
+            Ok(value) => return Some(value),
+            Err(error) => error,
+        };
+        self.lease.release_table();
+        self.crashes.step(None);
+        self.outlines.finished_tables.remove(&table);
+        report.errors.push((table, Hour::of(self.context.now()).into(), error));
+        None
+    }
+
+    /// Works on a table, unless it has no rows or another server does.
+    async fn visit_table(&mut self, table: Table, mode: Mode, sweeps: bool, report: &mut Report) -> Result<Visit> {
+        // A table without rows needs no work, and so no lease, which would cost as much as this look at it.
+        if !sweeps && self.outlines.is_still_empty(&self.context.storage, table).await? {
+            self.lease.skip_table(table);
+            return Ok(Visit::Empty);
+        }
+        if !self.lease.acquire_table(&self.context.storage, table, self.context.clock.unchecked()).await? {
+            self.outlines.observe(&self.context.storage, table).await?;
+            return Ok(Visit::Unfinished);
+        }
+        self.outlines.finished_tables.remove(&table);
+        self.context.check_clock(mode).await?;
+        let task = Task { mode, cutoffs: self.context.cutoffs(table, 0), erase: None };
+        Box::pin(self.run_and_export(&task, table, report)).await?;
+        if mode != Mode::DryRun {
+            self.tend_unpartitioned(table, mode, report).await?;
+        }
+        let has_failed = report.errors.iter().any(|(of, ..)| *of == table);
+        if !self.lease.release_table() || has_failed {
+            return Ok(Visit::Unfinished);
+        }
+        self.outlines.finished_tables.extend((mode != Mode::DryRun).then_some(table));
+        Ok(Visit::Finished)
+    }
+
+    /// Expires what belongs to no hour, in the objects that are `wanted`: rows of the unknown partition, and entries of
+    /// the trace index.
+    async fn sweep(
+        &mut self,
+        task: &Task<'_>,
+        table: Table,
+        wanted: &dyn Fn(&ObjectMeta) -> bool,
+        report: &mut Report,
+    ) -> Result<()> {
+        let writes = task.mode != Mode::DryRun;
+        if writes {
+            delete_staged(&self.context.storage, table).await?;
+        }
+        if !task.cutoffs.is_empty() && self.context.list_unpartitioned(table).await?.iter().any(|it| wanted(&it.meta)) {
+            self.mover().remove_rows(table, task, wanted, report).await?;
+        }
+        if writes && (!task.cutoffs.is_empty() || self.context.settings.max_bytes.is_some()) {
+            self.sweeper().sweep(table, &task.cutoffs, wanted, report).await?;
+        }
+        Ok(())
     }
 
     /// Checks that the store has conditional writes. Once it has passed, a background pass only looks for the object
@@ -163,20 +236,16 @@ impl Compactor {
         Ok(())
     }
 
-    /// Moves, merges and exports the rows of a table. Expired hours leave the export before they are deleted, so that
-    /// its newest version stays readable.
+    /// Moves, merges and exports the rows of a table.
     async fn run_and_export(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
         let exports = task.mode != Mode::DryRun;
-        if exports && !task.cutoffs.is_empty() {
-            self.exporter().export(table, &task.cutoffs, Refresh::Expiring, report).await;
-        }
         // The pieces are merged and exported in the same pass.
         if exports && let Err(error) = self.mover().move_rows(table, Extent::Due(task.mode), report).await {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }
         self.run_table(task, table, report).await?;
         if exports {
-            self.exporter().export(table, &task.cutoffs, Refresh::Changed, report).await;
+            self.exporter().export(table, &task.cutoffs, report).await;
         }
         Ok(())
     }
@@ -194,6 +263,11 @@ impl Compactor {
             let remembered = self.context.storage.days(&layout::history(table)).await?;
             existing.extend(remembered.into_iter().filter(|day| versions.newest(*day).is_none()));
         }
+        if task.mode == Mode::Background && self.context.storage.directory.is_none() {
+            for hour in changed_hours(&self.context, &mut self.outlines, table, &versions, &existing).await? {
+                markers.entry(hour).or_default();
+            }
+        }
         let late = markers.keys().map(|hour| Day::from(*hour));
         let mut days: BTreeSet<Day> = existing.iter().copied().chain(versions.days()).chain(late).collect();
         // Copies outlive their day if both its originals and its manifests were deleted by hand.
@@ -201,6 +275,7 @@ impl Compactor {
             days.extend(self.context.storage.days(&format!("{}/{root}", layout::COPIES)).await?);
         }
         self.outlines.days.retain(|(of, day), _| *of != table || days.contains(day));
+        let has_vanished = existing.is_empty() && versions.days().next().is_some();
         let mut store_errors = 0;
         self.pace = Pace::starting_at(self.context.now());
         for (days_done, day) in days.iter().copied().rev().enumerate() {
@@ -213,12 +288,16 @@ impl Compactor {
             match job.run(&versions, existing.contains(&day)).await {
                 Ok(()) => (),
                 Err(error @ Error::Predicate(_)) => return Err(error),
-                Err(error @ Error::Store(_)) if store_errors == STORE_ERRORS_MAX => return Err(error),
+                Err(error) if is_store_failing(&error) && store_errors == STORE_ERRORS_MAX => return Err(error),
                 Err(error) => {
-                    store_errors += usize::from(matches!(error, Error::Store(_)));
+                    store_errors += usize::from(is_store_failing(&error));
                     report.errors.push((table, day, error));
                 }
             }
+        }
+        // A lifecycle rule also deletes the object from which other engines take the columns of an unused table.
+        if has_vanished && task.mode != Mode::DryRun && task.erase.is_none() && !self.outlines.expects_objects(table) {
+            self.context.keep_columns(table).await?;
         }
         if !self.lease.has_lost_table() && report.errors.iter().all(|(of, ..)| *of != table) {
             self.backlog().withdraw_backlog(table).await;

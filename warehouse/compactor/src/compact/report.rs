@@ -25,7 +25,7 @@ pub struct Report {
     pub expired: u64,
     /// Rows that were removed from objects.
     pub erased_rows: u64,
-    /// The keys of objects that were skipped because they cannot be decoded.
+    /// The keys of objects that were skipped because they cannot be decoded, or the store refuses them.
     pub unreadable: BTreeSet<String>,
     /// True if objects were left unmerged because the disk is nearly full.
     pub is_low_on_disk: bool,
@@ -43,6 +43,13 @@ impl Report {
         self.errors
             .iter()
             .map(move |(table, day, error)| format!("{} on {}: {}", table.name(), day.date(), words(error)))
+    }
+
+    /// Records an error, unless the day has one already.
+    pub(super) fn note_once(&mut self, table: Table, day: Day, error: Error) {
+        if self.errors.iter().all(|(of, on, _)| (*of, *on) != (table, day)) {
+            self.errors.push((table, day, error));
+        }
     }
 
     pub(super) fn note_unreadable(&mut self, key: &str, reason: &dyn std::fmt::Display) {

@@ -106,6 +106,7 @@ impl ShardMerger<'_> {
         let started = context.now();
         let mut listed = self.index.index_health.take_listing();
         listed.retain(|it| it.meta.size <= context.limits.memory_bytes / 4 && !is_newly_added(context, &it.path));
+        listed.retain(|it| !context.refusals.contains(&it.path.key()));
         let mut candidates = Candidates::new(listed);
         let mut is_prepared = false;
         while let Some((shard, inputs)) = candidates.take_next() {
@@ -196,8 +197,9 @@ impl Merge<'_> {
             let bytes = match downloaded {
                 // Its listener or another compactor has merged it.
                 Err(Error::Conflict) => continue,
-                other => other?.1,
+                other => context.skip_refused(other)?,
             };
+            let Some((_, bytes)) = bytes else { continue };
             let outcome = self.copy(&input.path, bytes).await;
             if context.skip_unreadable(&input.meta, outcome, report)?.is_some() {
                 copied.push(input);

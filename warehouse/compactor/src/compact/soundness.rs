@@ -67,7 +67,11 @@ impl CopyChecker<'_> {
     ) -> Result<bool> {
         let copy = state.merged.iter().find(|it| it.id == id && it.state == State::Copy && it.is_intact(listing));
         let Some(copy) = copy else { return Ok(false) };
-        if self.is_sound(self.copy_of(hour, copy), copy, listing).await? {
+        let stays = match self.is_sound(self.copy_of(hour, copy), copy, listing).await {
+            Err(Error::Refused { .. }) => !self.can_merge_again(copy, listing).await?,
+            other => other?,
+        };
+        if stays {
             return Ok(false);
         }
         state.merged.retain(|merged| merged.id != id);
@@ -85,7 +89,9 @@ impl CopyChecker<'_> {
         let mut has_dropped = false;
         for id in state.merged.iter().map(|merged| merged.id).collect::<Vec<_>>() {
             let key = id.copy_key(self.table, hour);
-            if report.unreadable.contains(&key) && self.drop_if_unsound(state, hour, id, listing).await? {
+            let is_unreadable = report.unreadable.contains(&key) || self.context.refusals.contains(&key);
+            if is_unreadable && self.drop_if_unsound(state, hour, id, listing).await? {
+                self.context.refusals.forget(&key);
                 report.unreadable.remove(&key);
                 has_dropped = true;
             }

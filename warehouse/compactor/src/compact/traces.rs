@@ -6,7 +6,7 @@ use super::report::Report;
 use crate::catalog::{Cover, Shard, covered_segments};
 use crate::codec::{RowFilter, build_index, prune_index};
 use crate::error::{Error, Result};
-use crate::layout;
+use crate::layout::{self, COPIES};
 use arrow::array::{AsArray, BooleanArray, RecordBatch};
 use arrow::error::ArrowError;
 use bytes::Bytes;
@@ -164,14 +164,17 @@ pub(super) async fn forget_traces(context: &Context, report: &mut Report) -> Res
             return Ok(());
         }
         match prune_traces(context, &notes, report).await {
-            Ok(()) => context.storage.delete(notes.into_iter().map(|note| note.location).collect()).await?,
+            // The notes stay for an erasure that can read everything.
+            Ok(false) => return Ok(()),
+            Ok(true) => context.storage.delete(notes.into_iter().map(|note| note.location).collect()).await?,
             Err(Error::Conflict | Error::Moved(_)) if conflicts < CONFLICTS_MAX => conflicts += 1,
             Err(error) => return Err(error),
         }
     }
 }
 
-async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Report) -> Result<()> {
+/// Returns false if entries may be left, because the store refuses an object.
+async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Report) -> Result<bool> {
     // An entry is written after its spans, so a later scan finds the spans of every entry that is still needed.
     let index = list_index(context).await?;
     let mut gone: BTreeMap<i64, BTreeSet<String>> = BTreeMap::new();
@@ -195,6 +198,7 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
     if view.is_moving() {
         return Err(Error::Moved(Table::Spans));
     }
+    let mut is_complete = true;
     for (hour, traces) in &mut gone {
         let partition = if *hour == UNKNOWN_HOUR { Partition::Unknown } else { Hour(*hour).into() };
         let objects = view.objects(&[partition]).await?.into_iter().map(|object| object.meta).collect();
@@ -205,9 +209,21 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
             Ok(())
         };
         context.count_rows(Table::Spans, objects, &Inspect(spare.into()), report).await?;
+        // A refused object may have spans of any trace.
+        let directory = layout::directory(Table::Spans.name(), partition);
+        if context.refusals.has_any_below(&directory)
+            || context.refusals.has_any_below(&format!("{COPIES}/{directory}"))
+        {
+            traces.clear();
+            is_complete = false;
+        }
     }
     for IndexObject { path, meta } in &index {
-        let bytes = context.storage.get(&meta.location).await?.ok_or(Error::Conflict)?;
+        let Some(bytes) = context.skip_refused(context.storage.get(&meta.location).await)? else {
+            is_complete = false;
+            continue;
+        };
+        let bytes = bytes.ok_or(Error::Conflict)?;
         let pruned = prune_index(path, bytes, |it| gone.get(&it.hour).is_none_or(|gone| !gone.contains(it.trace)));
         if let Some((rest, _)) = context.skip_unreadable(meta, pruned, report)?.flatten() {
             context.storage.update(meta, rest).await?;
@@ -220,5 +236,5 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
     if list_index(context).await?.iter().any(|object| is_output(&object.path)) {
         return Err(Error::Conflict);
     }
-    Ok(())
+    Ok(is_complete)
 }

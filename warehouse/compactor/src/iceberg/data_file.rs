@@ -1,6 +1,6 @@
 //! What Iceberg records about one object, taken from its footer.
 use super::schema::RECEIVED_AT;
-use crate::catalog::time_range;
+use crate::catalog::{Contents, time_range};
 use crate::error::Result;
 use crate::read::Object;
 use crate::storage::Storage;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(super) struct DataFile {
     pub(super) key: String,
     pub(super) size: u64,
-    /// Changes when rows are erased from the object.
+    /// Changes when a damaged object is repaired or restored.
     e_tag: Option<String>,
     /// The hour of its partition; `None` in the unknown partition.
     pub(super) hour: Option<i64>,
@@ -25,16 +25,26 @@ pub(super) struct DataFile {
 }
 
 impl DataFile {
-    pub(super) async fn read(storage: &Storage, object: &Object) -> Result<DataFile> {
-        let footer = storage.footer(&object.meta).await?;
-        Ok(DataFile {
+    /// The entry of an object whose footer the store refuses, with what the catalog knows of its rows.
+    pub(super) fn from_contents(storage: &Storage, object: &Object, contents: Option<Contents>) -> DataFile {
+        DataFile {
             key: storage.key(&object.meta.location).to_owned(),
             size: object.meta.size,
             e_tag: object.meta.e_tag.clone(),
             hour: object.path.partition.hour().map(|hour| hour.0),
+            rows: contents.map(|contents| contents.rows.cast_signed()),
+            received: None,
+            times: contents.and_then(|contents| contents.times),
+        }
+    }
+
+    pub(super) async fn read(storage: &Storage, object: &Object) -> Result<DataFile> {
+        let footer = storage.footer(&object.meta).await?;
+        Ok(DataFile {
             rows: footer.as_ref().map(|footer| footer.file_metadata().num_rows()),
             received: footer.as_ref().and_then(|footer| time_range(footer, RECEIVED_AT)),
             times: footer.and_then(|footer| time_range(&footer, object.path.table.definition().time)),
+            ..DataFile::from_contents(storage, object, None)
         })
     }
 

@@ -15,7 +15,7 @@ pub(crate) use schema::RECEIVED_AT;
 
 use crate::error::{Error, Result};
 use crate::layout::Day;
-use crate::read::Object;
+use crate::read::FoundObjects;
 use crate::storage::{CONCURRENT_REQUESTS, Storage};
 use bytes::Bytes;
 use data_file::DataFile;
@@ -78,6 +78,20 @@ pub(crate) struct Transaction {
     unwritten: Vec<(String, Bytes)>,
 }
 
+/// The data files of one manifest.
+#[derive(Debug, Default)]
+pub(crate) struct Files(Vec<DataFile>);
+
+impl Files {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|file| file.key.as_str())
+    }
+}
+
 /// A file of the export that cannot be read.
 pub(crate) struct DamagedFile {
     pub(crate) key: String,
@@ -105,6 +119,11 @@ impl Transaction {
             transaction.base.manifests = None;
         }
         Ok(transaction)
+    }
+
+    /// False if there is no version that an engine could read.
+    pub(crate) fn has_snapshot(&self) -> bool {
+        self.base.manifests.is_some()
     }
 
     /// The manifests of the newest version.
@@ -142,37 +161,50 @@ impl Transaction {
         Ok(damaged)
     }
 
-    /// A manifest of these objects, which are sorted and belong to one day. It reads only the footers of new objects.
+    /// The newest version's files of a day, or of the unknown partition; `None` if their manifest cannot be read.
+    pub(crate) async fn files(&self, day: Option<Day>) -> Result<Option<Files>> {
+        let Some(manifest) = self.manifests().iter().find(|it| it.day() == day) else {
+            return Ok(Some(Files::default()));
+        };
+        let stored = self.get(&manifest.name).await?;
+        Ok(stored.and_then(|bytes| manifest::decode_manifest(&self.schema, &bytes)).map(Files))
+    }
+
+    /// A day's manifest, with the objects that were `found`, and the old files of the hours that it `keeps`. It reads
+    /// only the footers of new objects.
     pub(crate) async fn add_manifest(
         &mut self,
-        objects: &[Object],
+        day: Option<Day>,
+        Files(old_files): Files,
+        keeps: &dyn Fn(Hour) -> bool,
+        found: &FoundObjects,
         digest: Option<u32>,
     ) -> Result<Option<ManifestFile>> {
-        let (Some(first), Some(last)) = (objects.first(), objects.last()) else { return Ok(None) };
-        let first = first.path.partition.hour();
-        let last = last.path.partition.hour();
-        let old = self.manifest(first.map(Day::from));
-        let stored = match old {
-            Some(old) => self.get(&old.name).await?,
-            None => None,
-        };
-        let old_files = stored.and_then(|bytes| manifest::decode_manifest(&self.schema, &bytes)).unwrap_or_default();
         let has_received_at = self.schema.received_id.is_some();
         let storage = &self.storage;
         let known = &old_files.iter().map(|it| (&*it.key, it)).collect::<HashMap<_, _>>();
-        let files = stream::iter(objects).map(|object| async move {
+        let files = stream::iter(&found.objects).map(|object| async move {
+            let contents = found.contents.get(&object.path).copied();
             match known.get(storage.key(&object.meta.location)).filter(|file| file.describes(&object.meta)) {
                 // An entry without these bounds is still right, so an object that cannot be read keeps it.
                 Some(file) if has_received_at && file.times.is_some() && file.received.is_none() => {
                     Ok(DataFile::read(storage, object).await.unwrap_or_else(|_| (*file).clone()))
                 }
                 Some(file) => Ok((*file).clone()),
-                None => DataFile::read(storage, object).await,
+                None => match DataFile::read(storage, object).await {
+                    Err(Error::Refused { .. }) => Ok(DataFile::from_contents(storage, object, contents)),
+                    other => other,
+                },
             }
         });
-        let files: Vec<DataFile> = files.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        let mut files: Vec<DataFile> = files.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        files.extend(old_files.iter().filter(|file| file.hour.map(Hour).is_some_and(keeps)).cloned());
+        files.sort_by_key(|file| file.hour);
+        let (Some(first), Some(last)) = (files.first(), files.last()) else { return Ok(None) };
+        let first = first.hour.map(Hour);
+        let last = last.hour.map(Hour);
         if files == old_files {
-            return Ok(old.map(|old| ManifestFile { digest, ..old.clone() }));
+            return Ok(self.manifest(day).map(|old| ManifestFile { digest: digest.or(old.digest), ..old.clone() }));
         }
         let bytes = manifest::encode_manifest(&self.url, &self.schema, &files)?;
         let manifest = ManifestFile {
@@ -199,11 +231,18 @@ impl Transaction {
         stream::iter(unwritten).map(put).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
 
-    /// Commits a version with these manifests, unless the newest has them. Versions that were superseded before
-    /// `keep_since` are deleted. Times are in µs.
-    pub(crate) async fn commit(mut self, manifests: &[ManifestFile], now: i64, keep_since: i64) -> Result<()> {
-        let is_unchanged =
-            self.base.manifests.as_deref() == Some(manifests) && self.base.metadata["schemas"][0] == self.schema.json;
+    /// Commits a version with these manifests, unless the newest has them and it is not `forced`. Versions that were
+    /// superseded before `keep_since` are deleted. Times are in µs.
+    pub(crate) async fn commit(
+        mut self,
+        manifests: &[ManifestFile],
+        forced: bool,
+        now: i64,
+        keep_since: i64,
+    ) -> Result<()> {
+        let is_unchanged = !forced
+            && self.base.manifests.as_deref() == Some(manifests)
+            && self.base.metadata["schemas"][0] == self.schema.json;
         let (version, metadata) = if is_unchanged {
             (self.base.number, self.base.bytes.clone())
         } else {
@@ -292,8 +331,12 @@ impl Transaction {
         Ok(Version { number, bytes, metadata, manifests })
     }
 
+    /// A file that the store refuses is as useless to engines as a missing one, and is written again in the same way.
     async fn get(&self, name: &str) -> Result<Option<Bytes>> {
-        self.storage.get(&self.storage.path(&self.key(name))).await
+        match self.storage.get(&self.storage.path(&self.key(name))).await {
+            Err(Error::Refused { .. }) => Ok(None),
+            other => other,
+        }
     }
 
     fn key(&self, name: &str) -> String {

@@ -2,6 +2,7 @@
 use super::Bug;
 use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
 use super::store::{Client, pause};
+use super::{finish, watch};
 use crate::error::{Error, Result};
 use crate::{Compactor, Mode, Role, Settings, layout};
 use bytes::Bytes;
@@ -41,6 +42,10 @@ pub(super) struct Model {
     strays: BTreeSet<Row>,
     /// Sent there again, perhaps after they had been moved. Other engines then count them twice until the next pass.
     pub(super) repeated_strays: BTreeSet<Row>,
+    /// Sent to an hour at least once, in an object that an erasure or a logger's retention may replace at any time.
+    replaceable: BTreeSet<Row>,
+    /// Sent there again. If the object had been replaced, other engines count them twice until the next pass.
+    pub(super) repeated_replaceable: BTreeSet<Row>,
     has_started_erasing: bool,
     /// True once faults have stopped.
     pub(super) is_settling: bool,
@@ -79,6 +84,8 @@ pub(super) struct Run {
     pub(super) splits: bool,
     /// True if most compactors tally every hour, and most queries use the tallies.
     pub(super) tallies: bool,
+    /// True if compactors export the table.
+    pub(super) exports: bool,
     pub(super) model: RefCell<Model>,
 }
 
@@ -111,6 +118,22 @@ impl Run {
         keep.is_some_and(|keep| layout::end(row.hour()) + keep.as_micros() as i64 <= now)
     }
 
+    /// True if objects may have been replaced in order to remove some of their rows.
+    pub(super) fn removes_rows(&self, model: &Model) -> bool {
+        model.has_started_erasing || self.settings.retention.values().any(|retention| !retention.owners.is_empty())
+    }
+
+    /// Commits the first snapshot, without which nothing is released.
+    pub(super) fn export_empty_table(&self) {
+        if self.exports {
+            let failure_rate = std::mem::take(&mut self.client.world().failure_rate);
+            let client = self.client.clone();
+            let compactor = Compactor::new(self.store(), Settings::default()).with_clock(move || client.world().now);
+            finish(compactor.with_export(watch::URL).run_tables(Mode::Complete, &[Table::Messages])).unwrap();
+            self.client.world().failure_rate = failure_rate;
+        }
+    }
+
     /// Checks that no row was seen twice, all of `required` that may not be gone were seen, and none of `forbidden`.
     pub(super) fn check(&self, reader: &str, seen: Vec<Row>, required: &BTreeSet<Row>, forbidden: &BTreeSet<Row>) {
         let now = self.now();
@@ -134,7 +157,12 @@ impl Run {
             let erased = self.model.borrow().erased.clone();
             let mut seen: Vec<Row> = objects.iter().flat_map(|bytes| rows::decode(bytes)).collect();
             seen.sort_unstable();
-            seen.dedup_by(|row, earlier| row == earlier && self.model.borrow().repeated_strays.contains(row));
+            let may_repeat = |row: &Row| {
+                let model = self.model.borrow();
+                model.repeated_strays.contains(row)
+                    || (self.removes_rows(&model) && model.repeated_replaceable.contains(row))
+            };
+            seen.dedup_by(|row, earlier| row == earlier && may_repeat(row));
             self.check("another engine", seen, &stored, &erased);
         }
     }
@@ -159,7 +187,14 @@ impl Run {
         let mut objects: BTreeMap<ObjectPath, Vec<Row>> = BTreeMap::new();
         rows.iter().for_each(|row| objects.entry(path(listener, segment, row)).or_default().push(*row));
         let places: Vec<_> = objects.keys().map(|path| (path.table, path.partition)).collect();
-        for (path, rows) in objects {
+        for (path, mut rows) in objects {
+            if rows.iter().any(|row| [SECRET, DEBUG].contains(&row.logger())) {
+                let model = &mut *self.model.borrow_mut();
+                model.repeated_replaceable.extend(rows.iter().filter(|row| !model.replaceable.insert(**row)));
+            }
+            if self.has(Bug::ChangesBytes) && self.below(2) == 0 {
+                rows.reverse();
+            }
             for row in rows.iter().filter(|_| path.partition == Partition::Unknown) {
                 let model = &mut *self.model.borrow_mut();
                 model.repeated_strays.extend((!model.strays.insert(*row)).then_some(*row));
@@ -189,6 +224,7 @@ impl Run {
             |path: &ObjectPath| path.partition != Partition::Unknown && !world.objects.contains_key(&path.key());
         let Some((path, age)) = originals.find(|(path, _)| is_gone(path)) else { return };
         model.returned = [202, 203, 206, 207].map(|id| Row { id, age }).into();
+        world.watch.first_bytes.remove(&path.key());
         world.write(&path.key().into(), Some(rows::encode(&model.returned)));
     }
 
@@ -205,6 +241,9 @@ impl Run {
         let has_faults = !self.model.borrow().is_settling;
         let lead = if self.has_wrong_clocks && has_faults { [0, 2, 1_000, -3][self.below(4)] * HOUR } else { 0 };
         let mut compactor = Compactor::new(self.store(), settings).with_clock(move || client.world().now + lead);
+        if self.exports && !(self.has(Bug::UnexportedDeletes) && self.below(2) == 0) {
+            compactor = compactor.with_export(watch::URL);
+        }
         compactor.context.clock.is_skipped = !self.has_wrong_clocks || self.has(Bug::TrustsClock);
         compactor.context.codec = Arc::new(self.codec.clone());
         compactor.context.reads_footers = false;
@@ -264,6 +303,9 @@ impl Run {
         let client = self.client.clone();
         let mut compactor = Compactor::new(self.store(), Settings::default());
         compactor = compactor.with_clock(move || client.world().now + 2 * HOUR);
+        if self.exports {
+            compactor = compactor.with_export(watch::URL);
+        }
         compactor.context.codec = Arc::new(self.codec.clone());
         compactor.context.reads_footers = false;
         compactor.context.generator = StdRng::seed_from_u64(self.below(usize::MAX) as u64).into();

@@ -7,6 +7,7 @@ mod rows;
 mod stall;
 mod store;
 mod traces;
+mod watch;
 
 use crate::{Mode, Retention, Settings};
 use actors::{LISTENERS, Run};
@@ -90,8 +91,10 @@ enum Bug {
     ComparesPartsOfRows,
     /// The seal of an hour leaves out an original that stays unmerged.
     SealsTooLittle,
-    /// An eraser overwrites objects without a notice.
-    NoNotices,
+    /// A listener stores a segment again with its rows in another order.
+    ChangesBytes,
+    /// Half the compactors delete objects without exporting first.
+    UnexportedDeletes,
     /// Readers count an hour from its own tally and from that of its day.
     OverlappingTallies,
 }
@@ -136,6 +139,7 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         writes: 0,
         split_reads: 0,
         deleted: BTreeSet::new(),
+        watch: Default::default(),
     };
     let is_new = world.random.random_bool(0.5);
     if is_new || bug == Some(Bug::ReplacesInOldWarehouse) {
@@ -160,9 +164,11 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         is_new,
         has_wrong_clocks,
         reuses_segment,
-        // Eleven and thirteen share no factor with the other kinds, so splits and tallies meet each of them.
+        // Eleven, thirteen and seventeen share no factor with the other kinds, so splits, tallies and exports meet
+        // each of them.
         splits: bug.is_none() && seed % 11 < 3,
         tallies: bug.map_or(seed % 13 < 5, |bug| bug == Bug::OverlappingTallies),
+        exports: bug.map_or(seed % 17 < 9, |bug| bug == Bug::UnexportedDeletes),
         model,
     }
 }
@@ -248,6 +254,7 @@ async fn settle(run: &Run) -> crate::Result<()> {
     is_complete &= run.compact(Mode::Background, 1).await?;
     run.query(true, false).await?;
     run.model.borrow_mut().repeated_strays.clear();
+    run.model.borrow_mut().repeated_replaceable.clear();
     run.check_directory();
     let world = run.client.world();
     let mut model = run.model.borrow_mut();
@@ -261,7 +268,7 @@ async fn settle(run: &Run) -> crate::Result<()> {
     let left = world.below("catalog/late/").chain(world.below("catalog/jobs/"));
     problems.extend(left.map(|(meta, _)| format!("{} is left", meta.location)));
     let replacement = world.below("messages/").find(|(meta, _)| meta.location.as_ref().contains("metlog.merged"));
-    let replaces = run.is_new || run.settings.replace_after.is_some();
+    let replaces = run.is_new || run.settings.replace_after.is_some() || run.removes_rows(&model);
     problems.extend(replacement.filter(|_| !replaces).map(|_| "originals were replaced unasked".to_owned()));
     for (meta, bytes) in world.below("messages/").chain(world.below("merged/")) {
         let is_dead = |row| run.is_expired(row, expired_by) || model.erased.contains(&row);
@@ -281,10 +288,17 @@ fn finish<T>(process: impl Future<Output = T>) -> T {
 
 fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
     let run = start(seed, bug);
+    run.export_empty_table();
     interleave(&run);
     let result = finish(settle(&run));
     run.count("reads of splits", run.client.world().split_reads);
+    let watch = std::mem::take(&mut run.client.world().watch);
+    run.count("exported files deleted", watch.released);
+    // On a full volume, objects go before the export that releases them.
+    let missing = if run.client.world().runs_full { Vec::new() } else { watch.missing_files };
     let mut model = run.model.into_inner();
+    model.violations.extend(missing.iter().map(|key| format!("the snapshot named {key}, which was gone")));
+    model.violations.extend(watch.changed_paths.iter().map(|key| format!("{key} changed its bytes")));
     model.violations.extend(result.err().map(|error| format!("failed without faults: {error}")));
     model
 }
@@ -308,7 +322,9 @@ fn readers_see_each_row_once_whatever_fails() {
     // Only a long run has every kind of run, and so every event.
     if seeds >= SEEDS {
         let events = events.into_inner().unwrap();
-        for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
+        for event in
+            ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects", "exported files deleted"]
+        {
             assert!(events.get(event).is_some_and(|count| *count > seeds / 10), "{event}: {events:?}");
         }
         for rare in
@@ -325,33 +341,35 @@ fn simulation_finds_each_planted_bug() {
     // To save time, each search begins at a seed that has shown the bug before. It goes on through all the others.
     for (bug, symptom, first_seed) in [
         (Bug::NoMarkers, "a query saw", 3),
-        (Bug::HotRowsInCopies, "twice", 7),
+        (Bug::HotRowsInCopies, "twice", 8),
         (Bug::UnconditionalCommit, "saw", 35),
         (Bug::MergeDropsRow, "not at all", 0),
         (Bug::NoGuards, "another engine saw", 0),
-        (Bug::ReplacesUnsettled, "another engine saw", 20),
-        (Bug::ExpiresEarly, "not at all", 0),
-        (Bug::ErasesTooMuch, "not at all", 0),
+        (Bug::ReplacesUnsettled, "another engine saw", 68),
+        (Bug::ExpiresEarly, "not at all", 7),
+        (Bug::ErasesTooMuch, "not at all", 3),
         (Bug::KeepsCopies, "is left", 0),
-        (Bug::WholeDailyObjects, "twice", 8),
-        (Bug::KeepsDailyObjects, "daily-", 108),
+        (Bug::WholeDailyObjects, "twice", 10),
+        (Bug::KeepsDailyObjects, "daily-", 126),
         (Bug::OverlappingJobs, "twice", 8),
         (Bug::OverstatedResults, "not at all", 11),
         (Bug::KeepsJobs, "catalog/jobs", 1),
-        (Bug::ReplacesInOldWarehouse, "unasked", 1),
+        (Bug::ReplacesInOldWarehouse, "unasked", 33),
         (Bug::ImmortalServers, "a pass without faults failed", 0),
-        (Bug::EternalTableLeases, "nobody worked", 1),
+        (Bug::EternalTableLeases, "nobody worked", 2),
         (Bug::TrustsClock, "not at all", 38),
         (Bug::KeepsEarlySeals, "not at all", 143),
-        (Bug::UnmarkedExpiry, "took", 57),
+        (Bug::UnmarkedExpiry, "took", 239),
         (Bug::ComparesPartsOfRows, "not at all", 4),
         (Bug::UncheckedCopies, "failed without faults", 43),
         (Bug::UncheckedReplacements, "failed without faults", 1),
-        (Bug::MergesDamage, "not at all", 1),
+        (Bug::MergesDamage, "not at all", 8),
         (Bug::ForgetsJoined, "twice", 35),
-        (Bug::FreesLiveRows, "not at all", 58),
-        (Bug::SealsTooLittle, "not at all", 2),
+        (Bug::FreesLiveRows, "not at all", 303),
+        (Bug::SealsTooLittle, "not at all", 17),
         (Bug::OverlappingTallies, "twice", 0),
+        (Bug::ChangesBytes, "changed its bytes", 8),
+        (Bug::UnexportedDeletes, "the snapshot named", 0),
     ] {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));

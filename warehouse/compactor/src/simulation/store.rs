@@ -1,6 +1,7 @@
 //! An object store in which every request can wait for any time, fail, or take effect and lose its response.
 use super::Bug;
 use super::rows::{Damage, damaged};
+use super::watch::Watch;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::DateTime;
@@ -44,6 +45,7 @@ pub(super) struct World {
     pub(super) writes: u64,
     pub(super) split_reads: u64,
     pub(super) deleted: BTreeSet<Path>,
+    pub(super) watch: Watch,
 }
 
 impl World {
@@ -76,9 +78,9 @@ impl World {
         let is_late = self.bug == Some(Bug::KeepsEarlySeals) && key.starts_with("catalog/messages/");
         let age = if is_late { -7_200 * SECOND } else { age };
         let bytes = bytes.map(|it| if is_copy(&key) { self.perhaps_damaged(it, Damage::Upload) } else { it });
+        self.watch.see(&self.objects, &key, bytes.as_ref());
         match bytes.map(|bytes| tamper(self.bug, &key, bytes)) {
             Some(_) if self.bug == Some(Bug::UnannouncedGuards) && key.contains("_metlog.merged") => (),
-            Some(_) if self.bug == Some(Bug::NoNotices) && key.contains("_metlog.rewriting") => (),
             Some(_) if self.bug == Some(Bug::NoGuards) && key.contains("guard") => (),
             None if self.bug == Some(Bug::KeepsCopies) && key.starts_with("merged/") => (),
             None if self.bug == Some(Bug::KeepsDailyObjects) && key.contains(".daily-") => (),

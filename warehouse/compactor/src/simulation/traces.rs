@@ -65,6 +65,7 @@ impl Fleet {
             writes: 0,
             split_reads: 0,
             deleted: BTreeSet::new(),
+            watch: Default::default(),
         };
         Fleet {
             client: Client::new(world),

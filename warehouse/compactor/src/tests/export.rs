@@ -1,15 +1,13 @@
 //! The Iceberg export, read as another engine would.
 use super::{Logger, Warehouse, messages, strings};
-use crate::{Compactor, Error, Mode, Retention, Settings};
+use crate::{Compactor, Error, Mode, Retention, Settings, layout};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
 use bytes::Bytes;
 use metlog_model::table::Table;
-use metlog_model::time::HOUR;
+use metlog_model::time::{HOUR, Hour, MINUTE};
 use object_store::ObjectStoreExt;
 use serde_json::Value;
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::time::Duration;
 
 const URL: &str = "s3://bucket/my%20logs/";
@@ -129,22 +127,50 @@ async fn follows_retention_in_the_unknown_partition() {
     assert!((10..=11).contains(&warehouse.payloads().await.len()));
 }
 
+/// After each kind of change, the snapshot from before stays whole for half an hour, and its files go afterwards.
 #[tokio::test]
-async fn expired_hours_leave_before_their_objects_are_deleted() {
-    let warehouse = Warehouse::local();
-    warehouse.store(50, "app", &["old"]).await;
-    warehouse.store(3, "app", &["new"]).await;
-    warehouse.export(Mode::Complete, &Settings::default()).await;
-    let hint = warehouse.store.folder.clone().unwrap().join(METADATA).join("version-hint.text");
-    let seen = Rc::new(RefCell::new(Vec::new()));
-    let before_each_day = {
-        let seen = Rc::clone(&seen);
-        move |_| seen.borrow_mut().push(std::fs::read_to_string(&hint).unwrap())
-    };
-    let mut compactor = warehouse.exporter(&keep_hours(24)).with_progress(before_each_day);
-    compactor.run_tables(Mode::Background, &[Table::Messages]).await.unwrap();
-    let first = seen.borrow()[0].parse().unwrap();
-    assert_eq!(warehouse.payloads_of(first).await, ["new"]);
+async fn previous_snapshot_outlasts_a_join_and_retention() {
+    let debug = Retention { default: None, owners: [("debug".to_owned(), Duration::from_secs(3_600))].into() };
+    let replacing = Settings { replace_after: Some(Duration::from_secs(1_800)), ..Settings::default() };
+    for (case, retention, expected) in [
+        ("join", Retention::default(), &["a", "b", "c", "d", "z"][..]),
+        ("logger", debug, &["a", "c", "d", "z"]),
+        ("hour", keep_hours(5).retention["messages"].clone(), &["z"]),
+    ] {
+        let warehouse = Warehouse::remote();
+        // The minutes since the next hour began, when the hour of these rows becomes five hours old.
+        let set_clock = |minutes: i64| {
+            warehouse.ahead.set(warehouse.hours_ago(-1) + minutes * MINUTE - warehouse.clock.now());
+        };
+        warehouse.store(5, "app", &["a"]).await;
+        warehouse.store(5, "debug", &["b"]).await;
+        warehouse.store(5, "app", &["c", "d"]).await;
+        warehouse.store(0, "app", &["z"]).await;
+        // Two jobs make two replacements, which a later pass joins.
+        let mut first = warehouse.exporter(&replacing);
+        first.context.limits.job_bytes = 1;
+        first.run_tables(Mode::Complete, &[Table::Messages]).await.unwrap();
+        let before = warehouse.version().await;
+        let old_keys = warehouse.keys(&layout::directory("messages", Hour::of(warehouse.hours_ago(5)))).await;
+        if case == "join" {
+            warehouse.put(&format!("catalog/late/messages/{}_web-1", Hour::of(warehouse.hours_ago(5)).0), "").await;
+        }
+
+        let settings = Settings { retention: [("messages".to_owned(), retention)].into(), ..replacing.clone() };
+        for minutes in [1, 29] {
+            set_clock(minutes);
+            warehouse.export(Mode::Background, &settings).await;
+            assert!(warehouse.version().await > before, "{case}");
+            assert_eq!(warehouse.exported().await, expected, "{case}");
+            assert_eq!(warehouse.payloads_of(before).await, ["a", "b", "c", "d", "z"], "{case}");
+        }
+        set_clock(32);
+        warehouse.export(Mode::Background, &settings).await;
+        let left = warehouse.keys("messages").await;
+        assert!(old_keys.iter().any(|key| !left.contains(key)), "{case}");
+        assert_eq!(warehouse.exported().await, expected, "{case}");
+        assert_eq!(warehouse.glob("messages", "payload").await, expected, "{case}");
+    }
 }
 
 #[tokio::test]

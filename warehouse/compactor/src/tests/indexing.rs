@@ -99,18 +99,19 @@ async fn large_originals_stay_without_a_duplicate_in_a_sealed_hour() {
 }
 
 #[tokio::test]
-async fn large_originals_are_erased_from_missed_capped_and_expired() {
+async fn large_originals_are_missed_erased_from_capped_and_expired() {
     let warehouse = Warehouse::remote();
     let large = warehouse.with_large_originals().await;
-    let report = warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("secret")).await.unwrap();
-    assert_eq!((report.erased_rows, warehouse.work(Mode::Complete, &replacing()).await), (2, (0, 0)));
-    assert_eq!(warehouse.indexed(Table::Messages).await, [false, true, true, false]);
-    assert_eq!(warehouse.payloads().await.len(), 2 * ROWS + 3);
-    assert!(warehouse.exported().await == warehouse.payloads().await);
-
     let content = warehouse.harm(&large[0], super::losses::flipped).await;
     assert_eq!(warehouse.outcomes(false, false).await, [(large[0].clone(), FindingOutcome::Lost)]);
     warehouse.write(&large[0], content).await;
+
+    let report = warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("secret")).await.unwrap();
+    assert_eq!((report.erased_rows, warehouse.work(Mode::Complete, &replacing()).await), (2, (0, 0)));
+    // One merged object has the remaining rows of both.
+    assert_eq!(warehouse.indexed(Table::Messages).await, [false, true, false]);
+    assert_eq!(warehouse.payloads().await.len(), 2 * ROWS + 3);
+    assert!(warehouse.exported().await == warehouse.payloads().await);
 
     let capped = Settings { max_bytes: Some(2 << 20), ..replacing() };
     let mut compactor = warehouse.compactor(&capped);

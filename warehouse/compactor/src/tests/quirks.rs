@@ -108,7 +108,7 @@ async fn missing_object_may_be_forbidden_but_a_forbidden_one_is_not_missing() {
     let report = forbidding.run_in_turn(Duration::from_secs(300)).await.unwrap().unwrap();
     assert_eq!((report.merged, report.errors.len()), (2, 0));
     let result = compactor(&warehouse, Quirk::ForbidsReading("status.json")).run(Mode::Complete).await;
-    assert!(matches!(result, Err(crate::Error::Store(Error::PermissionDenied { .. }))), "{result:?}");
+    assert!(matches!(result, Err(crate::Error::Refused { .. })), "{result:?}");
 }
 
 #[tokio::test]

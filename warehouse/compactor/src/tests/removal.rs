@@ -1,6 +1,8 @@
 //! Retention, the size cap and erasure.
 use super::*;
+use crate::codec::Codec;
 use crate::{Place, Retention};
+use metlog_model::object_path::ObjectPath;
 use std::time::Duration;
 
 fn hours(count: u64) -> Duration {
@@ -54,6 +56,8 @@ async fn loggers_can_be_kept_shorter_or_longer_than_their_table() {
         warehouse.compact(Mode::Background, &settings).await;
         let expected = ["app 10", "app 2", "audit 10", "audit 2", "audit 30", "debug 2"];
         assert_eq!(warehouse.payloads().await, expected);
+        warehouse.ahead.set(31 * 60 * SECOND);
+        warehouse.compact(Mode::Background, &settings).await;
         assert_eq!(warehouse.glob("messages", "payload").await, expected);
     }
 }
@@ -119,7 +123,7 @@ async fn erasure_reaches_originals_copies_and_replacements() {
         assert_eq!((report.erased_rows, report.errors.len()), (2, 0));
         assert_eq!(warehouse.keys("merged").await, [""; 0]);
         assert_eq!(warehouse.glob("messages", "payload").await, ["a", "a", "b", "b"]);
-        assert_eq!(warehouse.compact(Mode::Background, &Settings::default()).await.merged, 3);
+        assert_eq!(warehouse.compact(Mode::Background, &Settings::default()).await.merged, 2);
         assert_eq!(warehouse.payloads().await, ["a", "a", "b", "b"]);
     }
 }
@@ -174,7 +178,8 @@ async fn erasing_spans_deletes_the_summaries_that_name_them() {
     let mut names = warehouse.glob("trace_summaries", "root_name").await;
     names.dedup();
     assert_eq!(names, ["public"]);
-    assert_eq!(warehouse.keys("merged").await, [""; 0]);
+    assert_eq!(warehouse.keys("merged/spans").await, [""; 0]);
+    assert_eq!(warehouse.glob("merged/trace_summaries", "root_name").await, [""; 0]);
 }
 
 #[tokio::test]
@@ -212,5 +217,73 @@ impl RowFilter for FailsPartWay {
     fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
         let fails = Logger("fails").matches(rows)?.true_count() > 0;
         if fails { Err(ArrowError::DivideByZero) } else { Logger("secret").matches(rows) }
+    }
+}
+
+#[tokio::test]
+async fn erasure_changes_no_object_in_an_hour_or_in_the_unknown_partition() {
+    for warehouse in Warehouse::both() {
+        // The rows of future hours stay in the unknown partition.
+        let row =
+            |nth: i64| (warehouse.hours_ago(-100 - nth / 2), ["secret", "app"][nth as usize % 2], format!("{nth:03}"));
+        warehouse.store_rows(Table::Messages, messages(&Vec::from_iter((0..140).map(row)))).await;
+        let before = warehouse.keys("messages").await;
+        assert!(before.iter().any(|key| key.contains("HIVE")));
+        let report = warehouse.compactor(&Settings::default()).erase(Table::Messages, &Logger("secret")).await.unwrap();
+        assert_eq!((report.erased_rows, report.errors.len()), (70, 0));
+        let left = warehouse.keys("messages").await;
+        assert!(before.iter().all(|key| !left.contains(key)), "{left:?}");
+        let expected = Vec::from_iter((1..140).step_by(2).map(|nth| format!("{nth:03}")));
+        assert_eq!(warehouse.payloads().await, expected);
+        assert_eq!(warehouse.glob("messages", "payload").await, expected);
+    }
+}
+
+/// An earlier release wrote a marker, overwrote one of two objects, and was killed.
+#[tokio::test]
+async fn erasure_that_overwrote_objects_is_finished() {
+    let warehouse = Warehouse::remote();
+    for age in [4, 3] {
+        warehouse.store(age, "secret", &["password"]).await;
+        warehouse.store(age, "app", &["a"]).await;
+    }
+    warehouse.store(0, "app", &["last"]).await;
+    let settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
+    warehouse.compact(Mode::Complete, &settings).await;
+    let key = warehouse.keys("messages").await.remove(0);
+    let path = ObjectPath::parse(&key).unwrap();
+    let rest = crate::codec::Parquet::new(1).erase(&path, warehouse.content(&key).await, &Logger("secret")).unwrap();
+    let marker =
+        format!("catalog/late/messages/{}_metlog.rewriting-{}-0", path.partition.hour().unwrap().0, warehouse.now());
+    for (key, content) in [(&key, rest.object), (&marker, Bytes::new())] {
+        warehouse.store.objects.put(&warehouse.store.path(key), content.into()).await.unwrap();
+    }
+    assert_eq!(warehouse.payloads().await, ["a", "a", "last", "password"]);
+    warehouse.compact(Mode::Background, &settings).await;
+    let report = warehouse.compactor(&settings).erase(Table::Messages, &Logger("secret")).await.unwrap();
+    assert_eq!((report.erased_rows, report.errors.len()), (1, 0));
+    assert_eq!(warehouse.glob("messages", "payload").await, ["a", "a", "last"]);
+    assert!(!warehouse.keys("").await.iter().any(|left| [&key, &marker].contains(&left)));
+}
+
+#[tokio::test]
+async fn objects_without_rows_are_no_loss_and_one_is_written_again() {
+    for (listeners, replace_after) in [(1, None), (3, None), (3, Some(Duration::ZERO))] {
+        let warehouse = Warehouse::remote();
+        warehouse.store(60, "app", &["a"]).await;
+        let empty = warehouse.keys("spans").await.remove(0);
+        for nth in 1..listeners {
+            let other = warehouse.store.path(&empty.replace("/web-", &format!("/web{nth}-")));
+            warehouse.store.objects.copy(&warehouse.store.path(&empty), &other).await.unwrap();
+        }
+        warehouse.ahead.set(8 * 24 * metlog_model::time::HOUR);
+        let mut compactor = warehouse.compactor(&Settings { replace_after, ..Settings::default() });
+        compactor.run(Mode::Complete).await.unwrap();
+        for key in [warehouse.keys("spans").await, warehouse.keys("merged/spans").await].concat() {
+            warehouse.delete(&key).await;
+        }
+        let report = compactor.run(Mode::Background).await.unwrap();
+        assert_eq!((compactor.losses().count(), report.errors.len()), (0, 0), "{listeners} {replace_after:?}");
+        assert_eq!(warehouse.keys("spans").await.len(), 1);
     }
 }

@@ -42,17 +42,15 @@ async fn truncated_side_object_is_built_again() {
 }
 
 #[tokio::test]
-async fn erasing_from_a_replacement_deletes_its_side_objects_and_the_next_pass_builds_them() {
+async fn erasing_from_a_replacement_replaces_its_side_objects_too() {
     let settings = Settings { replace_after: Some(Duration::from_secs(3_600)), ..Settings::default() };
     for warehouse in Warehouse::both() {
         merge_spans(&warehouse, &settings).await;
         assert_eq!(summarized(&warehouse).await, Some(2));
         warehouse.compactor(&settings).erase(Table::Spans, &Logger("secret")).await.unwrap();
-        assert_eq!((summarized(&warehouse).await, warehouse.keys(SUMMARIES).await.len()), (None, 0));
-        warehouse.compact(Mode::Complete, &settings).await;
-        assert_eq!(summarized(&warehouse).await, Some(1));
+        assert_eq!((summarized(&warehouse).await, warehouse.keys(SUMMARIES).await.len()), (Some(1), 1));
 
-        // As if the side object had been built while another process was erasing.
+        // As if an earlier release had overwritten the object.
         let merged = warehouse.objects(Table::Spans).await.into_iter().find(Object::is_merged).unwrap();
         let last = warehouse.store.path(warehouse.keys("spans").await.last().unwrap());
         warehouse.store.objects.copy(&last, &merged.meta.location).await.unwrap();

@@ -104,7 +104,8 @@ async fn noted_objects_that_are_replaced_or_expire_are_not_missed() {
         warehouse.is_whole().await;
     }
     assert_eq!(warehouse.payloads().await, ["a", "b"]);
-    assert_eq!(warehouse.keys("history/messages").await.len(), 2, "of one hour, and of the unknown partition");
+    let inventories = warehouse.keys("history/messages").await.into_iter().filter(|key| key.ends_with("objects.json"));
+    assert_eq!(inventories.count(), 2, "of one hour, and of the unknown partition");
 }
 
 #[tokio::test]

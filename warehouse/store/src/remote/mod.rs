@@ -1,13 +1,16 @@
-//! What is added to the client of a remote store: errors without credentials, deletes on stores without bulk delete,
-//! and uploads over slow links.
+//! What is added to the client of a remote store: errors without credentials, retries by time, listings that mean the
+//! same everywhere, deletes on stores without bulk delete, and uploads over slow links.
+mod client;
 mod deletes;
-mod redacted;
+mod listings;
+mod retry;
 #[cfg(test)]
 mod tests;
 mod transport;
 mod uploads;
 
+pub use client::{Remote, redacted};
 pub use deletes::S3Signer;
-pub use redacted::{Remote, redacted};
+pub use retry::{RETRY_TIME, timeout, watch_for_doubt};
 pub use transport::Connector;
 pub use uploads::UNHURRIED_BYTES_MIN;

@@ -1,11 +1,13 @@
-//! The stores that `open_store` returns, against servers on loopback that echo requests or lack bulk delete.
-use crate::{Store, open_store};
+//! The stores that `open_store` returns, against servers on loopback that have the habits of real stores.
+use crate::{Address, ErrorClass, Store, open_store};
 use axum::Router;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{Error, ObjectStoreExt};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 type Responder = fn(&Request) -> (StatusCode, String);
 
@@ -100,4 +102,111 @@ async fn store_without_bulk_delete_gets_single_deletes() {
         assert!(error.contains("it is locked"), "{error}");
         assert_eq!(std::mem::take(&mut *requests.lock().unwrap()), ["DELETE /logs/locked"], "bulk is not tried again");
     }
+}
+
+/// How a store answers a listing from an offset: whether it returns a key.
+type OffsetRule = fn(key: &str, offset: &str) -> bool;
+
+/// Six objects in each hour of two days, and one without an hour.
+fn table_keys() -> Vec<String> {
+    let hours = (0..48).map(|hour| format!("t/dt={}/hour={:02}", hour / 24, hour % 24));
+    hours
+        .flat_map(|hour| (0..6).map(move |nth| format!("{hour}/{nth}")))
+        .chain(["t/dt=_/hour=_/0".to_owned()])
+        .collect()
+}
+
+fn list_table(request: &Request, rule: OffsetRule, has_delimiters: bool) -> (StatusCode, String) {
+    let query: HashMap<_, _> = url::form_urlencoded::parse(request.uri().query().unwrap().as_bytes()).collect();
+    let prefix = query["prefix"].as_ref();
+    let mut entries = BTreeSet::new();
+    for key in table_keys().iter().filter(|key| query.get("start-after").is_none_or(|offset| rule(key, offset))) {
+        let Some(rest) = key.strip_prefix(prefix) else { continue };
+        entries.insert(match rest.split_once('/').filter(|_| has_delimiters && query.contains_key("delimiter")) {
+            Some((name, _)) => format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>"),
+            None => format!(
+                "<Contents><Key>{key}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+            ),
+        });
+    }
+    (StatusCode::OK, format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(entries)))
+}
+
+#[tokio::test]
+async fn listing_from_an_offset_has_the_later_keys_whatever_the_store_makes_of_offsets() {
+    fn skips_named_directory(key: &str, offset: &str) -> bool {
+        key > offset && !key.starts_with(&format!("{offset}/"))
+    }
+    fn stays_in_directory(key: &str, offset: &str) -> bool {
+        key > offset && key.starts_with(offset.rsplit_once('/').unwrap().0)
+    }
+    let stores: [(&str, Responder, bool); 6] = [
+        ("Amazon", |it| list_table(it, |key, offset| key > offset, true), true),
+        ("SeaweedFS", |it| list_table(it, skips_named_directory, true), true),
+        ("ignores offsets", |it| list_table(it, |_, _| true, true), true),
+        ("returns nothing", |it| list_table(it, |_, _| false, true), false),
+        ("stays in the directory", |it| list_table(it, stays_in_directory, true), false),
+        ("lacks delimiters too", |it| list_table(it, |_, _| false, false), false),
+    ];
+    for (name, respond, is_trusted) in stores {
+        let (server, requests) = serve(respond).await;
+        let [store, _] = s3_and_azure(&server);
+        for offset in ["t/dt=0/hour=00", "t/dt=1/hour=10", "t/dt=2/hour=03", "t/dt=0/hour=23/3", "t/dt=1/hour=18"] {
+            requests.lock().unwrap().clear();
+            let listing = store.objects.list_with_offset(Some(&"t".into()), &offset.into());
+            let mut listed: Vec<String> = listing.map_ok(|it| it.location.into()).try_collect().await.unwrap();
+            listed.sort();
+            assert_eq!(
+                listed,
+                Vec::from_iter(table_keys().into_iter().filter(|key| **key > *offset)),
+                "{name} {offset}"
+            );
+        }
+        assert_eq!(requests.lock().unwrap().len() == 1, is_trusted, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn retries_end_in_time_for_the_caller_to_get_the_stores_error() {
+    let (server, requests) = serve(|_| (StatusCode::SERVICE_UNAVAILABLE, "SlowDown".to_owned())).await;
+    let [store, _] = s3_and_azure(&server);
+    let error = crate::timeout(Duration::from_secs(3), store.objects.get(&store.path("a"))).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("SlowDown"), "{error}");
+    assert_eq!(ErrorClass::from(&error), ErrorClass::Failing);
+    assert!(requests.lock().unwrap().len() > 3);
+}
+
+#[tokio::test]
+async fn errors_fall_into_three_classes() {
+    // The key is the response.
+    let (server, _) = serve(|request| {
+        let (status, code) = request.uri().path().rsplit('/').next().unwrap().split_once('-').unwrap();
+        (status.parse().unwrap(), format!("<Error><Code>{code}</Code></Error>"))
+    })
+    .await;
+    let [store, _] = s3_and_azure(&server);
+    for (response, class) in [
+        ("404-NoSuchKey", ErrorClass::Gone),
+        ("403-InvalidObjectState", ErrorClass::Refused),
+        ("403-AccessDenied", ErrorClass::Refused),
+        ("409-BlobArchived", ErrorClass::Refused),
+        ("400-KMS.DisabledException", ErrorClass::Refused),
+        ("403-InvalidAccessKeyId", ErrorClass::Failing),
+        ("400-ExpiredToken", ErrorClass::Failing),
+        ("401-Unauthorized", ErrorClass::Failing),
+    ] {
+        assert_eq!(ErrorClass::from(&store.objects.get(&store.path(response)).await.unwrap_err()), class, "{response}");
+    }
+}
+
+#[test]
+fn address_has_no_credential() {
+    let options = [
+        ("endpoint", "http://ann:MARKER@127.0.0.1:9/base/?sig=MARKER"),
+        ("region", "north"),
+        ("skip_signature", "true"),
+    ];
+    let endpoint = Some("http://127.0.0.1:9/base".to_owned());
+    let expected = Address::S3 { endpoint, region: Some("north".to_owned()), is_virtual_hosted: false };
+    assert_eq!(crate::address(&open("s3://logs", &options)), Some(expected));
 }

@@ -1,15 +1,25 @@
 //! The HTTP client beneath a remote store. Only here are short-lived credentials, such as a role's, ever seen.
 use super::deletes::{Deletes, S3Signer};
+use super::listings::paging_fault;
+use super::retry::{Retries, note_doubt};
 use super::uploads::{UNHURRIED_BYTES_MIN, Uploads};
+use crate::REWRITE_PAUSE;
 use crate::secret::Secrets;
 use async_trait::async_trait;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
-use reqwest::Method;
-use reqwest::header::CONTENT_TYPE;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
+use reqwest::{Method, StatusCode};
+use std::io;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// The statuses after which Amazon, Google and Microsoft all advise waiting and trying again.
+const TRANSIENT_STATUSES: [u16; 6] = [408, 429, 500, 502, 503, 504];
+/// The codes with which S3 says the same under other statuses: a conditional write has raced with another, or KMS throttles.
+const TRANSIENT_CODES: [&str; 3] = ["ConditionalRequestConflict", "OperationAborted", "KMS.ThrottlingException"];
 
 /// Makes the clients for a store and for its source of credentials.
 #[derive(Debug, Clone, Default)]
@@ -33,23 +43,57 @@ struct Transport {
     uploads: Uploads,
 }
 
+impl Transport {
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if request.method() == Method::PUT && request.body().content_length() >= UNHURRIED_BYTES_MIN {
+            self.uploads.execute(request).await
+        } else {
+            self.deletes.execute(&self.client, request).await
+        }
+    }
+}
+
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // Its body is shared, not copied.
-        let sent = request.clone();
-        let response = if request.method() == Method::PUT && request.body().content_length() >= UNHURRIED_BYTES_MIN {
-            self.uploads.execute(request).await?
-        } else {
-            self.deletes.execute(&self.client, request).await?
-        };
-        if response.status().is_success() {
-            return Ok(response);
+        let mut retries = Retries::new();
+        loop {
+            // The clone shares the request's body.
+            let response = self.send(request.clone()).await.inspect_err(|_| note_doubt())?;
+            if response.status().is_success() {
+                return check_paging(&request, response).await;
+            }
+            if response.status().is_server_error() {
+                note_doubt();
+            }
+            let (head, body) = response.into_parts();
+            // The status says more than a failure to read the rest.
+            let body = body.bytes().await.unwrap_or_default();
+            let body = String::from_utf8_lossy(&body);
+            let is_transient = TRANSIENT_STATUSES.contains(&head.status.as_u16())
+                || TRANSIENT_CODES.iter().any(|code| body.contains(code));
+            if !is_transient || !retries.wait(requested_wait(&request, head.status, &head.headers)).await {
+                return Ok(HttpResponse::from_parts(head, credentials_of(&request).mask(&body).into()));
+            }
         }
-        let (head, body) = response.into_parts();
-        // The status says more than a failure to read the rest.
-        let body = body.bytes().await.unwrap_or_default();
-        Ok(HttpResponse::from_parts(head, credentials_of(&sent).mask(&String::from_utf8_lossy(&body)).into()))
+    }
+}
+
+/// How long the store wants to be left alone. Google's responds with 429 to a second change of an object within a second.
+fn requested_wait(request: &HttpRequest, status: StatusCode, headers: &HeaderMap) -> Duration {
+    let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    let is_rewrite = status == StatusCode::TOO_MANY_REQUESTS && !request.method().is_safe();
+    seconds.map_or(if is_rewrite { REWRITE_PAUSE } else { Duration::ZERO }, Duration::from_secs)
+}
+
+/// Fails for a page of a listing that the client would take for the last one, or ask for again and again.
+async fn check_paging(request: &HttpRequest, response: HttpResponse) -> Result<HttpResponse, HttpError> {
+    let Some(query) = request.uri().query().filter(|query| query.contains("list-type=2")) else { return Ok(response) };
+    let (head, body) = response.into_parts();
+    let page = body.bytes().await?;
+    match paging_fault(query, &String::from_utf8_lossy(&page)) {
+        Some(fault) => Err(HttpError::new(HttpErrorKind::Decode, io::Error::other(fault))),
+        None => Ok(HttpResponse::from_parts(head, page.into())),
     }
 }
 

@@ -27,10 +27,8 @@ fn duration(options: &ClientOptions, key: ClientConfigKey) -> Option<Duration> {
     humantime::parse_duration(&options.get_config_value(&key)?).ok()
 }
 
-/// The spellings that `object_store` accepts.
 fn is_on(options: &ClientOptions, key: ClientConfigKey) -> bool {
-    let value = options.get_config_value(&key).unwrap_or_default().to_ascii_lowercase();
-    ["1", "true", "on", "yes", "y"].contains(&value.as_str())
+    options.get_config_value(&key).is_some_and(|value| crate::settings::is_on(&value))
 }
 
 fn build_client(options: &ClientOptions) -> reqwest::Result<Client> {

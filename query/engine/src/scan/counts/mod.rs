@@ -47,11 +47,10 @@ impl Wanted {
     pub(crate) async fn find(&self, sources: &Arc<Sources>) -> Result<Option<Counted>> {
         let (_, warehouse) = sources.get().await?;
         let hours = warehouse.hours_to_read(self.table, &self.pruning).await?.unwrap_or_default();
-        let mut busy = warehouse.busy_hours(self.table, &hours).await?;
+        let busy = warehouse.busy_hours(self.table, &hours).await?;
         if busy.totals.is_empty() || (self.grouping.is_some() && busy.tallies.is_empty()) {
             return Ok(None);
         }
-        Box::pin(warehouse.drop_changed_hours(self.table, &mut busy)).await?;
         match self.grouping {
             Some(grouping) => Ok(self.find_in_tallies(sources, &busy, grouping)),
             None => self.find_in_catalog(sources, &busy).await,

@@ -2,6 +2,7 @@
 use super::sides::FailedSides;
 use crate::error::ErrorKind;
 use datafusion::error::DataFusionError;
+use metlog_store::ErrorClass;
 use object_store::Error;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -175,14 +176,12 @@ impl Gaps {
     /// store has done nothing but fail for `patience`.
     pub(super) fn note(&self, verb: Verb, error: Option<&Error>, patience: Duration) {
         let mut state = self.state();
-        let error = match error {
-            None | Some(Error::NotFound { .. }) => return state.failing_since = None,
-            Some(error) => error,
+        let Some(error) = error.filter(|error| ErrorClass::from(*error) != ErrorClass::Gone) else {
+            return state.failing_since = None;
         };
         state.fail(error);
         state.cannot_list |= verb == Verb::List;
-        // An archived object is a 403 on S3 and a 409 on Azure. The store answered, however many there are.
-        if !matches!(error, Error::PermissionDenied { .. } | Error::AlreadyExists { .. }) {
+        if ErrorClass::from(error) == ErrorClass::Failing {
             let failing_for = state.failing_since.get_or_insert_with(Instant::now).elapsed();
             state.cannot_read |= verb == Verb::Read && failing_for >= patience;
         }

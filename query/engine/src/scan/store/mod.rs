@@ -23,6 +23,7 @@ use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileM
 use gaps::Verb;
 use listings::Listings;
 use metlog_catalog::Catalog;
+use metlog_store::timeout;
 use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStore, Result};
 use page_cache::PageCache;
@@ -32,7 +33,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
 
 /// Reads that one query has in flight.
 pub(crate) const REQUESTS_MAX: usize = 64;
@@ -123,11 +123,6 @@ impl QueryStore {
             self.listed_max
         );
         Err(crate::error::Error::new(ErrorKind::Limit, message))
-    }
-
-    /// How many objects the query may list only to check them: half of what [`QueryStore::check_listed`] still allows.
-    pub(crate) fn spare_listed(&self) -> u64 {
-        self.listed_max.saturating_sub(self.listed.load(Ordering::Relaxed)) as u64 / 2
     }
 
     /// Fails if the query's memory cannot hold a list of so many merged objects.

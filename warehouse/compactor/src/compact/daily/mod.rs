@@ -18,7 +18,6 @@ use crate::layout::{self, Day, MergedId};
 use crate::read::{Object, Resolver};
 use bytes::Bytes;
 use futures::TryStreamExt;
-use futures::future::try_join_all;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
 use metlog_model::warehouse_status::WarehouseStatus;
@@ -165,7 +164,7 @@ impl DailyBuilder<'_> {
                 parts.extend(manifest.hour(hour).daily_candidates(kind).map(|merged| (hour, merged.id)));
             }
             match self.build_daily(&mut manifest, table, day, kind, &parts).await {
-                Err(Error::Parquet(error)) => {
+                Err(error) if error.is_unreadable() => {
                     let attempt = attempt((table, day), kind, &manifest);
                     tracing::warn!("warehouse: cannot build {}: {error}", attempt.0);
                     self.skipped.insert(attempt);
@@ -191,8 +190,8 @@ impl DailyBuilder<'_> {
     ) -> Result<()> {
         self.crashes.step(parts.first().map(|(hour, _)| Step::new(table, *hour)));
         let wanted = manifest.merged_by_hour(day).filter(|(hour, merged)| parts.contains(&(*hour, merged.id)));
-        let found = try_join_all(wanted.map(|(hour, merged)| self.current_version(table, hour, merged))).await?;
-        let metas = found.iter().map(|(object, _)| object.part(kind).cloned().ok_or(Error::Conflict));
+        let found = Vec::from_iter(wanted.map(|(hour, merged)| self.object(table, hour, merged)));
+        let metas = found.iter().map(|object| object.part(kind).cloned().ok_or(Error::Conflict));
         let downloads = download(&self.context.storage, metas.collect::<Result<_>>()?).map_ok(|(_, bytes)| bytes);
         let contents: Vec<Bytes> = downloads.try_collect().await?;
         let object = match kind.0 {
@@ -213,25 +212,22 @@ impl DailyBuilder<'_> {
         let size = object.len() as u64;
         let daily = StoredDaily { id, created_at: self.context.now(), parts: parts.len(), size, index_size: 0 };
         self.context.storage.put(&id.daily_key(table, day, kind.0), object).await?;
-        for ((hour, part), (_, source)) in parts.iter().zip(found) {
+        for (hour, part) in parts {
             for merged in manifest.hour_mut(*hour).merged.iter_mut().filter(|merged| merged.id == *part) {
-                merged.sides.insert(kind.name(), StoredSide { id, size: 0, source });
+                merged.sides.insert(kind.name(), StoredSide { id, size: 0 });
             }
         }
         manifest.daily.insert(kind.name(), daily);
         Ok(())
     }
 
-    /// A merged object, with its version if an erasure could overwrite it. The version is taken before the object is
-    /// read, so a change in between makes the result look stale, never fresh.
-    async fn current_version(&self, table: Table, hour: Hour, merged: &Merged) -> Result<(Object, Option<u32>)> {
-        let resolver = Resolver { storage: &self.context.storage, table, hot: None };
-        if merged.state != State::Replaced {
-            return Ok((resolver.copy(hour, merged), None));
+    /// A merged object, where it is stored now.
+    fn object(&self, table: Table, hour: Hour, merged: &Merged) -> Object {
+        let mut object = Resolver { storage: &self.context.storage, table, hot: None }.copy(hour, merged);
+        if merged.state == State::Replaced {
+            object.meta.location = self.context.storage.path(&object.path.key());
         }
-        let meta = self.context.storage.head(&merged.id.path(table, hour).key()).await?.ok_or(Error::Conflict)?;
-        let source = StoredSide::version_of(&meta);
-        Ok((resolver.stored_at(hour, merged, meta), Some(source)))
+        object
     }
 }
 

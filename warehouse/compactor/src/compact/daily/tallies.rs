@@ -158,7 +158,7 @@ impl TallyBuilder<'_> {
                 Ok(Some(tally)) => counted.push((hour, tally)),
                 Ok(None) => break,
                 Err(Error::Conflict) => (),
-                Err(Error::Parquet(error)) => {
+                Err(error) if error.is_unreadable() => {
                     tracing::warn!("warehouse: cannot build {}: {error}", attempt(hour).0);
                     self.skipped.insert(attempt(hour));
                 }
@@ -215,7 +215,10 @@ impl TallyBuilder<'_> {
         let storage = &self.context.storage;
         let mut contents = Vec::new();
         for part in &parts {
-            let content = storage.get(&storage.path(&part.key(day))).await?.unwrap_or_default();
+            let content = match storage.get(&storage.path(&part.key(day))).await {
+                Err(Error::Refused { .. }) => return Ok(()),
+                other => other?.unwrap_or_default(),
+            };
             contents.push(EncodedTally { content, groupings: part.groupings.clone() });
         }
         manifest.tallies.retain(|tally| tally.hours.len() == 1);

@@ -47,22 +47,22 @@ impl DayJob<'_> {
                 objects.push(Listed { path: copy.path, meta: copy.meta });
             }
         }
-        objects.retain(|Listed { meta, .. }| {
-            let known = state.contents(storage.key(&meta.location), meta.size, meta.e_tag.as_deref());
-            known.is_none_or(|contents| !contents.is_complete())
-        });
+        objects.retain(|Listed { meta, .. }| state.contents(storage.key(&meta.location), meta.size).is_none());
         if !objects.is_empty() && !self.may_describe {
             return Ok(());
         }
         self.compactor.pace.described += objects.len();
         let surveyor = self.compactor.surveyor();
-        let checks = stream::iter(&objects).map(|object| surveyor.check_whole(object, false));
-        let checks: Vec<Option<Checked>> = checks.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        let context = &self.compactor.context;
+        let check = async |object| context.skip_refused(surveyor.check_whole(object, false).await);
+        let checks: Vec<Option<Option<Checked>>> =
+            stream::iter(&objects).map(&check).buffered(CONCURRENT_REQUESTS).try_collect().await?;
         for (object, checked) in objects.iter().zip(checks) {
             let key = storage.key(&object.meta.location);
             match checked {
-                Some(checked) => drop(state.checked.insert(key.to_owned(), checked)),
-                None => tracing::warn!("warehouse: the footer of {key} is damaged; run `metlog verify --repair`"),
+                None => (),
+                Some(Some(checked)) => drop(state.checked.insert(key.to_owned(), checked)),
+                Some(None) => tracing::warn!("warehouse: the footer of {key} is damaged; run `metlog verify --repair`"),
             }
         }
         state.is_described = true;

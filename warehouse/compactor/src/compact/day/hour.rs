@@ -2,14 +2,14 @@
 //! the hour's turn in this round:
 //!
 //! 1. Compare the listing with the manifest, and heal what can be healed.
-//! 2. Finish a replacement that has begun, delete leftovers, or remove rows that have expired or are being erased.
+//! 2. Finish the replacements that are due, delete leftovers, or remove rows that have expired or are being erased.
 //! 3. Merge originals into copies, and then build the side objects that are missing.
 //! 4. Start the replacements that are due, or join small ones.
 //! 5. Write the hour's inventory, record what its objects hold if it is busy, and seal it.
 use super::DayJob;
-use crate::catalog::{HourState, Manifest, State, Versions};
+use crate::catalog::{HourState, Manifest, Versions};
 use crate::compact::action::{Action, HourOutcome};
-use crate::compact::expire::notice::Notices;
+use crate::compact::expire::Due;
 use crate::compact::moves::has_unfinished_piece;
 use crate::compact::plan::Listing;
 use crate::compact::plan::rules::leftovers;
@@ -117,11 +117,17 @@ impl DayJob<'_> {
         if Box::pin(self.side_builder().add_sides(state, hour, &objects, version)).await? {
             return Ok(HourOutcome::MoreToMerge);
         }
-        if self.planner().start_replacing(state, hour, &objects) {
-            return Box::pin(self.replacer().confirm_replacing(state, hour, objects)).await;
+        let started = self.planner().start_replacing(state, hour, &objects);
+        if !started.is_empty()
+            && let Some(outcome) = Box::pin(self.replacer().confirm_replacing(state, hour, &objects, started)).await?
+        {
+            return Ok(outcome);
         }
-        if Box::pin(self.replacer().join(state, hour, &objects, version)).await? {
-            return Ok(HourOutcome::Act(Action::Replace(objects)));
+        Box::pin(self.replacer().join(state, hour, &objects, version)).await?;
+        let due = self.planner().due_swaps(state, hour, &objects);
+        if !due.is_empty() {
+            state.pending_since = Some(state.listed_at);
+            return Ok(HourOutcome::Act(Action::Replace(objects, due)));
         }
         Box::pin(self.history().update(state, hour, &objects)).await?;
         let covered = state.covered();
@@ -135,18 +141,12 @@ impl DayJob<'_> {
     /// Carries out an action that has been committed.
     pub(super) async fn act(&mut self, hour: Hour, action: Action, state: &HourState) -> Result<()> {
         match action {
-            Action::Replace(listing) => self.replacer().replace_all(hour, state, &listing).await?,
+            Action::Replace(listing, due) => self.replacer().replace_all(hour, state, &listing, &due).await?,
             Action::Delete(paths) => self.compactor.context.storage.delete(paths).await?,
             Action::Expire(listing) => {
                 self.expirer().delete_hour(hour, &listing).await?;
                 self.expired.objects += listing.len() as u64;
                 self.expired.bytes += state.listed.bytes;
-            }
-            Action::Erase(listing) => {
-                let mut notices = Notices::default();
-                let outcome = Box::pin(self.expirer().remove_matching_rows(&listing, &mut notices)).await;
-                self.markers.entry(hour).or_default().extend(notices.written);
-                outcome?;
             }
         }
         Ok(())
@@ -165,17 +165,26 @@ impl DayJob<'_> {
         Err(if is_outdated { Error::Conflict } else { Error::UnknownGuard(guard.path.key()) })
     }
 
-    /// What must be deleted or rewritten before anything is merged, if anything.
+    /// What must be deleted or replaced before anything is merged, if anything.
     async fn plan_removal(&mut self, manifest: &mut Manifest, hour: Hour, listing: &Listing) -> Result<Option<Action>> {
-        let state = manifest.hour(hour);
         let objects = &listing.objects;
-        if state.merged.iter().any(|merged| merged.state == State::Replacing) {
-            return self.replacer().resume_replacing(manifest, hour, objects).await.map(Some);
+        if let Some(action) = self.replacer().resume_replacing(manifest, hour, objects).await? {
+            return Ok(Some(action));
         }
-        let unused = leftovers(state, listing);
+        let unused = leftovers(manifest.hour(hour), listing);
         if !unused.is_empty() {
             return Ok(Some(Action::Delete(unused)));
         }
-        self.expirer().plan(manifest, hour, objects).await
+        let inputs = match self.expirer().plan(manifest, hour, objects).await? {
+            Due::Nothing => return Ok(None),
+            Due::WholeHour => return Ok(Some(Action::Expire(objects.clone()))),
+            Due::Rows(inputs) => inputs,
+        };
+        let version = manifest.version + 1;
+        let state = manifest.hour_mut(hour);
+        let copies = Box::pin(self.replacer().remove_rows(state, (hour, version), objects, inputs)).await?;
+        self.uncommitted.extend(copies);
+        let due = self.planner().due_swaps(state, hour, objects);
+        Ok((!due.is_empty()).then(|| Action::Replace(objects.clone(), due)))
     }
 }

@@ -1,4 +1,4 @@
-//! The work on one day of a table, in rounds: read the manifest, plan hours, commit, then act.
+//! The work on one day of a table, in rounds: read the manifest, plan hours, commit, export, then act.
 //!
 //! A round's decisions rest on listings made after it read the manifest, and the commit fails if anyone else has
 //! committed since. An hour that was acted on is planned again, until nothing is left to do.
@@ -13,14 +13,15 @@ mod preview;
 use super::Compactor;
 use super::action::{Action, HourOutcome};
 use super::crashes::Step;
-use super::expire::notice::is_in_force;
-use super::garbage::{Collect, tidy};
+use super::export::Release;
+use super::garbage::{Collect, Garbage, tidy};
 use super::merge::UncommittedCopy;
 use super::report::Report;
 use super::settings::{Mode, Task};
-use crate::catalog::{self, CLOCK_LEAD_MICROS, Expired, Manifest, Versions};
+use crate::catalog::{self, CLOCK_LEAD_MICROS, Expired, Manifest, Merged, State, Versions};
 use crate::error::{Error, Result};
 use crate::layout::Day;
+use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
 use object_store::path::Path;
@@ -45,7 +46,8 @@ pub(super) struct DayJob<'j> {
     table: Table,
     day: Day,
     report: &'j mut Report,
-    /// The markers to delete once their hours are finished: those that were listed before any hour was, and its own.
+    /// The markers to delete once their hours are finished. They were listed before any hour was. An hour
+    /// is wanted even if its entry is empty.
     markers: BTreeMap<Hour, Vec<Path>>,
     /// What this job has deleted for its age, and not yet added to the manifest.
     expired: Expired,
@@ -53,7 +55,8 @@ pub(super) struct DayJob<'j> {
     uncommitted: Vec<UncommittedCopy>,
     /// The day's copies and side objects at the start of this round, with their sizes.
     copies: BTreeMap<Path, u64>,
-    ignores_hold: bool,
+    /// The hour that is being planned or acted on.
+    current_hour: Option<Hour>,
     /// False if the pass leaves it to a later one to describe the busy hours.
     may_describe: bool,
     /// When this job started, in µs.
@@ -68,13 +71,9 @@ impl<'j> DayJob<'j> {
         task: &'j Task<'j>,
         table: Table,
         day: Day,
-        mut markers: BTreeMap<Hour, Vec<Path>>,
+        markers: BTreeMap<Hour, Vec<Path>>,
         report: &'j mut Report,
     ) -> DayJob<'j> {
-        let now = compactor.context.store_time();
-        for of_hour in markers.values_mut() {
-            of_hour.retain(|marker| !is_in_force(marker, now));
-        }
         DayJob {
             started_at: compactor.context.now(),
             may_describe: task.mode != Mode::Background || compactor.pace.described < describe::FOOTERS_MAX,
@@ -87,7 +86,7 @@ impl<'j> DayJob<'j> {
             expired: Expired::default(),
             uncommitted: Vec::new(),
             copies: BTreeMap::new(),
-            ignores_hold: task.mode != Mode::Background,
+            current_hour: None,
             is_behind: false,
         }
     }
@@ -131,11 +130,11 @@ impl<'j> DayJob<'j> {
         let needs_planning = |hour: Hour| self.planner().needs_planning(hour, &outline, is_wanted(hour), age_max);
         let mut queue: BTreeSet<Hour> = self.day.hours().filter(|hour| needs_planning(*hour)).collect();
         if queue.is_empty() || (is_gone && self.task.erase.is_none()) {
-            return if self.task.mode == Mode::DryRun {
-                Ok(())
-            } else {
-                self.garbage().collect(versions, Collect::IfDue).await
-            };
+            if self.task.mode != Mode::DryRun {
+                let garbage = self.garbage().find(versions, Collect::IfDue).await?;
+                self.release_and_collect(garbage, &[], &[]).await?;
+            }
+            return Ok(());
         }
         let sealed = queue.iter().map(|hour| outline.head.hour(*hour)).filter(|state| state.is_sealed);
         self.compactor.pace.relisted += sealed.map(|state| state.listed.objects).sum::<u64>();
@@ -149,10 +148,22 @@ impl<'j> DayJob<'j> {
                 (self.report.replaced, self.report.expired, self.report.erased_rows) = counts;
             }
             self.compactor.crashes.step(None);
-            match outcome {
-                Ok(acted) => acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += 1),
-                Err(Error::Conflict) => conflicts += 1,
-                Err(error) => return Err(error),
+            match (outcome, self.current_hour.take()) {
+                (Ok(acted), _) => {
+                    // A round that removes rows makes progress, however many such rounds an hour needs.
+                    let cost = usize::from(self.report.erased_rows == counts.2);
+                    acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += cost);
+                }
+                (Err(Error::Conflict), _) => {
+                    conflicts += 1;
+                    Box::pin(self.hold_for_erasure()).await?;
+                }
+                // The hour cannot do without this object, but the other hours can.
+                (Err(Error::Refused { key, cause }), Some(hour)) => {
+                    self.compactor.context.refusals.note(&key, &cause);
+                    queue.remove(&hour);
+                }
+                (Err(error), _) => return Err(error),
             }
             if conflicts > CONFLICTS_MAX || actions.values().any(|count| *count > ACTIONS_MAX) {
                 return Err(Error::Conflict);
@@ -167,6 +178,57 @@ impl<'j> DayJob<'j> {
         Ok(())
     }
 
+    /// In an erasure, asks background passes to leave the day alone, so that their commits spoil no further round.
+    async fn hold_for_erasure(&mut self) -> Result<()> {
+        if self.task.erase.is_none() {
+            return Ok(());
+        }
+        let context = &self.compactor.context;
+        let hold = async {
+            let versions = Versions::list(&context.storage, self.table).await?;
+            let mut manifest = catalog::load(&context.storage, versions.newest(self.day)).await?;
+            manifest.held_until = context.now() + HOLD_MICROS;
+            context.commit(self.table, self.day, &mut manifest).await
+        };
+        match hold.await {
+            Ok(_) | Err(Error::Conflict) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Takes what the garbage and the `actions` are about to delete out of the export, and then deletes the garbage.
+    /// It also exports the hours whose inputs have just begun `waiting`, since the pass may go on for a long time.
+    /// Returns false if the export has failed, so that nothing may be deleted. Merging goes on after either failure.
+    async fn release_and_collect(
+        &mut self,
+        garbage: Garbage,
+        actions: &[(Hour, Action)],
+        waiting: &[Hour],
+    ) -> Result<bool> {
+        let storage = self.compactor.context.storage.clone();
+        let hours = garbage
+            .hours(&storage)
+            .into_iter()
+            .chain(actions.iter().map(|(hour, _)| *hour))
+            .chain(waiting.iter().copied());
+        let is_final = actions.iter().any(|(_, action)| matches!(action, Action::Expire(_)));
+        let release = Release { partitions: hours.map(Partition::Hour).collect(), is_final, ..Release::default() };
+        let table = self.table;
+        match self.exporter().release(table, &release).await {
+            Ok(()) => (),
+            Err(Error::Conflict) if actions.is_empty() && self.task.erase.is_none() => return Ok(false),
+            Err(Error::Conflict) => return Err(Error::Conflict),
+            Err(error) => {
+                self.report.note_once(table, self.day, error);
+                return Ok(false);
+            }
+        }
+        if let Err(error) = garbage.delete(&storage).await {
+            self.report.note_once(table, self.day, error);
+        }
+        Ok(true)
+    }
+
     async fn add_split(&mut self, versions: &Versions) -> Result<()> {
         let Compactor { context, lease, outlines, .. } = &mut *self.compactor;
         lease.renew(&context.storage, context.now()).await?;
@@ -178,10 +240,17 @@ impl<'j> DayJob<'j> {
 
     /// Counts the copies that made it into `manifest`. A commit can succeed although its retry reports a conflict.
     fn count_committed(&mut self, manifest: &Manifest) {
-        for UncommittedCopy { id, new_originals } in self.uncommitted.drain(..) {
-            if manifest.merged().any(|merged| merged.id == id) {
-                self.report.merged += new_originals;
-                self.report.written += 1;
+        let is_committed = |id| manifest.merged().any(|merged| merged.id == id);
+        for copy in self.uncommitted.drain(..) {
+            match copy {
+                UncommittedCopy::Merged { id, new_originals } if is_committed(id) => {
+                    self.report.merged += new_originals;
+                    self.report.written += 1;
+                }
+                UncommittedCopy::Filtered { id, erased_rows } if is_committed(id) => {
+                    self.report.erased_rows += erased_rows
+                }
+                _ => (),
             }
         }
     }
@@ -196,11 +265,11 @@ impl<'j> DayJob<'j> {
         self.compactor.lease.renew(&storage, started).await?;
         // A hold that ends too far ahead is ignored: a fast clock must not hold a day for longer.
         let is_held = (started + 1..=started + HOLD_MICROS + CLOCK_LEAD_MICROS).contains(&manifest.held_until);
-        if (is_held && !self.ignores_hold) || self.compactor.lease.has_lost_table() {
+        if (is_held && self.task.mode == Mode::Background) || self.compactor.lease.has_lost_table() {
             queue.clear();
             return Ok(Vec::new());
         }
-        let (finished, actions) = self.plan_hours(&mut manifest, queue, started).await?;
+        let (mut finished, mut actions) = self.plan_hours(&mut manifest, queue, started).await?;
         if self.task.mode == Mode::DryRun {
             queue.clear();
             self.count_committed(&manifest);
@@ -209,9 +278,9 @@ impl<'j> DayJob<'j> {
             self.compactor.outlines.days.entry((self.table, self.day)).or_default().head.version = u64::MAX;
             return Ok(Vec::new());
         }
-        let erases = actions.iter().any(|(_, action)| matches!(action, Action::Erase(_)));
-        manifest.held_until = if erases { self.compactor.context.now() + HOLD_MICROS } else { 0 };
-        self.ignores_hold |= erases;
+        let has_filtered = self.has_filtered();
+        manifest.held_until =
+            if has_filtered && self.task.erase.is_some() { self.compactor.context.now() + HOLD_MICROS } else { 0 };
         manifest.store_reached = self.compactor.context.clock.reached;
         manifest.expired.objects += self.expired.objects;
         manifest.expired.bytes += self.expired.bytes;
@@ -222,16 +291,26 @@ impl<'j> DayJob<'j> {
         self.compactor.outlines.remember(self.table, self.day, &manifest);
         let markers = finished.iter().filter_map(|hour| self.markers.remove(hour)).flatten().collect();
         tidy(&storage, self.table, self.day, markers, self.report).await;
-        let removes_rows = erases || actions.iter().any(|(_, action)| matches!(action, Action::Expire(_)));
+        let expiring = actions.iter().filter(|(_, action)| matches!(action, Action::Expire(_)));
+        let expiring: Vec<Hour> = expiring.map(|(hour, _)| *hour).collect();
         let collect = match self.task.mode {
-            _ if removes_rows || self.task.erase.is_some() || !self.compactor.freed.is_empty() => Collect::WithoutGrace,
+            _ if self.task.erase.is_some() || !self.compactor.freed.is_empty() => Collect::WithoutGrace,
+            Mode::Complete if has_filtered || !expiring.is_empty() => Collect::WithoutGrace,
             Mode::Complete => Collect::Now,
-            _ => Collect::IfDue,
+            _ if expiring.is_empty() => Collect::IfDue,
+            _ => Collect::Expired(&expiring),
         };
-        self.garbage().collect(&versions, collect).await?;
+        let mut garbage = self.garbage().find(&versions, collect).await?;
         if self.task.mode == Mode::Complete {
-            let started_at = self.started_at;
-            self.garbage().delete_replaced_copies(&manifest, started_at).await;
+            garbage.copies.extend(self.garbage().replaced_copies(&manifest, self.started_at));
+            garbage.copies.sort();
+            garbage.copies.dedup();
+        }
+        let is_new = |merged: &Merged| merged.state == State::Replacing && merged.id.version() == manifest.version;
+        let waiting =
+            Vec::from_iter(manifest.merged_by_hour(self.day).filter(|(_, it)| is_new(it)).map(|(hour, _)| hour));
+        if !self.release_and_collect(garbage, &actions, &waiting).await? {
+            finished.extend(actions.drain(..).map(|(hour, _)| hour));
         }
         queue.retain(|hour| !finished.contains(hour));
         if self.is_behind {
@@ -239,12 +318,23 @@ impl<'j> DayJob<'j> {
         }
         let mut acted = Vec::new();
         for (hour, action) in actions {
-            self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+            self.turn_to(hour);
             Box::pin(self.rescuer().keep_unique_rows(&manifest, hour, &action)).await?;
             self.act(hour, action, manifest.hour(hour)).await?;
             acted.push(hour);
         }
         Ok(acted)
+    }
+
+    /// Makes an hour the one to blame for a crash or a refusal.
+    fn turn_to(&mut self, hour: Hour) {
+        self.current_hour = Some(hour);
+        self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+    }
+
+    /// True if this round has written a copy that leaves out rows.
+    fn has_filtered(&self) -> bool {
+        self.uncommitted.iter().any(|copy| matches!(copy, UncommittedCopy::Filtered { .. }))
     }
 
     /// Plans hours, newest first, until the round is long enough. Returns the finished ones, and what to do to others.
@@ -275,7 +365,7 @@ impl<'j> DayJob<'j> {
         for hour in queue.iter().copied().rev() {
             let now = self.compactor.context.now();
             self.compactor.lease.renew(&storage, now).await?;
-            self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+            self.turn_to(hour);
             let is_absent = existing.as_ref().is_some_and(|existing| !existing.contains(&hour));
             let listing =
                 self.list(hour, (is_absent && manifest.hour(hour).summary_bytes == 0).then_some(started)).await?;
@@ -289,7 +379,14 @@ impl<'j> DayJob<'j> {
                 HourOutcome::Finished | HourOutcome::MoreToMerge => (),
             }
             outcomes.push((hour, outcome));
-            if objects >= ROUND_OBJECTS_MAX || jobs.len() >= ROUND_JOBS || self.compactor.context.now() >= deadline {
+            // On a disk that is nearly full, the inputs of one copy must go before the next is written.
+            let is_cramped =
+                self.task.mode != Mode::DryRun && self.has_filtered() && self.compactor.context.is_low_on_disk();
+            if is_cramped
+                || objects >= ROUND_OBJECTS_MAX
+                || jobs.len() >= ROUND_JOBS
+                || self.compactor.context.now() >= deadline
+            {
                 break;
             }
         }
@@ -301,7 +398,7 @@ impl<'j> DayJob<'j> {
         let mut results = results.into_iter();
         for (hour, mut outcome) in outcomes {
             if let HourOutcome::Merge(merges, listing) = outcome {
-                self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+                self.turn_to(hour);
                 let version = manifest.version + 1;
                 let state = manifest.hour_mut(hour);
                 let unreadable = self.report.unreadable.len();
@@ -318,6 +415,7 @@ impl<'j> DayJob<'j> {
                 HourOutcome::Merge(..) | HourOutcome::MoreToMerge => (),
             }
         }
+        self.current_hour = None;
         Ok((finished, actions))
     }
 }

@@ -2,6 +2,7 @@
 use super::DayJob;
 use crate::compact::Compactor;
 use crate::compact::expire::Expirer;
+use crate::compact::export::Exporter;
 use crate::compact::garbage::GarbageCollector;
 use crate::compact::integrity::history::DayHistory;
 use crate::compact::integrity::indexed::IndexKeeper;
@@ -59,7 +60,11 @@ impl DayJob<'_> {
 
     pub(super) fn expirer(&mut self) -> Expirer<'_> {
         let Compactor { context, skipped, .. } = &mut *self.compactor;
-        Expirer { context, task: self.task, table: self.table, day: self.day, skipped, report: self.report }
+        Expirer { context, task: self.task, table: self.table, skipped, report: self.report }
+    }
+
+    pub(super) fn exporter(&mut self) -> Exporter<'_> {
+        self.compactor.exporter()
     }
 
     pub(super) fn rescuer(&mut self) -> RowRescuer<'_> {
@@ -77,8 +82,8 @@ impl DayJob<'_> {
         DayHistory { context, table: self.table, day: self.day, mode: self.task.mode, report: self.report }
     }
 
-    pub(super) fn garbage(&mut self) -> GarbageCollector<'_> {
+    pub(super) fn garbage(&self) -> GarbageCollector<'_> {
         let context = &self.compactor.context;
-        GarbageCollector { context, table: self.table, day: self.day, copies: &self.copies, report: self.report }
+        GarbageCollector { context, table: self.table, day: self.day, copies: &self.copies }
     }
 }

@@ -1,14 +1,11 @@
 //! A dry run's work on one hour: the steps that a real pass takes in several rounds, applied to its state alone.
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, State};
-use crate::compact::action::Action;
-use crate::compact::context::download;
-use crate::compact::expire::rewrite::remaining_rows;
+use crate::compact::expire::Due;
 use crate::compact::plan::Listing;
 use crate::compact::plan::rules::leftovers;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::storage::Listed;
-use futures::StreamExt;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::time::Hour;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,14 +33,16 @@ impl DayJob<'_> {
         }
         self.finish_replacing(manifest.hour_mut(hour), hour, &mut sizes);
         match self.expirer().plan(manifest, hour, objects).await? {
-            Some(Action::Expire(_)) => {
+            Due::WholeHour => {
                 self.report.expired += sizes.len() as u64;
                 return Ok(());
             }
-            Some(_) if self.task.builds_objects(&self.compactor.context.settings) => {
-                self.shrink(objects, &mut sizes).await?
+            Due::Rows(inputs) => {
+                let state = manifest.hour_mut(hour);
+                let copies = Box::pin(self.replacer().remove_rows(state, (hour, version), objects, inputs)).await?;
+                self.uncommitted.extend(copies);
             }
-            _ => (),
+            Due::Nothing => (),
         }
         let state = manifest.hour_mut(hour);
         loop {
@@ -68,24 +67,9 @@ impl DayJob<'_> {
             for path in merged.cover.paths(self.table, hour) {
                 sizes.remove(&path);
             }
-            self.report.replaced += (before - sizes.len()) as u64;
+            self.report.replaced += if merged.is_filtered { 0 } else { (before - sizes.len()) as u64 };
             sizes.insert(merged.id.path(self.table, hour), ObjectSize { object: merged.size, summary: 0 });
             merged.state = State::Replaced;
         }
-    }
-
-    /// Takes the expired rows out of `sizes`.
-    async fn shrink(&mut self, objects: &[Listed], sizes: &mut Sizes) -> Result<()> {
-        let objects: Vec<&Listed> = objects.iter().filter(|object| sizes.contains_key(&object.path)).collect();
-        let metas = objects.iter().map(|object| object.meta.clone()).collect();
-        let mut downloads = std::pin::pin!(download(&self.compactor.context.storage, metas));
-        for object in objects {
-            let (_, bytes) = downloads.next().await.unwrap_or(Err(Error::Conflict))?;
-            if let Some(rest) = remaining_rows(&self.compactor.context, object, bytes, &self.task.cutoffs, self.report)?
-            {
-                sizes.insert(object.path.clone(), ObjectSize { object: rest.object.len() as u64, summary: 0 });
-            }
-        }
-        Ok(())
     }
 }

@@ -1,29 +1,21 @@
 //! Erases the rows that match a condition from every place where a table has them, or only counts them.
 //!
-//! An erasure is a pass over the table whose task has a filter, so the hours are rewritten by the same parts that
-//! expire rows. This module puts the steps in order, and its [`Eraser`] sees to the rows without an hour.
+//! An erasure is a pass over the table whose task has a filter, so it uses the same parts that expire rows. This module
+//! puts the steps in order.
 use super::Compactor;
-use super::context::Context;
-use super::expire::notice::Notices;
-use super::expire::rewrite::rewrite_objects;
-use super::export::Refresh;
-use super::integrity::history::note_erased;
 use super::integrity::notes::read_notes;
-use super::integrity::rows::Recording;
 use super::integrity::unpartitioned::{commit_unpartitioned, load_unpartitioned};
-use super::moves::{Extent, delete_staged};
+use super::moves::delete_staged;
 use super::report::{Progress, Report};
 use super::settings::{Cutoffs, Mode, Task};
-use super::traces::{forget_traces, note_traces};
-use crate::catalog::{Cover, Manifest};
+use super::traces::forget_traces;
+use crate::catalog::Cover;
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
 use crate::layout;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_runtime::boxed;
-use object_store::path::Path;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// An erasure is given up after it has started this often because rows were being moved.
@@ -36,6 +28,7 @@ impl Compactor {
     /// If the store or the filter fails.
     #[boxed(?Send)]
     pub async fn count(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
+        self.forget_refusals(Mode::Complete).await?;
         let view = self.context.verified_view(table).await?;
         let days = view.days().await?;
         let mut report = Report::default();
@@ -47,6 +40,7 @@ impl Compactor {
             let objects = found.objects.into_iter().map(|object| object.meta).collect();
             report.erased_rows += self.context.count_rows(table, objects, filter, &mut report).await?;
         }
+        self.context.report_refusals(&mut report);
         Ok(report)
     }
 
@@ -65,10 +59,11 @@ impl Compactor {
     async fn run_erasure(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         self.context.check_conditional_writes().await?;
         self.context.check_clock(Mode::Complete).await?;
+        self.forget_refusals(Mode::Complete).await?;
         let mut report = Report::default();
         let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::none(table), erase: Some(filter) };
         for attempt in 1..=ATTEMPTS_MAX {
-            match Box::pin(self.erase_objects(&task, table, filter, &mut report)).await {
+            match Box::pin(self.erase_objects(&task, table, &mut report)).await {
                 Err(Error::Conflict | Error::Moved(_)) if attempt < ATTEMPTS_MAX => report.errors.clear(),
                 Err(error) => return Err(error),
                 Ok(()) => break,
@@ -82,59 +77,25 @@ impl Compactor {
             let notes = read_notes(&self.context.storage).await?;
             Box::pin(self.note_checker().enter_notes(notes, true, &mut report)).await;
         }
-        self.exporter().export(table, &task.cutoffs, Refresh::All, &mut report).await;
+        self.exporter().export(table, &task.cutoffs, &mut report).await;
+        self.context.report_refusals(&mut report);
         self.context.storage.remove_temporary_files(Duration::ZERO);
         Ok(report)
     }
 
-    /// Erases the rows from the hours, and then from the unknown partition. Fails if a move may have taken rows from
-    /// where it had yet to look to where it had looked already.
-    async fn erase_objects(
-        &mut self,
-        task: &Task<'_>,
-        table: Table,
-        filter: &dyn RowFilter,
-        report: &mut Report,
-    ) -> Result<()> {
-        self.mover().move_rows(table, Extent::Unfinished, report).await?;
-        let before = load_unpartitioned(&self.context.storage, table).await?;
+    /// Erases the rows from the unknown partition, and then from the hours. Fails if rows have been moved in between.
+    async fn erase_objects(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
+        let epoch = self.mover().remove_rows(table, task, &|_| true, report).await?;
         self.run_table(task, table, report).await?;
-        let eraser = Eraser { context: &self.context, freed: &self.freed, table, filter };
-        eraser.erase_unpartitioned(&before, report).await
-    }
-}
-
-/// Erases rows where no pass over the days reaches them.
-struct Eraser<'a> {
-    context: &'a Context,
-    freed: &'a BTreeSet<Path>,
-    table: Table,
-    filter: &'a dyn RowFilter,
-}
-
-impl Eraser<'_> {
-    /// Erases the rows from the unknown partition. `before` is its manifest from before the hours were erased. Fails if
-    /// rows were being moved then, or have been since.
-    async fn erase_unpartitioned(&self, before: &Manifest, report: &mut Report) -> Result<()> {
-        let Eraser { context, freed, table, filter } = *self;
-        let unpartitioned = context.list_unpartitioned(table).await?;
-        let metas: Vec<_> = unpartitioned.iter().map(|object| object.meta.clone()).collect();
-        let recording = Recording { filter, hashes: Default::default() };
-        if context.count_rows(table, metas.clone(), &recording, report).await? > 0 {
-            note_erased(&context.storage, table, Partition::Unknown, recording.hashes.into_inner()).await?;
-        }
-        note_traces(context, table, Partition::Unknown, metas, filter, report).await?;
-        rewrite_objects(context, &unpartitioned, filter, false, Mode::Complete, &mut Notices::default(), report)
-            .await?;
-
-        let mut after = load_unpartitioned(&context.storage, table).await?;
-        if before.moves.current.is_some() || after.moves.epoch != before.moves.epoch {
+        let storage = &self.context.storage;
+        let mut after = load_unpartitioned(storage, table).await?;
+        if after.moves.epoch != epoch {
             return Err(Error::Moved(table));
         }
-        // A compactor that has read these objects as they were can then no longer begin to move them.
-        if !unpartitioned.is_empty() || !freed.is_empty() {
-            commit_unpartitioned(&context.storage, table, &mut after).await?;
+        // A compactor that has read the objects which were deleted to make room can then no longer begin to move them.
+        if !self.freed.is_empty() {
+            commit_unpartitioned(storage, table, &mut after).await?;
         }
-        delete_staged(&context.storage, table).await
+        delete_staged(storage, table).await
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Bytes count only if moving that hour can free them, or else something out of reach would cost all history. Copies
 //! go with their hour and no sooner: rows always grow back to the cap, so in the end no hour would have a copy.
-use super::rewrite::remaining_rows;
+use super::remaining::remaining_rows;
 use crate::codec::prune_index;
 use crate::compact::context::Context;
 use crate::compact::outlines::Outlines;
@@ -38,7 +38,7 @@ pub enum CapObstacle {
     CurrentHour,
     /// These tables have rows that are dated after the current hour.
     FutureRows(Vec<Table>),
-    /// This object belongs to no hour, and cannot be decoded.
+    /// This object belongs to no hour, and cannot be read.
     Unreadable(String),
     /// The store refuses to delete.
     CannotDelete,
@@ -114,7 +114,7 @@ impl CapPlanner<'_> {
         report: &mut Report,
     ) -> Result<CapPlan> {
         let now = Hour::of(self.context.store_time());
-        let inventory = self.inventory(tables, now).await?;
+        let inventory = self.inventory(tables, now, report).await;
         let next = Hour(now.0 + 1);
         // Room is made for the current hour, unless no amount of deleting would be enough.
         let has_room = self.size(&inventory, Some(now), next, report).await? <= max_bytes;
@@ -164,7 +164,7 @@ impl CapPlanner<'_> {
         })
     }
 
-    async fn inventory(&self, tables: &[Table], now: Hour) -> Result<Inventory> {
+    async fn inventory(&self, tables: &[Table], now: Hour, report: &mut Report) -> Inventory {
         let mut inventory = Inventory::default();
         for table in tables.iter().copied() {
             let retention = self.context.cutoffs(table, 0);
@@ -193,18 +193,26 @@ impl CapPlanner<'_> {
             }
             inventory.idle.extend(last_day.filter(|_| is_idle).map(|day| (table, day)));
 
-            let objects = self.context.list_unpartitioned(table).await?;
-            let metas: Vec<ObjectMeta> = objects.iter().map(|object| object.meta.clone()).collect();
-            let hours = self.hours_of(&metas, table.definition().time, Hour::of, &mut inventory).await?;
-            let has_future_rows = hours.iter().any(|hours| hours.last() > Some(&now));
-            inventory.with_future_rows.extend(has_future_rows.then_some(table));
-            inventory.unpartitioned.extend(objects.into_iter().zip(hours));
-
-            let index = self.context.index_objects(table).await?;
-            let hours = self.hours_of(&index, "hour", Hour, &mut inventory).await?;
-            inventory.index.extend(index.into_iter().zip(hours));
+            // Bytes that cannot be measured do not count, so the cap deletes too little rather than too much.
+            if let Err(error) = self.add_objects_without_hour(table, now, &mut inventory).await {
+                report.note_once(table, now.into(), error);
+            }
         }
-        Ok(inventory)
+        inventory
+    }
+
+    async fn add_objects_without_hour(&self, table: Table, now: Hour, inventory: &mut Inventory) -> Result<()> {
+        let objects = self.context.list_unpartitioned(table).await?;
+        let metas: Vec<ObjectMeta> = objects.iter().map(|object| object.meta.clone()).collect();
+        let hours = self.hours_of(&metas, table.definition().time, Hour::of, inventory).await?;
+        let has_future_rows = hours.iter().any(|hours| hours.last() > Some(&now));
+        inventory.with_future_rows.extend(has_future_rows.then_some(table));
+        inventory.unpartitioned.extend(objects.into_iter().zip(hours));
+
+        let index = self.context.index_objects(table).await?;
+        let hours = self.hours_of(&index, "hour", Hour, inventory).await?;
+        inventory.index.extend(index.into_iter().zip(hours));
+        Ok(())
     }
 
     /// For each object, the hours that a column names; none if it has gone, or cannot be decoded.
@@ -218,7 +226,7 @@ impl CapPlanner<'_> {
         let read = |meta| async move {
             match self.context.storage.distinct(meta, column, to_hour).await {
                 Err(Error::Conflict) => Ok(Some(BTreeSet::new())),
-                Err(Error::Parquet(_)) => Ok(None),
+                Err(error) if error.is_unreadable() => Ok(None),
                 other => other.map(Some),
             }
         };
@@ -252,7 +260,7 @@ impl CapPlanner<'_> {
             } else if hours.iter().all(|hour| kept.contains(hour) && outside.rules(*hour).is_none()) {
                 meta.size
             } else {
-                let Some(content) = self.context.storage.get(&meta.location).await? else { continue };
+                let Some(content) = self.context.get_unless_refused(&meta.location).await? else { continue };
                 match remaining_rows(self.context, object, content, &outside, report)? {
                     Some(rest) if rest.rows > 0 => rest.object.len() as u64,
                     None if !report.unreadable.contains(&object.path.key()) => meta.size,
@@ -276,7 +284,7 @@ impl CapPlanner<'_> {
                 continue;
             }
             let Some(path) = IndexPath::parse(self.context.storage.key(&meta.location)) else { continue };
-            let Some(content) = self.context.storage.get(&meta.location).await? else { continue };
+            let Some(content) = self.context.get_unless_refused(&meta.location).await? else { continue };
             let pruned = prune_index(&path, content, |entry| match entry.hour {
                 UNKNOWN_HOUR => unpartitioned_spans.contains(&(entry.listener, entry.segment)),
                 hour => is_kept(&Hour(hour)),

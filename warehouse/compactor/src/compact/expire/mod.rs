@@ -1,107 +1,145 @@
-//! Removes rows from an hour: those that have expired, and those that are being erased.
+//! Finds the rows of an hour that have expired or are being erased.
 //!
-//! An hour all of whose rows have expired is deleted unread. Otherwise each object with matching rows is overwritten
-//! with the rest of it. Either way, the hour's copies and side objects leave the manifest first, since they have the
-//! same rows. `cap` decides which hours expire early for lack of room, and `sweep` expires what belongs to no hour.
+//! An hour all of whose rows have expired is deleted unread. Otherwise `replace::filter` replaces the objects that have
+//! matching rows. `cap` decides which hours expire early for lack of room, and `sweep` expires the trace index.
 pub(super) mod cap;
-pub(super) mod notice;
-pub(super) mod rewrite;
+pub(super) mod remaining;
 pub(super) mod sweep;
 
-use super::action::Action;
 use super::context::{Context, SkippedObjects, UnreadableInput};
 use super::integrity::history::{history_of, note_erased};
 use super::integrity::rows::Recording;
 use super::plan::rules::{Removal, removal};
+use super::replace::filter::Matching;
 use super::report::Report;
-use super::settings::{Mode, Task};
+use super::settings::Task;
 use super::soundness::CopyChecker;
 use super::traces::note_traces;
 use crate::catalog::{HourState, Manifest, State};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
-use crate::layout::Day;
+use crate::layout::{Day, MergedId};
 use crate::read::Resolver;
 use crate::storage::Listed;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
-use notice::Notices;
-use rewrite::rewrite_objects;
+use object_store::ObjectMeta;
 
-/// Removes rows from the hours of one day of a table.
+/// What must be removed from an hour.
+pub(super) enum Due {
+    Nothing,
+    WholeHour,
+    /// The matching rows of these objects.
+    Rows(Vec<Matching>),
+}
+
+/// Finds what to remove from the hours of one day of a table.
 pub(super) struct Expirer<'a> {
     pub(super) context: &'a Context,
     pub(super) task: &'a Task<'a>,
     pub(super) table: Table,
-    pub(super) day: Day,
     pub(super) skipped: &'a SkippedObjects,
     pub(super) report: &'a mut Report,
 }
 
 impl Expirer<'_> {
-    /// The action that removes an hour's expired or erased rows, if there are any. Their copies are taken out of
-    /// `manifest`.
-    pub(super) async fn plan(
-        &mut self,
-        manifest: &mut Manifest,
-        hour: Hour,
-        objects: &[Listed],
-    ) -> Result<Option<Action>> {
-        if objects.is_empty() {
-            return Ok(None);
-        }
-        let cutoffs = &self.task.cutoffs;
-        let action = match removal(cutoffs, hour, manifest.hour(hour).checked_rules, self.task.erase.is_some()) {
-            Removal::Nothing => return Ok(None),
-            Removal::WholeHour => Action::Expire(objects.to_vec()),
-            Removal::MatchingRows => {
-                let filter = self.task.erase.unwrap_or(cutoffs);
-                let resolver = Resolver { storage: &self.context.storage, table: self.table, hot: None };
-                let visible: Vec<_> =
-                    resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
-                let recording = Recording { filter, hashes: Default::default() };
-                // Expired rows that return expire again.
-                let counted: &dyn RowFilter = if self.task.erase.is_some() { &recording } else { filter };
-                let rows = self.context.count_rows(self.table, visible.clone(), counted, self.report).await?;
-                let checker = CopyChecker { context: self.context, table: self.table, cutoffs, skipped: self.skipped };
-                if checker.drop_unreadable_copies(manifest.hour_mut(hour), hour, objects, self.report).await? {
-                    return Box::pin(self.plan(manifest, hour, objects)).await;
-                }
-                if rows == 0 {
-                    let state = manifest.hour_mut(hour);
-                    state.checked_rules = cutoffs.rules(hour).or(state.checked_rules);
-                    return Ok(None);
-                }
-                if Box::pin(self.must_keep_copies(manifest.hour(hour), objects)).await? {
-                    return Ok(None);
-                }
-                self.report.erased_rows += if self.task.mode == Mode::DryRun { rows } else { 0 };
-                if self.task.erase.is_some() {
-                    note_erased(&self.context.storage, self.table, hour, recording.hashes.into_inner()).await?;
-                    note_traces(self.context, self.table, hour.into(), visible, filter, self.report).await?;
-                }
-                Action::Erase(objects.to_vec())
-            }
-        };
+    /// What an hour has to lose. The copies of an hour that has expired are taken out of `manifest`.
+    pub(super) async fn plan(&mut self, manifest: &mut Manifest, hour: Hour, objects: &[Listed]) -> Result<Due> {
         let state = manifest.hour_mut(hour);
-        state.merged.retain(|merged| merged.state != State::Copy);
-        state.merged.iter_mut().for_each(|merged| merged.sides.clear());
-        Ok(Some(action))
+        match removal(&self.task.cutoffs, hour, state.checked_rules, self.task.erase.is_some()) {
+            _ if objects.is_empty() => Ok(Due::Nothing),
+            Removal::Nothing => Ok(Due::Nothing),
+            Removal::WholeHour => {
+                state.merged.retain(|merged| merged.state != State::Copy);
+                state.merged.iter_mut().for_each(|merged| merged.sides.clear());
+                Ok(Due::WholeHour)
+            }
+            // The hour is read again once the inputs are gone.
+            Removal::MatchingRows if state.merged.iter().any(|it| it.state == State::Replacing && it.is_filtered) => {
+                Ok(Due::Nothing)
+            }
+            Removal::MatchingRows => self.find_rows(manifest, hour, objects).await,
+        }
     }
 
-    /// True if a copy may be the last object that has the rows of one of its inputs, which is then reported.
-    async fn must_keep_copies(&mut self, state: &HourState, listing: &[Listed]) -> Result<bool> {
-        let copies = state.merged.iter().filter(|merged| merged.state == State::Copy);
-        let inputs = copies.flat_map(|copy| copy.inputs_in(listing));
-        let Some(UnreadableInput { key, reason }) = self.context.unreadable_input(self.table, inputs).await? else {
-            return Ok(false);
+    async fn find_rows(&mut self, manifest: &mut Manifest, hour: Hour, objects: &[Listed]) -> Result<Due> {
+        let Expirer { context, task, table, .. } = *self;
+        let cutoffs = &task.cutoffs;
+        let filter = task.erase.unwrap_or(cutoffs);
+        let resolver = Resolver { storage: &context.storage, table, hot: None };
+        let visible = resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
+        let recording = Recording { filter, hashes: Default::default() };
+        // Expired rows that return expire again.
+        let counted: &dyn RowFilter = if task.erase.is_some() { &recording } else { filter };
+        let matching = context.find_matching(table, visible, counted, self.report).await?;
+        let checker = CopyChecker { context, table, cutoffs, skipped: self.skipped };
+        let state = manifest.hour_mut(hour);
+        if checker.drop_unreadable_copies(state, hour, objects, self.report).await? {
+            return Box::pin(self.find_rows(manifest, hour, objects)).await;
+        }
+        if matching.is_empty() && !context.refusals.has_any_in(table, hour) {
+            state.checked_rules = cutoffs.rules(hour).or(state.checked_rules);
+        }
+        let mut inputs = Vec::new();
+        for (meta, rows) in &matching {
+            inputs.extend(Box::pin(self.inputs_for(state, hour, objects, meta, *rows)).await?);
+        }
+        if inputs.is_empty() {
+            return Ok(Due::Nothing);
+        }
+        if task.erase.is_some() {
+            note_erased(&context.storage, table, hour, recording.hashes.into_inner()).await?;
+            let metas = matching.into_iter().map(|(meta, _)| meta).collect();
+            note_traces(context, table, hour.into(), metas, filter, self.report).await?;
+        }
+        Ok(Due::Rows(inputs))
+    }
+
+    /// The objects to write again for one that queries read, which has this many matching rows. For a waiting copy,
+    /// those are its inputs that have such rows, so that a warehouse which keeps its originals keeps the others.
+    async fn inputs_for(
+        &mut self,
+        state: &HourState,
+        hour: Hour,
+        listing: &[Listed],
+        meta: &ObjectMeta,
+        rows: u64,
+    ) -> Result<Vec<Matching>> {
+        let storage = &self.context.storage;
+        let input = |meta: &ObjectMeta, cover, rows| Matching {
+            key: storage.key(&meta.location).to_owned(),
+            size: meta.size,
+            cover,
+            rows,
         };
-        self.report.note_unreadable(&key, &reason);
-        self.report.errors.push((self.table, self.day, Error::OnlyInCopy(key)));
-        Ok(true)
+        let id = meta.location.filename().and_then(MergedId::parse);
+        let Some(merged) = state.merged.iter().find(|merged| Some(merged.id) == id) else {
+            return Ok(vec![input(meta, None, rows)]);
+        };
+        let itself = vec![input(meta, Some(merged.cover.clone()), rows)];
+        match merged.state {
+            State::Replaced => return Ok(itself),
+            // Its turn comes when it is in the table.
+            State::Replacing => return Ok(Vec::new()),
+            State::Copy => (),
+        }
+        match self.context.unreadable_input(self.table, merged.inputs_in(listing)).await? {
+            None => (),
+            Some(UnreadableInput { reason: Error::Refused { .. }, .. }) => return Ok(itself),
+            // The copy may be the last object that has the rows of this input.
+            Some(UnreadableInput { key, reason }) => {
+                self.report.note_unreadable(&key, &reason);
+                self.report.errors.push((self.table, Day::from(hour), Error::OnlyInCopy(key)));
+                return Ok(Vec::new());
+            }
+        }
+        let originals = merged.inputs_in(listing).map(|original| original.meta.clone()).collect();
+        let filter = self.task.erase.unwrap_or(&self.task.cutoffs);
+        let matching = self.context.find_matching(self.table, originals, filter, self.report).await?;
+        Ok(matching.iter().map(|(meta, rows)| input(meta, None, *rows)).collect())
     }
 
-    /// Carries out [`Action::Expire`].
+    /// Deletes an hour that has expired.
     pub(super) async fn delete_hour(&mut self, hour: Hour, listing: &[Listed]) -> Result<()> {
         let storage = &self.context.storage;
         // The history goes first. If it outlived the objects, it would report them as lost.
@@ -109,11 +147,5 @@ impl Expirer<'_> {
         storage.delete(listing.iter().map(|it| it.meta.location.clone()).collect()).await?;
         self.report.expired += listing.len() as u64;
         Ok(())
-    }
-
-    /// Carries out [`Action::Erase`].
-    pub(super) async fn remove_matching_rows(&mut self, listing: &[Listed], notices: &mut Notices) -> Result<()> {
-        let filter = self.task.erase.unwrap_or(&self.task.cutoffs);
-        rewrite_objects(self.context, listing, filter, false, self.task.mode, notices, self.report).await.map(drop)
     }
 }

@@ -28,7 +28,10 @@ pub(in crate::compact) enum Health {
 pub(in crate::compact) async fn heal_object(context: &Context, path: &ObjectPath) -> Result<Health> {
     let meta = if context.reads_footers { context.storage.head(&path.key()).await? } else { None };
     let Some(meta) = meta.filter(|meta| meta.size > 0) else { return Ok(Health::Damaged) };
-    let content = context.storage.get(&meta.location).await?.ok_or(Error::Conflict)?;
+    let Some(content) = context.skip_refused(context.storage.get(&meta.location).await)? else {
+        return Ok(Health::Damaged);
+    };
+    let content = content.ok_or(Error::Conflict)?;
     if matches!(context.codec.check(&content), Ok(Integrity::Verified)) {
         return Ok(Health::Sound);
     }

@@ -6,7 +6,7 @@ use crate::compact::context::{Context, download, is_full};
 use crate::compact::garbage::tidy;
 use crate::compact::report::Report;
 use crate::compact::settings::Mode;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::layout::{self, Day, Kind};
 use crate::storage::{Listed, Storage};
 use futures::TryStreamExt;
@@ -45,7 +45,11 @@ pub(in crate::compact) fn is_damaged(name: &str, content: &[u8]) -> bool {
 /// Reads the inventory: the objects that a partition had. It stands in for a manifest that has never listed the
 /// partition.
 pub(in crate::compact) async fn read_inventory(storage: &Storage, table: Table, partition: Partition) -> Result<Cover> {
-    let content = storage.get(&storage.path(&inventory_key(table, partition))).await?;
+    let content = match storage.get(&storage.path(&inventory_key(table, partition))).await {
+        // An archived inventory must not keep its day from being listed, which replaces it.
+        Err(Error::Refused { .. }) => None,
+        other => other?,
+    };
     Ok(content.and_then(|content| decode_json(&content).ok()).unwrap_or_default())
 }
 
@@ -159,7 +163,8 @@ impl DayHistory<'_> {
         }
         let lost: Vec<_> = state.losses.iter(self.table, hour).map(|loss| loss.path).collect();
         let paths = listing.iter().map(|object| &object.path).chain(&lost);
-        let objects = paths.filter(|path| !matches!(Kind::from(*path), Kind::Guard(_))).collect();
+        let objects: Cover = paths.filter(|path| !matches!(Kind::from(*path), Kind::Guard(_))).collect();
+        let objects = objects.without(&state.rowless());
         write_inventory(&self.context.storage, (self.table, hour.into()), state, &objects).await
     }
 }

@@ -104,7 +104,7 @@ impl IndexKeeper<'_> {
         if seen.listeners().all(|(name, _)| Shard::from_name(name).is_none()) {
             return Ok(None);
         }
-        let bytes = self.context.storage.get(&self.context.storage.path(HISTORY_KEY)).await?;
+        let bytes = self.context.get_unless_refused(&self.context.storage.path(HISTORY_KEY)).await?;
         let record: Option<IndexedSegments> = bytes.and_then(|bytes| decode_json(&bytes).ok());
         Ok(record.filter(|record| record.gaps(seen).is_empty()))
     }
@@ -170,8 +170,9 @@ impl IndexKeeper<'_> {
             let view = self.context.verified_view(Table::Spans).await?;
             for object in view.objects(&[partition]).await? {
                 lease.renew(&self.context.storage, self.context.clock.unchecked()).await?;
-                let bytes = self.context.storage.get(&object.meta.location).await?.ok_or(Error::Conflict)?;
-                let traces = self.context.skip_unreadable(&object.meta, traces_in(self.context, bytes), report)?;
+                let bytes = self.context.storage.get(&object.meta.location).await;
+                let traces = bytes.and_then(|bytes| traces_in(self.context, bytes.ok_or(Error::Conflict)?));
+                let traces = self.context.skip_unreadable(&object.meta, traces, report)?;
                 entries.extend(traces.into_iter().flatten().map(|trace| (trace, hour)));
                 if entries.len() >= ADDED_ENTRIES_MAX {
                     Box::pin(self.index_traces(std::mem::take(&mut entries))).await?;

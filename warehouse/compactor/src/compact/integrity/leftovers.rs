@@ -42,8 +42,8 @@ impl RowRescuer<'_> {
         let state = manifest.hour(hour);
         match action {
             // If all inputs are there unchanged, they are the ones that were merged, and have no rows of their own.
-            Action::Replace(listing) => {
-                for merged in state.merged.iter().filter(|it| it.state == State::Replacing && !it.is_intact(listing)) {
+            Action::Replace(listing, due) => {
+                for merged in state.merged.iter().filter(|it| due.contains(&it.id) && !it.is_intact(listing)) {
                     let originals = merged.inputs_in(listing).filter(|it| Kind::from(&it.path) == Kind::Original);
                     self.keep_rows_beyond(manifest, (hour, merged), originals.collect(), listing).await?;
                 }
@@ -61,7 +61,7 @@ impl RowRescuer<'_> {
                     self.keep_rows_beyond(manifest, (hour, merged), inputs.collect(), &listing).await?;
                 }
             }
-            Action::Expire(_) | Action::Erase(_) => (),
+            Action::Expire(_) => (),
         }
         Ok(())
     }
@@ -84,13 +84,14 @@ impl RowRescuer<'_> {
         let rows = match rows_of(self.context, self.table, vec![holder.clone()]).await {
             // A damaged object is left to the replacement, which notices the damage itself.
             Err(Error::Parquet(_)) if merged.state == State::Replacing => return Ok(()),
+            Err(error @ Error::Refused { .. }) => return Err(error),
             // The next round records the damage, and then the inputs are the last good copies of the rows.
             rows => self.context.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
         };
         let mut rows = with_erased(&self.context.storage, rows, self.table, hour).await?;
         // These are the very inputs that were merged, so the rows that the replacement lacks were erased from it, even
         // if no history tells.
-        if holder.size != merged.size && merged.is_intact(listing) {
+        if (merged.is_filtered || holder.size != merged.size) && merged.is_intact(listing) {
             return Ok(());
         }
         // The name of a replacement is never used twice.

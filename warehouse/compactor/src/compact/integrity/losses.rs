@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::layout::{self, Kind, MergedId};
 use crate::storage::{CONCURRENT_REQUESTS, Listed};
 use futures::{StreamExt, TryStreamExt, stream};
-use metlog_model::object_path::Partition;
+use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectMeta;
@@ -41,7 +41,7 @@ impl Surveyor<'_> {
         unreadable: &BTreeSet<String>,
     ) -> Result<()> {
         let covered = state.covered();
-        if self.context.reads_footers {
+        if self.context.reads_footers && !state.is_expired {
             self.check_footers(state, &covered, listing, unreadable).await?;
         }
         let mut unknown = state.find_unknown(&self.context.storage, listing).await?;
@@ -51,7 +51,8 @@ impl Surveyor<'_> {
         let has_new = state.merged.iter().any(|merged| !merged.knows_originals())
             && listing.iter().any(|object| Kind::from(&object.path) == Kind::Original && is_new(&object.path));
         let known = state.merged.iter_mut().filter(|_| has_new);
-        for merged in known.chain(&mut unknown).filter(|merged| !merged.knows_originals()) {
+        let is_expired = state.is_expired;
+        for merged in known.chain(&mut unknown).filter(|merged| !merged.knows_originals() && !is_expired) {
             let Some(replacement) = merged.replacement_in(listing) else { continue };
             merged.cover = merged.cover.union(&self.originals_within(replacement, hour, listing).await?);
             state.epoch += u64::from(merged.knows_originals());
@@ -70,7 +71,9 @@ impl Surveyor<'_> {
             let copied = state.merged.iter().filter(|merged| merged.state != State::Replaced);
             let copied = copied.map(|merged| merged.id.copy_key(table, hour));
             let keys: BTreeSet<String> = listing.iter().map(|it| it.path.key()).chain(lost).chain(copied).collect();
-            state.checked.retain(|key, _| keys.contains(key));
+            // The cover of a lost copy may still name an input without rows.
+            let has_losses = !state.losses.merged.is_empty();
+            state.checked.retain(|key, checked| keys.contains(key) || (has_losses && checked.rows == 0));
         }
         Ok(())
     }
@@ -93,7 +96,10 @@ impl Surveyor<'_> {
             }
             let last_modified = Default::default();
             let meta = ObjectMeta { location: path.clone(), size: *size, last_modified, e_tag: None, version: None };
-            let footer = self.context.storage.footer(&meta).await?;
+            let footer = match self.context.storage.footer(&meta).await {
+                Err(Error::Refused { .. }) if state.is_expired => None,
+                other => other?,
+            };
             state.losses.merged.extend(footer.map(|footer| Merged::from_footer(id, State::Copy, &meta, &footer)));
         }
         Ok(())
@@ -122,16 +128,23 @@ impl Surveyor<'_> {
                 && !(is_unchanged && state.unmerged.contains(&object.path))
         };
         let check =
-            |object| async move { Result::Ok(self.check_whole(object, false).await?.is_none().then_some(object)) };
-        let checks = stream::iter(listing.iter().filter(is_suspect)).map(check).buffered(CONCURRENT_REQUESTS / 8);
-        let damaged: Vec<Option<&Listed>> = checks.try_collect().await?;
-        damaged.into_iter().flatten().for_each(|object| state.losses.note_damaged(object));
+            async |object| Result::Ok((object, self.context.skip_refused(self.check_whole(object, false).await)?));
+        let checks = stream::iter(listing.iter().filter(is_suspect)).map(&check).buffered(CONCURRENT_REQUESTS / 8);
+        let checks: Vec<(&Listed, Option<Option<Checked>>)> = checks.try_collect().await?;
+        for (object, checked) in checks {
+            match checked {
+                Some(None) => state.losses.note_damaged(object),
+                Some(Some(checked)) if checked.rows == 0 => drop(state.checked.insert(object.path.key(), checked)),
+                _ => drop(state.checked.remove(&object.path.key())),
+            }
+        }
 
         let mut expected = state.unmerged.union(noted).union(&listed);
         if state.inventory.is_none() {
             expected = expected.union(&read_inventory(&self.context.storage, table, Partition::Unknown).await?);
         }
-        state.unmerged = expected.without(&state.released);
+        state.unmerged = expected.without(&state.released).without(&state.rowless().without(&listed));
+        state.checked.retain(|key, _| ObjectPath::parse(key).is_some_and(|path| listed.contains(&path)));
         // This manifest may be older than the move that has deleted them.
         let missing = state.unmerged.without(&listed);
         if !missing.is_empty() && !is_moving {
@@ -199,12 +212,15 @@ impl Surveyor<'_> {
             };
             suspects.extend((is_suspect || is_read_whole).then_some((object, is_read_whole)));
         }
-        let checks = stream::iter(&suspects).map(|(object, is_read_whole)| self.check_whole(object, *is_read_whole));
-        let checks: Vec<Option<Checked>> = checks.buffered(CONCURRENT_REQUESTS / 8).try_collect().await?;
+        let check =
+            async |(object, is_read_whole)| self.context.skip_refused(self.check_whole(object, is_read_whole).await);
+        let checks = stream::iter(suspects.clone()).map(&check).buffered(CONCURRENT_REQUESTS / 8);
+        let checks: Vec<Option<Option<Checked>>> = checks.try_collect().await?;
         for ((object, _), checked) in suspects.into_iter().zip(checks) {
             match checked {
-                Some(checked) => drop(state.checked.insert(object.path.key(), checked)),
-                None => state.losses.note_damaged(object),
+                Some(Some(checked)) => drop(state.checked.insert(object.path.key(), checked)),
+                Some(None) => state.losses.note_damaged(object),
+                None => (),
             }
         }
         Ok(())
@@ -219,14 +235,12 @@ impl Surveyor<'_> {
         if is_read_whole && self.context.storage.check_parquet(&object.meta).await?.is_err() {
             return Ok(None);
         }
-        let is_copy = self.context.storage.key(&object.meta.location).starts_with(layout::COPIES);
-        let tag = if is_copy { Some(Checked::COPY_TAG) } else { object.meta.e_tag.as_deref().map(Checked::tag_for) };
         Ok(self.context.storage.footer(&object.meta).await?.map(|footer| Checked {
             size: object.meta.size,
             rows: footer.file_metadata().num_rows().unsigned_abs(),
             is_indexed: self.context.may_stay(object) && !lacks_index(&footer),
             times: times_in(&footer, object.path.table),
-            tag,
+            tag: None,
         }))
     }
 }

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | `compact::clock` | the machine's time | the store's time, or the machine's uptime |
 //! | `losses`, `unpartitioned` | that a listing has all objects, and that they are whole | the manifest, and their footers |
+//! | `oldest` | that a sealed hour still has its objects | a listing of the oldest, which a lifecycle rule deletes first |
 //! | `notes` | that a pass has seen every object | the notes that listeners write after storing |
 //! | `history`, `moved` | that the catalog is there | lists of objects that are kept outside it |
 //! | `leftovers`, `rows` | that an object with a replaced name has only replaced rows | the hashes of its rows |
@@ -24,7 +25,8 @@
 //!
 //! # Invariants
 //!
-//! - An object that should exist and does not is a *loss*. It is reported until it is back, its hour expires, or its
+//! - An object with rows that should exist and does not is a *loss*.
+//!   It is reported until it is back, its hour expires, or its
 //!   owner gives it up; it is never just forgotten.
 //! - An object is deleted only if its rows have expired, or are known to be in another object.
 //! - A clock that is ahead expires nothing early.
@@ -42,5 +44,6 @@ pub(super) mod leftovers;
 pub(super) mod losses;
 pub(super) mod moved;
 pub(super) mod notes;
+pub(super) mod oldest;
 pub(super) mod rows;
 pub(super) mod unpartitioned;

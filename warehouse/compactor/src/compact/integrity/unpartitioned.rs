@@ -94,7 +94,7 @@ impl UnpartitionedKeeper<'_> {
         state.losses = state.unpartitioned_losses(&listing);
         state.listed = catalog::fingerprint(listing.iter().filter(|object| state.unmerged.contains(&object.path)));
         if state != before.unpartitioned() {
-            let objects = state.unmerged.clone();
+            let objects = state.unmerged.without(&state.rowless());
             write_inventory(&self.context.storage, (table, Partition::Unknown), state, &objects).await?;
         }
         if manifest != before {

@@ -8,8 +8,8 @@ use super::policy::{self, Candidate, Situation, Work};
 use super::report::Report;
 use super::settings::{Mode, Task};
 use super::soundness::CopyChecker;
-use super::work::{Job, JobResult, JobRunner, Uploaded, Worker};
-use crate::catalog::{self, Cover, HourState, Merged, State};
+use super::work::{Job, JobResult, JobRunner, Worker};
+use crate::catalog::{self, Checked, Cover, HourState, Merged, State};
 use crate::error::Result;
 use crate::layout::{self, Kind, MergedId};
 use crate::storage::Listed;
@@ -48,10 +48,11 @@ struct Candidates<'s> {
 }
 
 /// A copy that is stored, and not yet in a committed manifest.
-pub(super) struct UncommittedCopy {
-    pub(super) id: MergedId,
-    /// The number of originals that no earlier copy held.
-    pub(super) new_originals: u64,
+pub(super) enum UncommittedCopy {
+    /// It holds this many originals that no earlier copy held.
+    Merged { id: MergedId, new_originals: u64 },
+    /// It leaves out this many rows of its inputs.
+    Filtered { id: MergedId, erased_rows: u64 },
 }
 
 /// Merges the objects of one table's hours into copies.
@@ -157,11 +158,7 @@ impl HourMerger<'_> {
             let worker = Worker::for_task(self.context, self.task, self.table);
             return self.runner.run_jobs(&worker, jobs, deadline).await;
         }
-        let pretend = |job: &Job| {
-            let id = MergedId::new(job.version, self.context.random());
-            Some(JobResult { copy: Some(Uploaded { id, size: 0, sides: Default::default() }), ..JobResult::default() })
-        };
-        Ok(jobs.iter().map(pretend).collect())
+        Ok(jobs.iter().map(|job| Some(JobResult::pretended(job, self.context.random()))).collect())
     }
 
     /// Enters the copies that the jobs have made in `state`, taking a result for each job. Returns true if inputs are
@@ -177,14 +174,20 @@ impl HourMerger<'_> {
         for (job, inputs) in merges.jobs.iter().zip(&merges.inputs) {
             let mut done = results.next().flatten().unwrap_or_default();
             for (at, (input, named)) in inputs.iter().zip(&job.inputs).enumerate() {
-                let Some(reason) = done.unreadable.get(&at) else { continue };
+                if done.rowless.contains(&at) {
+                    let checked = Checked { size: named.1, rows: 0, is_indexed: false, times: None, tag: None };
+                    state.checked.insert(named.0.clone(), checked);
+                }
+                if !done.unreadable.contains_key(&at) {
+                    continue;
+                }
                 if let Input::Copy(id) = input
                     && self.checker().drop_if_unsound(state, Hour(job.hour), *id, listing).await?
                 {
                     has_more = true;
                     continue;
                 }
-                self.report.note_unreadable(&named.0, reason);
+                done.report_input(at, &named.0, self.context, self.report);
                 self.skipped.insert(named.clone());
             }
             has_more |= done.left > 0 || done.copy.is_none();
@@ -210,7 +213,7 @@ impl HourMerger<'_> {
             if let Some(bytes) = policy::job_bytes_after(inputs.bytes, copy.size) {
                 self.table_job_bytes.insert(self.table, bytes.max(1));
             }
-            self.uncommitted.push(UncommittedCopy { id: copy.id, new_originals: new });
+            self.uncommitted.push(UncommittedCopy::Merged { id: copy.id, new_originals: new });
             state.merged.push(copy.entry(self.context.now(), inputs, cover));
         }
         if has_more {
@@ -251,7 +254,7 @@ impl HourMerger<'_> {
     }
 
     async fn would_get_index(&self, original: &Listed) -> Result<bool> {
-        let footer = self.context.storage.footer(&original.meta).await?;
+        let footer = self.context.skip_refused(self.context.storage.footer(&original.meta).await)?.flatten();
         Ok(footer.map_or(0, |footer| footer.file_metadata().num_rows()) >= self.context.limits.indexed_rows_min)
     }
 

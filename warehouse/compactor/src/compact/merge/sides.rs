@@ -1,7 +1,7 @@
-//! Builds the side objects that an earlier release, an erasure or a loss left missing.
+//! Builds the side objects that an earlier release or a loss left missing.
 use crate::catalog::{HourState, State, StoredSide};
 use crate::codec::lacks_index;
-use crate::compact::context::{Context, SkippedObjects, download};
+use crate::compact::context::{Context, SkippedObjects, download_each};
 use crate::compact::report::Report;
 use crate::compact::settings::Task;
 use crate::compact::soundness::CopyChecker;
@@ -50,11 +50,12 @@ impl SideBuilder<'_> {
             if missing.is_empty() {
                 continue;
             }
-            let (meta, source) = match (merged.state, merged.replacement_in(listing)) {
+            let meta = match (merged.state, merged.replacement_in(listing)) {
                 (State::Copy, _) => {
-                    (Resolver { storage: &storage, table: self.table, hot: None }.copy(hour, merged).meta, None)
+                    Resolver { storage: &storage, table: self.table, hot: None }.copy(hour, merged).meta
                 }
-                (State::Replaced, Some(listed)) => (listed.meta.clone(), Some(StoredSide::version_of(&listed.meta))),
+                // One of another size has been written again, and `join` gives it a new name first.
+                (State::Replaced, Some(listed)) if listed.meta.size == merged.size => listed.meta.clone(),
                 _ => continue,
             };
             let version_key = (storage.key(&meta.location).to_owned(), meta.size);
@@ -64,7 +65,7 @@ impl SideBuilder<'_> {
             // The search index belongs inside the object, so one that lacks it is merged again; a replacement by `join`.
             if missing.contains(&Side::Search)
                 && self.context.reads_footers
-                && let Some(footer) = storage.footer(&meta).await?
+                && let Some(footer) = self.context.skip_refused(storage.footer(&meta).await)?.flatten()
             {
                 let is_copy = merged.state == State::Copy;
                 if lacks_index(&footer) && is_copy && self.checker().can_merge_again(merged, listing).await? {
@@ -72,7 +73,7 @@ impl SideBuilder<'_> {
                     return Ok(true);
                 }
                 if is_copy || !lacks_index(&footer) {
-                    merged.sides.insert(Side::Search.name().to_owned(), StoredSide { id: merged.id, size: 0, source });
+                    merged.sides.insert(Side::Search.name().to_owned(), StoredSide { id: merged.id, size: 0 });
                 }
                 missing.retain(|side| *side != Side::Search);
                 if missing.is_empty() {
@@ -80,14 +81,14 @@ impl SideBuilder<'_> {
                 }
             }
             let (meta, bytes) =
-                std::pin::pin!(download(&storage, vec![meta])).next().await.unwrap_or(Err(Error::Conflict))?;
-            let built = worker.as_merged(hour, bytes).and_then(|it| worker.codec.sides(self.table, it, &missing));
+                std::pin::pin!(download_each(&storage, vec![meta])).next().await.ok_or(Error::Conflict)?;
+            let built = bytes.and_then(|bytes| worker.codec.sides(self.table, bytes, &missing));
             let Some(sides) = self.context.skip_unreadable(&meta, built, self.report)? else {
                 self.skipped.insert(version_key);
                 continue;
             };
             let id = MergedId::new(version, self.context.random());
-            merged.sides.extend(worker.store_sides(hour, id, sides, source).await?);
+            merged.sides.extend(worker.store_sides(hour, id, sides).await?);
             return Ok(true);
         }
         Ok(false)

@@ -63,6 +63,7 @@ impl Mover<'_> {
             manifest.moves.current = None;
             manifest.moves.epoch += 1;
             manifest.moves.finished = manifest.moves.finished.union(&moved);
+            manifest.moves.staying = manifest.moves.staying.without(&moved);
             manifest.unpartitioned_mut().release(&moved);
             manifest.indexed.expect(&indexed);
             Ok(())
@@ -71,6 +72,9 @@ impl Mover<'_> {
         add_to_record(self.context, table, MoveRecord::Finished, &moved).await?;
 
         if is_first_attempt {
+            // A repeated move does not stage the rows that an earlier one has put into their hours.
+            let explained = if planned.is_repeated { Cover::default() } else { moved };
+            self.release(table, &staged.partitions, explained).await?;
             let mut unchanged = self.context.list_unpartitioned(table).await?;
             unchanged.retain(|object| sources.iter().any(|source| source.meta == object.meta));
             self.context.storage.delete(unchanged.into_iter().map(|object| object.meta.location).collect()).await?;

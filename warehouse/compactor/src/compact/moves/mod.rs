@@ -11,7 +11,8 @@
 //! 2. A commit begins the move. Readers still use `web-7`, and ignore the pieces.
 //! 3. Guards go into the unknown partition. The pieces are copied into the table, read back, and announced by markers.
 //! 4. The staged pieces are deleted, and a second commit finishes the move. Readers now use the pieces, not `web-7`.
-//! 5. `web-7` is deleted, and then the guards.
+//! 5. The pieces are exported. Then `web-7` is deleted, and then the guards. This does not wait for running queries,
+//!    because other engines would fail on the guards for all that time.
 //!
 //! # Invariants
 //!
@@ -23,9 +24,11 @@
 //! - Other engines see the guards for as long as a row is in the table twice.
 mod attempt;
 mod days;
+mod filter;
 
 use super::context::{Context, SkippedObjects, is_guard};
 use super::crashes::{Crashes, Step};
+use super::export::{Exporter, Release};
 use super::integrity::heal::{Health, heal_object};
 use super::integrity::moved::{MoveRecord, recorded_sources};
 use super::integrity::unpartitioned::{UnpartitionedKeeper, commit_unpartitioned, load_unpartitioned};
@@ -110,6 +113,13 @@ impl Mover<'_> {
         UnpartitionedKeeper { context: self.context, freed: self.freed, outlines: self.outlines }
     }
 
+    /// Exports the unknown partition and these others, before sources are deleted. See [`Release`] for `moved`.
+    async fn release(&mut self, table: Table, others: &[Partition], moved: Cover) -> Result<()> {
+        let partitions = others.iter().copied().chain([Partition::Unknown]).collect();
+        let release = Release { partitions, moved, is_final: others.is_empty() };
+        Exporter { context: self.context, outlines: self.outlines, lease: self.lease }.release(table, &release).await
+    }
+
     /// Carries out moves until none is due.
     pub(super) async fn move_rows(&mut self, table: Table, mut extent: Extent, report: &mut Report) -> Result<()> {
         let deadline = self.context.now() + STAGE_MICROS;
@@ -142,7 +152,10 @@ impl Mover<'_> {
             return Ok(true);
         }
         objects.retain(|object| {
-            object.path.listener != MOVED
+            // A piece is a source only to lose rows. Without a catalog, only the history tells whether it has been one.
+            let may_be_source =
+                manifest.moves.finished.contains(&object.path) || manifest.moves.epoch == 0 || !guards.is_empty();
+            (object.path.listener != MOVED || may_be_source)
                 && !manifest.moves.staying.contains(&object.path)
                 && !self.skipped.contains(&(object.path.key(), object.meta.size))
         });
@@ -151,12 +164,16 @@ impl Mover<'_> {
         }
         let begun =
             recorded_sources(&self.context.storage, table, MoveRecord::Begun).await?.union(&manifest.moves.finished);
-        let (repeated, mut fresh): (Vec<Listed>, Vec<Listed>) =
+        let (mut repeated, mut fresh): (Vec<Listed>, Vec<Listed>) =
             objects.into_iter().partition(|object| begun.contains(&object.path));
         let is_repeated = !repeated.is_empty();
+        // A piece has the same rows as its own sources, and one move would keep both.
+        if let Some(piece) = repeated.iter().find(|object| object.path.listener == MOVED).cloned() {
+            repeated = vec![piece];
+        }
         if !is_repeated {
             self.delete_guards(table, &manifest, guards).await?;
-            fresh.retain(|object| self.is_due(object, extent));
+            fresh.retain(|object| object.path.listener != MOVED && self.is_due(object, extent));
         }
         let candidates = if is_repeated { repeated } else { fresh };
         // A move that cannot delete its sources would make other engines fail for good.
@@ -169,7 +186,11 @@ impl Mover<'_> {
         // All rows of these sources were moved, so their damage is no loss.
         let finished = candidates.into_iter().filter(|object| manifest.moves.finished.contains(&object.path));
         let void = finished.filter(|object| report.unreadable.remove(&object.path.key()));
-        self.context.storage.delete(void.map(|object| object.meta.location).collect()).await?;
+        let void: Vec<Path> = void.map(|object| object.meta.location).collect();
+        if !void.is_empty() {
+            self.release(table, &[], Cover::default()).await?;
+            self.context.storage.delete(void).await?;
+        }
         let days = choose_days(self.context, table, &sources).await?;
         let has_moving_rows = |source: &Source| source.days.keys().any(|day| days.binary_search(day).is_ok());
         let staying: Vec<Source> = sources.extract_if(.., |it| !is_repeated && !has_moving_rows(it)).collect();
@@ -207,7 +228,7 @@ impl Mover<'_> {
         self.context.storage.delete(guards.into_iter().map(|guard| guard.meta.location).collect()).await
     }
 
-    /// Reads objects until they have `bytes_max`. Those that cannot be decoded are reported, and skipped from now on.
+    /// Reads objects until they have `bytes_max`. Those that cannot be read are reported, and skipped from now on.
     async fn read_sources(&mut self, objects: Vec<Listed>, bytes_max: u64, report: &mut Report) -> Result<Vec<Source>> {
         let mut sources = Vec::new();
         let mut total = 0;
@@ -218,7 +239,10 @@ impl Mover<'_> {
             }
             self.lease.renew(&self.context.storage, self.context.clock.unchecked()).await?;
             self.crashes.step(Some(Step::new(listed.path.table, Hour(0)).merging(Some(&named), named.1)));
-            let bytes = self.context.storage.get(&listed.meta.location).await?;
+            let Some(bytes) = self.context.skip_refused(self.context.storage.get(&listed.meta.location).await)? else {
+                self.skipped.insert(named);
+                continue;
+            };
             let bytes = bytes.filter(|bytes| bytes.len() as u64 == listed.meta.size).ok_or(Error::Conflict)?;
             let days = count_by_day(self.context, listed.path.table, bytes.clone());
             if days.is_err() && heal_object(self.context, &listed.path).await? == Health::Mended {

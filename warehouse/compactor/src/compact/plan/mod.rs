@@ -7,10 +7,11 @@ pub(super) mod rules;
 use super::context::Context;
 use super::crashes::Crashes;
 use super::garbage::GRACE_MICROS;
+use super::one_copy::REPLACE_AFTER;
 use super::outlines::Outlines;
-use super::settings::{Mode, Task, micros};
+use super::settings::{Cutoffs, Mode, Task, micros};
 use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, HourState, Merged, Outline, State};
-use crate::layout::{self, Kind, Side};
+use crate::layout::{self, Kind, MergedId, Side};
 use crate::storage::Listed;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -44,8 +45,14 @@ impl Planner<'_> {
         let state = outline.head.hour(hour);
         let now = self.context.now();
         let cutoffs = &self.task.cutoffs;
-        let is_expiring =
-            cutoffs.expires_all(hour) || cutoffs.rules(hour).is_some_and(|it| state.checked_rules != Some(it));
+        let sums = outline.hour(hour);
+        let is_expiring = if cutoffs.expires_all(hour) {
+            !self.waits_to_expire(hour, state)
+        } else {
+            cutoffs.rules(hour).is_some_and(|rules| state.checked_rules != Some(rules))
+                && sums.replacing_bytes == 0
+                && !self.context.refusals.has_any_in(self.table, hour)
+        };
         if !self.crashes.allows(self.table, hour, self.task.mode, cutoffs.expires_all(hour)) {
             return false;
         }
@@ -55,16 +62,46 @@ impl Planner<'_> {
             || !(state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + age_max).contains(&now)
             || !state.losses.is_empty()
             || (hour.start() <= now && state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS)
-            || (self.is_replace_due(hour) && outline.hour(hour).ready_bytes.is_some())
+            || (self.is_replace_due(hour) && sums.ready_bytes.is_some())
+            || (sums.replacing_bytes > 0 && sums.merged_at + self.wait() <= now)
             || (state.listed.objects > 0 && is_expiring)
             || outline.is_modified(&self.context.storage, self.table, hour)
+    }
+
+    /// How long objects stay, in µs, after a commit has hidden them: queries that began earlier are still reading them.
+    fn wait(&self) -> i64 {
+        let wait = micros(self.context.settings.replace_after.unwrap_or(REPLACE_AFTER)).min(GRACE_MICROS);
+        if self.task.mode == Mode::Background { wait } else { 0 }
+    }
+
+    /// True for an hour that has reached its retention, and so left the export, only a short time ago.
+    fn waits_to_expire(&self, hour: Hour, state: &HourState) -> bool {
+        let retention = self.context.settings.retention.get(self.table.name());
+        let had_expired = |time: i64| Cutoffs::new(self.table, retention, time, 0).expires_all(hour);
+        let now = self.context.clock.retention_time();
+        // The size cap does not wait, and an hour that was listed after its time was never exported.
+        self.context.export_url.is_some() && had_expired(now) && !had_expired(state.listed_at.max(now - self.wait()))
+    }
+
+    /// The merged objects that are `Replacing`, and whose inputs may be deleted now.
+    pub(super) fn due_swaps(&self, state: &HourState, hour: Hour, listing: &[Listed]) -> Vec<MergedId> {
+        let is_due = |merged: &&Merged| {
+            let is_own = |kind| matches!(kind, Kind::Guard(id) | Kind::Replacement(id) if id == merged.id);
+            let is_earlier_attempt = |kind| matches!(kind, Kind::Guard(id) if merged.holds(id));
+            merged.created_at + self.wait() <= self.context.now()
+                || self.task.cutoffs.expires_all(hour)
+                || (merged.is_filtered && self.context.is_low_on_disk())
+                // Other engines fail until a swap that has begun is finished.
+                || listing.iter().map(|it| Kind::from(&it.path)).any(|kind| is_own(kind) || is_earlier_attempt(kind))
+        };
+        state.merged.iter().filter(|it| it.state == State::Replacing).filter(is_due).map(|merged| merged.id).collect()
     }
 
     /// Records a listing that has been surveyed, and drops the copies that are gone.
     pub(super) fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
-            self.drop_lost_sides(merged, hour, objects, copies);
+            self.drop_lost_sides(merged, hour, copies);
             let copy_size = copies.get(&self.context.storage.path(&merged.id.copy_key(self.table, hour))).copied();
             let Some(next) = rules::state_after_listing(merged, objects, copy_size) else { return false };
             merged.state = next;
@@ -84,14 +121,12 @@ impl Planner<'_> {
         state.unseal();
     }
 
-    /// Forgets the side objects that are not among `existing`, or whose object has been rewritten.
-    fn drop_lost_sides(&self, merged: &mut Merged, hour: Hour, listing: &[Listed], existing: &BTreeMap<Path, u64>) {
-        let replacement = merged.replacement_in(listing);
+    /// Forgets the side objects that are not among `existing`.
+    fn drop_lost_sides(&self, merged: &mut Merged, hour: Hour, existing: &BTreeMap<Path, u64>) {
         merged.sides.retain(|name, stored| {
             let path = |side: Side| self.context.storage.path(&side.key(self.table, hour, stored.id));
             let size = Side::of(self.table).find(|side| side.name() == name).and_then(|side| existing.get(&path(side)));
-            let exists = size.copied() == Some(stored.size);
-            (exists || stored.size == 0) && replacement.is_none_or(|listed| stored.describes(&listed.meta))
+            size.copied() == Some(stored.size) || stored.size == 0
         });
     }
 
@@ -115,13 +150,11 @@ impl Planner<'_> {
         self.task.erase.is_none() && self.context.is_replace_due(hour)
     }
 
-    /// Marks the copies that are ready to replace their inputs. Once committed, this cannot be undone.
-    pub(super) fn start_replacing(&self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> bool {
-        // Queries that started before the copy existed are still reading its inputs.
-        let wait = self.context.settings.replace_after.filter(|_| self.task.mode == Mode::Background);
-        let created_before = self.context.now() - wait.map_or(0, micros).min(GRACE_MICROS);
+    /// Marks the copies that are ready to replace their inputs, and returns them. Once committed, this cannot be undone.
+    pub(super) fn start_replacing(&self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> Vec<MergedId> {
+        let created_before = self.context.now() - self.wait();
         let is_due = self.is_replace_due(hour);
-        let mut has_started = false;
+        let mut started = Vec::new();
         for merged in &mut state.merged {
             if !is_due || merged.state != State::Copy {
                 continue;
@@ -133,12 +166,9 @@ impl Planner<'_> {
                 continue;
             }
             merged.state = State::Replacing;
-            has_started = true;
+            started.push(merged.id);
         }
-        if has_started {
-            state.epoch += 1;
-            state.pending_since = Some(state.listed_at);
-        }
-        has_started
+        state.epoch += u64::from(!started.is_empty());
+        started
     }
 }

@@ -116,6 +116,7 @@ mod tests {
             sides: Default::default(),
             summary_size: None,
             is_held: false,
+            is_filtered: false,
             inputs: crate::catalog::fingerprint(&inputs),
             cover: inputs.iter().map(|input| &input.path).collect(),
         }

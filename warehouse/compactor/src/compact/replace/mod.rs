@@ -1,8 +1,13 @@
 //! Decides whether a merged object may take the place of its inputs: only once it has been read back whole.
 //!
+//! Every change has one order. A copy is committed, and then exported. Queries that began earlier get their time, and only
+//! then does `swap` delete the inputs. That holds whether the copy merges originals, joins merged objects (`join`), or
+//! leaves out rows (`filter`). The last two are `Replacing` from the start, since readers must not go back to their inputs.
+//!
 //! A copy is read before the commit that starts its replacement, and a bad one is merged again. The object in the table
 //! is read before the inputs are deleted, and a bad one is replaced together with them. Nothing is deleted for being
 //! damaged until a good substitute is committed.
+pub(super) mod filter;
 mod join;
 mod swap;
 
@@ -10,10 +15,10 @@ use super::action::{Action, HourOutcome};
 use super::context::{Context, SkippedObjects};
 use super::plan::Planner;
 use super::report::Report;
-use super::settings::Task;
+use super::settings::{Mode, Task};
 use super::soundness::CopyChecker;
-use super::work::JobRunner;
-use crate::catalog::{HourState, Manifest, Merged, State};
+use super::work::{Job, JobResult, JobRunner};
+use crate::catalog::{self, HourState, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Day, MergedId};
 use crate::storage::Listed;
@@ -43,54 +48,102 @@ impl Replacer<'_> {
         CopyChecker { context: self.context, table: self.table, cutoffs: &self.task.cutoffs, skipped: self.skipped }
     }
 
-    /// Reads the copies that have just been marked `Replacing`, and takes the bad ones out of `state`.
+    /// Reports the inputs of a job that could not be read, and leaves them out from now on.
+    fn note_unreadable(&mut self, job: &Job, done: &JobResult) {
+        for at in done.unreadable.keys() {
+            done.report_input(*at, &job.inputs[*at].0, self.context, self.report);
+            self.skipped.insert(job.inputs[*at].clone());
+        }
+    }
+
+    /// Reads a job's copy back to check that it is sound, and returns its entry for the manifest.
+    async fn read_back(&self, job: &Job, mut done: JobResult, listing: &[Listed]) -> Result<Merged> {
+        let hour = Hour(job.hour);
+        let cover = job.cover(&done);
+        let copy = done.copy.take().ok_or(Error::Conflict)?;
+        let mut merged =
+            Merged { state: State::Replacing, ..copy.entry(self.context.now(), Default::default(), cover) };
+        merged.inputs = catalog::fingerprint(merged.inputs_in(listing));
+        let checker = self.checker();
+        if self.task.mode != Mode::DryRun && !checker.is_sound(checker.copy_of(hour, &merged), &merged, listing).await?
+        {
+            return Err(Error::BadWrite(merged.id.copy_key(self.table, hour)));
+        }
+        Ok(merged)
+    }
+
+    /// Enters a merged object that is `Replacing`, in the place of the entries that have any of its rows.
+    fn start(&self, state: &mut HourState, hour: Hour, merged: Merged) {
+        state.merged.retain(|other| {
+            let is_outdated = other.state == State::Copy && other.cover.overlaps(&merged.cover);
+            !is_outdated && !merged.cover.contains(&other.id.path(self.table, hour))
+        });
+        state.merged.push(merged);
+        state.epoch += 1;
+    }
+
+    /// Reads the copies that have just `started` replacing, and takes the bad ones out of `state`. Those that the store
+    /// refuses remain copies. Returns `None` if that is all of them.
     pub(super) async fn confirm_replacing(
         &mut self,
         state: &mut HourState,
         hour: Hour,
-        listing: Vec<Listed>,
-    ) -> Result<HourOutcome> {
+        listing: &[Listed],
+        mut started: Vec<MergedId>,
+    ) -> Result<Option<HourOutcome>> {
         let now = self.context.now();
         self.runner.lease.renew(&self.context.storage, now).await?;
-        let is_replacing = |merged: &&Merged| merged.state == State::Replacing;
         let check = async |merged: &Merged| {
-            let is_sound = self.checker().is_sound(self.checker().copy_of(hour, merged), merged, &listing).await?;
-            Result::Ok((!is_sound).then_some((merged.id, merged.created_at)))
+            let is_sound = self.checker().is_sound(self.checker().copy_of(hour, merged), merged, listing).await;
+            Result::Ok((merged.id, merged.created_at, self.context.skip_refused(is_sound)?))
         };
-        let checks = stream::iter(state.merged.iter().filter(is_replacing)).map(&check);
-        let bad: Vec<_> = checks.buffered(self.runner.workers()).try_collect().await?;
-        let bad: Vec<_> = bad.into_iter().flatten().collect();
-        state.merged.retain(|merged| bad.iter().all(|(id, _)| *id != merged.id));
-        if state.merged.iter().any(|merged| is_replacing(&merged)) {
-            return Ok(HourOutcome::Act(Action::Replace(listing)));
+        let checks = stream::iter(state.merged.iter().filter(|merged| started.contains(&merged.id))).map(&check);
+        let checks: Vec<_> = checks.buffered(self.runner.workers()).try_collect().await?;
+        let mut bad = Vec::new();
+        for (id, created_at, is_sound) in checks.into_iter().filter(|(.., is_sound)| *is_sound != Some(true)) {
+            started.retain(|other| *other != id);
+            if is_sound.is_some() {
+                state.merged.retain(|merged| merged.id != id);
+                bad.push((id, created_at));
+            } else if let Some(refused) = state.merged.iter_mut().find(|merged| merged.id == id) {
+                refused.state = State::Copy;
+                refused.is_held = true;
+            }
+        }
+        if started.is_empty() && bad.is_empty() {
+            return Ok(None);
+        }
+        state.pending_since = Some(state.listed_at);
+        if !started.is_empty() {
+            return Ok(Some(HourOutcome::Act(Action::Replace(listing.to_vec(), started))));
         }
         // A store that damages each new copy must not keep the pass here for ever.
         let Some((id, _)) = bad.iter().find(|(_, created_at)| *created_at >= self.started_at) else {
-            return Ok(HourOutcome::MoreToMerge);
+            return Ok(Some(HourOutcome::MoreToMerge));
         };
         self.report.errors.push((self.table, self.day, Error::BadWrite(id.copy_key(self.table, hour))));
-        Ok(HourOutcome::Finished)
+        Ok(Some(HourOutcome::Finished))
     }
 
-    /// What continues the hour's replacements. One whose object was found bad is merged again from its inputs.
+    /// What continues the hour's replacements, if any is due. One whose object was found bad is merged again.
     pub(super) async fn resume_replacing(
         &mut self,
         manifest: &mut Manifest,
         hour: Hour,
         listing: &[Listed],
-    ) -> Result<Action> {
+    ) -> Result<Option<Action>> {
         let version = manifest.version + 1;
         let state = manifest.hour_mut(hour);
+        let mut due = self.planner.due_swaps(state, hour, listing);
         let unsound = &mut *self.unsound;
-        let bad = state.merged.iter().find(|it| it.state == State::Replacing && unsound.remove(&it.id)).cloned();
-        let Some(bad) = bad else { return Ok(Action::Replace(listing.to_vec())) };
-        if self.task.cutoffs.expires_all(hour) {
-            state.merged.clear();
-            return Ok(Action::Expire(listing.to_vec()));
+        if let Some(bad) = state.merged.iter().find(|it| due.contains(&it.id) && unsound.remove(&it.id)).cloned() {
+            if self.task.cutoffs.expires_all(hour) {
+                state.merged.clear();
+                return Ok(Some(Action::Expire(listing.to_vec())));
+            }
+            let substitute = self.merge_again(state, hour, &bad, listing, version).await?;
+            due.push(substitute.ok_or_else(|| Error::BadReplacement(bad.id.path(self.table, hour).key()))?);
         }
-        if !bad.is_intact(listing) || !self.merge_again(state, hour, &bad, listing, version).await? {
-            return Err(Error::BadReplacement(bad.id.path(self.table, hour).key()));
-        }
-        Ok(Action::Replace(listing.to_vec()))
+        Ok((!due.is_empty()).then(|| Action::Replace(listing.to_vec(), due)))
     }
 }

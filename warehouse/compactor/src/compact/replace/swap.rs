@@ -2,9 +2,9 @@
 //!
 //! Every step can be repeated, so the next pass finishes a swap that was killed at any point.
 use super::Replacer;
-use crate::catalog::{HourState, Merged, State};
+use crate::catalog::{HourState, Merged};
 use crate::error::{Error, Result};
-use crate::layout::Kind;
+use crate::layout::{Kind, MergedId};
 use crate::storage::Listed;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -18,22 +18,22 @@ Parquet, so that queries fail rather than count rows twice. If it stays, run `me
 
 /// How a replacement ended.
 enum SwapOutcome {
-    Swapped {
-        originals: u64,
-    },
+    /// It has deleted this many originals for no other reason than that they were merged.
+    Swapped { originals: u64 },
     /// The object in the table is not the one that was merged, so the inputs and the guards stay.
     Unsound,
 }
 
 impl Replacer<'_> {
-    /// Swaps the inputs of all of an hour's merged objects that are `Replacing`.
+    /// Swaps the inputs of an hour's merged objects that are `due`.
     pub(in crate::compact) async fn replace_all(
         &mut self,
         hour: Hour,
         state: &HourState,
         listing: &[Listed],
+        due: &[MergedId],
     ) -> Result<()> {
-        let replacing = || state.merged.iter().filter(|merged| merged.state == State::Replacing);
+        let replacing = || state.merged.iter().filter(|merged| due.contains(&merged.id));
         let replacements = stream::iter(replacing()).map(|merged| self.replace(hour, merged, listing));
         let outcomes: Vec<Result<SwapOutcome>> = replacements.buffered(self.runner.workers()).collect().await;
         let mut result = Ok(());
@@ -55,7 +55,8 @@ impl Replacer<'_> {
     /// long as it is there twice.
     async fn replace(&self, hour: Hour, merged: &Merged, listing: &[Listed]) -> Result<SwapOutcome> {
         let storage = &self.context.storage;
-        self.delete_joined_copies(hour, merged).await?;
+        // A stalled server could put an input back from its copy.
+        storage.delete(merged.joined().map(|id| storage.path(&id.copy_key(self.table, hour))).collect()).await?;
         let guards = merged.id.guard_keys(self.table, hour);
         for guard in &guards {
             storage.put(guard, Bytes::from_static(GUARD_TEXT)).await?;
@@ -79,6 +80,7 @@ impl Replacer<'_> {
         storage.delete(merged.inputs_in(listing).map(|input| input.meta.location.clone()).collect()).await?;
         storage.delete(guards.iter().map(|guard| storage.path(guard)).collect()).await?;
         let originals = merged.inputs_in(listing).filter(|input| Kind::from(&input.path) == Kind::Original);
+        let originals = originals.filter(|_| !merged.is_filtered);
         Ok(SwapOutcome::Swapped { originals: originals.count() as u64 })
     }
 

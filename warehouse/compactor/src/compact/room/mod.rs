@@ -1,12 +1,12 @@
 //! Makes room on a volume that is too full for a commit, by deleting what the commit would have allowed to delete.
 //!
-//! This is the one exception to "commit, then act". It is safe because it only deletes: rows that are due to go, and
+//! This is the one exception to "commit, export, then delete". It is safe because it only deletes: rows that are due to go, and
 //! objects that can be made again. The pass that follows records it.
 mod note;
 
 use super::Compactor;
 use super::context::{Context, is_full};
-use super::expire::rewrite::remaining_rows;
+use super::expire::remaining::remaining_rows;
 use super::garbage::{Collect, GarbageCollector};
 use super::plan::rules::{Removal, removal};
 use super::report::Report;
@@ -71,7 +71,7 @@ impl Compactor {
             }
             None => self.delete_expired(&mut room).await?,
         }
-        self.room_maker().delete_spare(&mut room).await?;
+        self.room_maker().delete_spare(&room).await?;
         room.note.write(&self.context.storage, &self.freed).await;
         let Some(mut report) = Box::pin(pass(self)).await? else { return Ok(None) };
         report.replaced += room.report.replaced;
@@ -197,7 +197,7 @@ impl RoomMaker<'_> {
             return Ok(());
         }
         for object in objects {
-            let Some(bytes) = self.context.storage.get(&object.meta.location).await? else { continue };
+            let Some(bytes) = self.context.get_unless_refused(&object.meta.location).await? else { continue };
             let Some(rest) = remaining_rows(self.context, &object, bytes, filter, &mut room.report)? else { continue };
             if rest.rows > 0 {
                 room.needs(rest.object.len() as u64);
@@ -216,7 +216,7 @@ impl RoomMaker<'_> {
 
     /// Deletes garbage without waiting for its grace period. If that leaves too little room to remove rows, it also
     /// deletes what can be built again.
-    async fn delete_spare(&self, room: &mut Room) -> Result<()> {
+    async fn delete_spare(&self, room: &Room) -> Result<()> {
         self.context.storage.remove_temporary_files(WRITE_TIME);
         let needed = room.rewritten_bytes.map_or(0, |bytes| bytes + COMMIT_BYTES);
         let has_room = || self.context.storage.free_bytes().is_some_and(|free| free >= needed);
@@ -224,9 +224,11 @@ impl RoomMaker<'_> {
             let versions = Versions::list(&self.context.storage, table).await?;
             for day in versions.days() {
                 let copies = BTreeMap::new();
-                let mut collector =
-                    GarbageCollector { context: self.context, table, day, copies: &copies, report: &mut room.report };
-                match collector.collect(&versions, Collect::WithoutGrace).await {
+                let collector = GarbageCollector { context: self.context, table, day, copies: &copies };
+                let collect = async {
+                    collector.find(&versions, Collect::WithoutGrace).await?.delete(&self.context.storage).await
+                };
+                match collect.await {
                     Ok(()) | Err(Error::Manifest { .. } | Error::DamagedManifest(_) | Error::Conflict) => (),
                     Err(error) => return Err(error),
                 }

@@ -1,13 +1,13 @@
 //! Reads objects whole, and tells whether they are as they were written.
 use super::remedy::Fix;
 use super::{Inspector, Problem};
-use crate::catalog::{Defect, StoredSide};
+use crate::catalog::{Defect, version_of};
 use crate::codec::Remains;
-use crate::compact::context::download;
+use crate::compact::context::download_each;
 use crate::compact::traces::traces_in;
 use crate::error::Result;
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::StreamExt;
 use metlog_catalog::search;
 use metlog_model::time::Hour;
 use metlog_store::checksum::{Damage, Integrity, check_parquet};
@@ -33,6 +33,8 @@ pub(super) enum Format {
 /// What reading an object has shown.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Content {
+    /// True if the store has not delivered it, so that nothing is known.
+    pub(super) is_refused: bool,
     pub(super) damage: Option<String>,
     /// True if the damage is only in what is derived from its rows.
     pub(super) has_whole_rows: bool,
@@ -55,19 +57,23 @@ impl Inspector<'_> {
     }
 
     fn version(&self, meta: &ObjectMeta) -> (String, u32) {
-        (self.context.storage.key(&meta.location).to_owned(), StoredSide::version_of(meta))
+        (self.context.storage.key(&meta.location).to_owned(), version_of(meta))
     }
 
     /// Reads the objects among these that have not been read yet.
     pub(super) async fn read(&mut self, mut objects: Vec<ObjectMeta>, format: Format) -> Result<()> {
         let storage = self.context.storage.clone();
         objects.retain(|meta| self.content(meta).is_none());
-        let mut downloads = std::pin::pin!(download(&storage, objects));
-        while let Some((meta, bytes)) = downloads.try_next().await? {
+        let mut downloads = std::pin::pin!(download_each(&storage, objects));
+        while let Some((meta, bytes)) = downloads.next().await {
+            let Some(bytes) = self.context.skip_refused(bytes)? else {
+                self.state.contents.insert(self.version(&meta), Content { is_refused: true, ..Content::default() });
+                continue;
+            };
             let integrity = check(&bytes, format);
             let damage = integrity.as_ref().err().map(Fault::to_string);
             let has_whole_rows = damage.is_some() && Remains::of(&bytes).is_some_and(|it| it.lost_rows == 0);
-            let mut content = Content { damage, has_whole_rows, rows: rows(&bytes), unindexed: Vec::new() };
+            let mut content = Content { damage, has_whole_rows, rows: rows(&bytes), ..Content::default() };
             if let (Format::Spans(hour), Ok(_)) = (format, &integrity) {
                 // A newer release may have added a column.
                 let traces = traces_in(self.context, bytes).unwrap_or_default();

@@ -20,7 +20,7 @@ impl Inspector<'_> {
         for Listed { path, meta } in listing {
             let key = path.key();
             let read = self.content(meta).filter(|content| content.damage.is_none()).and_then(|content| content.rows);
-            let recorded = state.contents(&key, meta.size, meta.e_tag.as_deref()).map(|contents| contents.rows);
+            let recorded = state.contents(&key, meta.size).map(|contents| contents.rows);
             if let Some((read, recorded)) = read.zip(recorded)
                 && read != recorded
             {
@@ -43,7 +43,10 @@ impl Inspector<'_> {
             let expected: Option<BTreeMap<Hour, u64>> = tally.hours.iter().map(|it| rows_of(it.hour())).collect();
             let Some(mut expected) = expected else { continue };
             expected.retain(|_, rows| *rows > 0);
-            let Some(Ok(mut counted)) = storage.get(&storage.path(&key)).await?.map(tallied_rows) else { continue };
+            let Some(Ok(mut counted)) = self.context.get_unless_refused(&storage.path(&key)).await?.map(tallied_rows)
+            else {
+                continue;
+            };
             // A message may have any number of tokens.
             let mut groupings = tally.groupings.iter().filter(|grouping| **grouping != Grouping::Tokens as i32);
             if groupings.any(|grouping| counted.remove(grouping).unwrap_or_default() != expected) {

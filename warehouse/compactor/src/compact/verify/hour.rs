@@ -162,7 +162,7 @@ impl Inspector<'_> {
     fn update_marks(&self, state: &mut HourState, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for object in listing {
-            let Some(content) = self.content(&object.meta) else { continue };
+            let Some(content) = self.content(&object.meta).filter(|content| !content.is_refused) else { continue };
             if content.has_lost_rows() {
                 state.losses.note_damaged(object);
                 continue;
@@ -229,14 +229,14 @@ impl Inspector<'_> {
         holders.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for merged in holders {
             let put_back = |source| Fix::PutBack { merged: Box::new(merged.clone()), source };
-            // Its copy and inputs would bring back what was erased from it.
+            // Its copy and inputs would bring back what an earlier release has erased from it.
             let checked = state.checked.get(&merged.id.path(table, hour).key());
             if checked.is_none_or(|checked| checked.size == merged.size) {
                 let key = merged.id.copy_key(table, hour);
                 if self.is_whole(&key).await? {
                     return Ok(put_back(Source::Copy(key)));
                 }
-                let has_inputs = merged.inputs.objects > 0 && merged.is_intact(all);
+                let has_inputs = merged.inputs.objects > 0 && !merged.is_filtered && merged.is_intact(all);
                 if is_itself(merged) && has_inputs && !merged.inputs_in(all).any(|it| state.losses.is_damaged(it)) {
                     return Ok(Fix::Delete);
                 }
@@ -253,7 +253,7 @@ impl Inspector<'_> {
     }
 
     async fn is_whole(&mut self, key: &str) -> Result<bool> {
-        Ok(self.read_key(key, Format::Parquet).await?.is_some_and(|(_, content)| content.damage.is_none()))
+        Ok(self.read_key(key, Format::Parquet).await?.is_some_and(|(_, it)| it.damage.is_none() && !it.is_refused))
     }
 
     /// What other engines would count twice or fail on, and what only the footers say. `stored` is the manifest's state.

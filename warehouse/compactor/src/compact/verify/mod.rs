@@ -12,7 +12,6 @@ mod trace_index;
 use super::Compactor;
 use super::context::Context;
 use super::day::DayJob;
-use super::export::Refresh;
 use super::integrity::losses::Surveyor;
 use super::integrity::notes::read_notes;
 use super::report::{Report, read_status};
@@ -22,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::iceberg::{DamagedFile, Transaction};
 use crate::layout::{self, COPIES, Day};
 use content::{Content, Format};
-use metlog_model::object_path::Partition;
+use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, TIMESTAMP_END};
 use metlog_runtime::boxed;
@@ -62,6 +61,8 @@ pub enum FindingOutcome {
     Repaired,
     /// Its rows are given up.
     Accepted,
+    /// It could not be checked, and is left as it is.
+    Skipped,
 }
 
 /// An object that is not as it should be.
@@ -146,7 +147,6 @@ struct Verifier<'v> {
 struct Inspector<'i> {
     context: &'i Context,
     surveyor: Surveyor<'i>,
-    export_url: Option<&'i str>,
     table: Table,
     totals: &'i mut Totals,
     state: &'i mut InspectorState,
@@ -173,6 +173,7 @@ impl Compactor {
     #[boxed(?Send)]
     pub async fn verify(&mut self, scope: &Scope, on_event: &mut dyn FnMut(Event)) -> Result<Totals> {
         let writes = scope.repairs || scope.accepts_losses;
+        self.forget_refusals(Mode::Complete).await?;
         if writes {
             self.context.check_conditional_writes().await?;
             self.context.check_clock(Mode::Complete).await?;
@@ -182,7 +183,7 @@ impl Compactor {
             warn_of(&report);
         }
         if scope.tables == Table::ALL {
-            Box::pin(verify_records(&self.context.storage, scope, on_event)).await?;
+            Box::pin(verify_records(&self.context, scope, on_event)).await?;
         }
         // Those that a repair cannot delete would tell of an accepted loss again.
         let notes = if scope.accepts_losses { Default::default() } else { read_notes(&self.context.storage).await? };
@@ -198,7 +199,8 @@ impl Compactor {
                 new_entries: Vec::new(),
                 accepted: BTreeSet::new(),
             };
-            Box::pin(verifier.run()).await?;
+            let outcome = Box::pin(verifier.run()).await;
+            self.context.skip_refused(outcome)?;
         }
         if writes {
             for table in Table::ALL {
@@ -210,6 +212,11 @@ impl Compactor {
                 .await;
             self.backlog().publish_losses().await;
         }
+        for (key, reason) in self.context.refusals.all() {
+            let hours = ObjectPath::parse(&key).and_then(|path| path.partition.hour()).map(hour::only);
+            let outcome = FindingOutcome::Skipped;
+            on_event(Event::Finding(Finding { key, defect: Defect::Refused, reason, hours, rows: None, outcome }));
+        }
         Ok(totals)
     }
 }
@@ -219,7 +226,6 @@ impl Verifier<'_> {
         Inspector {
             context: &self.compactor.context,
             surveyor: self.compactor.surveyor(),
-            export_url: self.compactor.export_url.as_deref(),
             table: self.table,
             totals: self.totals,
             state: &mut self.state,
@@ -251,7 +257,8 @@ impl Verifier<'_> {
             false => Cover::default(),
         };
         for (days_done, day) in days.iter().enumerate() {
-            Box::pin(self.verify_day(*day, 24 * days_done..24 * days.len())).await?;
+            let outcome = Box::pin(self.verify_day(*day, 24 * days_done..24 * days.len())).await;
+            self.compactor.context.skip_refused(outcome)?;
         }
         let mut unpartitioned = self.inspector().look_at_manifests(Day::UNPARTITIONED).await?;
         if self.writes() && !unpartitioned.is_empty() {
@@ -274,7 +281,7 @@ impl Verifier<'_> {
         }
         let mut report = Report::default();
         self.compactor.outlines.observe(&self.compactor.context.storage, table).await?;
-        Box::pin(self.compactor.exporter().export(table, &Cutoffs::none(table), Refresh::Changed, &mut report)).await;
+        Box::pin(self.compactor.exporter().export(table, &Cutoffs::none(table), &mut report)).await;
         warn_of(&report);
         self.state.is_rereading = true;
         let mut left = self.inspector().look(Partition::Unknown).await?.problems;
@@ -301,7 +308,8 @@ impl Verifier<'_> {
         for hour in used.into_iter().filter(|hour| self.scope.hours.contains(hour)) {
             let hours_done = progress.start + hour.of_day() as usize;
             (self.on_event)(Event::Progress { table: self.table, hours_done, hours: progress.end });
-            let problems = self.verify_partition(hour.into()).await?;
+            let outcome = self.verify_partition(hour.into()).await;
+            let problems = self.compactor.context.skip_refused(outcome)?.unwrap_or_default();
             troubled.extend((!problems.is_empty()).then_some(hour));
             found.extend(problems);
         }
@@ -386,7 +394,12 @@ impl Inspector<'_> {
         let problem = |key: &str, fix| Problem::new(key, Defect::Damaged, reason, hours.clone(), fix);
         let mut problems: Vec<Problem> = damaged.iter().map(|path| problem(storage.key(path), Fix::Pass)).collect();
         for (name, meta) in versions.splits(day) {
-            if storage.get(&meta.location).await?.is_some_and(|content| !catalog::is_split_whole(name, &content)) {
+            if self
+                .context
+                .get_unless_refused(&meta.location)
+                .await?
+                .is_some_and(|content| !catalog::is_split_whole(name, &content))
+            {
                 problems.push(problem(storage.key(&meta.location), Fix::Delete));
             }
         }
@@ -418,7 +431,7 @@ impl Inspector<'_> {
     }
 
     async fn look_at_export(&self) -> Result<Vec<Problem>> {
-        let Some(url) = self.export_url else { return Ok(Vec::new()) };
+        let Some(url) = &self.context.export_url else { return Ok(Vec::new()) };
         let transaction = Transaction::begin(self.context.storage.clone(), url, self.table).await?;
         let problem = |DamagedFile { key, is_manifest }| {
             let fix = if is_manifest { Fix::Delete } else { Fix::Pass };

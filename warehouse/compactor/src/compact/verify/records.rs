@@ -2,6 +2,7 @@
 use super::remedy::{Fix, move_aside};
 use super::{Event, Finding, FindingOutcome, Inspector, Problem, Scope};
 use crate::catalog::Defect;
+use crate::compact::context::Context;
 use crate::compact::integrity::history;
 use crate::error::Result;
 use crate::storage::Storage;
@@ -14,14 +15,15 @@ const SAVED: &str = "saved";
 const OWNERS: &str = "_owners";
 
 /// Looks at `saved/` and `_owners/`, and mends or gives up what `scope` says.
-pub(super) async fn verify_records(storage: &Storage, scope: &Scope, on_event: &mut dyn FnMut(Event)) -> Result<()> {
+pub(super) async fn verify_records(context: &Context, scope: &Scope, on_event: &mut dyn FnMut(Event)) -> Result<()> {
+    let storage = &context.storage;
     let mut objects = storage.list(SAVED).await?;
     objects.retain(|meta| meta.location.extension() == Some("toml"));
     let is_json = |meta: &ObjectMeta| matches!(meta.location.extension(), Some("json" | "claim"));
     objects.extend(storage.list(OWNERS).await?.into_iter().filter(is_json));
     for meta in objects {
         let key = storage.key(&meta.location);
-        let Some(content) = storage.get(&meta.location).await? else { continue };
+        let Some(content) = context.get_unless_refused(&meta.location).await? else { continue };
         let damage = match key.starts_with(SAVED) {
             true => (scope.damage_of_saved)(&content),
             false => check_json(&content).err().map(|damage| damage.to_string()),
@@ -53,7 +55,7 @@ impl Inspector<'_> {
         let storage = &self.context.storage;
         let mut problems = Vec::new();
         for meta in storage.list(&history::directory(self.table, partition)).await? {
-            let Some(content) = storage.get(&meta.location).await? else { continue };
+            let Some(content) = self.context.get_unless_refused(&meta.location).await? else { continue };
             if history::is_damaged(meta.location.filename().unwrap_or_default(), &content) {
                 let reason = "it does not match its checksum";
                 let hours = partition.hour().map(super::hour::only);

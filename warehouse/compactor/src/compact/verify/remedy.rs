@@ -9,7 +9,7 @@ use crate::compact::integrity::rows::{RowSet, rows_of};
 use crate::compact::moves::Extent;
 use crate::compact::report::Report;
 use crate::error::{Error, Result};
-use crate::layout::{self, Kind, MergedId};
+use crate::layout::{self, COPIES, Day, Kind, MergedId};
 use crate::read::Resolver;
 use crate::storage::{Listed, Storage};
 use arrow::array::{AsArray, BooleanArray, RecordBatch};
@@ -187,6 +187,11 @@ impl Verifier<'_> {
     pub(super) async fn accept(&mut self, partition: Partition) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         let look = self.inspector().look(partition).await?;
+        // A copy or a daily object that the store refuses may still have the rows.
+        let copies = partition.hour().map(|hour| Day::from(hour).directory(&format!("{COPIES}/{}", self.table.name())));
+        if copies.is_some_and(|copies| self.compactor.context.refusals.has_any_below(&copies)) {
+            return Ok(());
+        }
         let mut given_up = Vec::new();
         let accepted_before = self.accepted.len();
         // Rows that have another copy are given up only if a repair has been tried.

@@ -72,7 +72,6 @@ impl Inspector<'_> {
 
     /// Reads the objects that are new since the last call.
     async fn list_index(&mut self) -> Result<()> {
-        let storage = &self.context.storage;
         let mut listed = list_index(self.context).await?;
         listed.retain(|object| object.meta.size > 0);
         let (used, _) = current(listed, |object: &IndexObject| &object.path);
@@ -84,7 +83,7 @@ impl Inspector<'_> {
                 continue;
             }
             // If it has been merged, the next listing has its entries.
-            let Some(bytes) = storage.get(&meta.location).await? else { continue };
+            let Some(bytes) = self.context.get_unless_refused(&meta.location).await? else { continue };
             let mut counts = BTreeMap::new();
             if read_index(&path, bytes, |entry| *counts.entry(entry.hour).or_default() += 1).is_err() {
                 counts.clear();
@@ -128,6 +127,10 @@ impl Inspector<'_> {
 
     /// Those of these traces that the index lacks for this hour.
     pub(super) async fn unindexed(&mut self, hour: i64, mut traces: Vec<String>) -> Result<Vec<String>> {
+        // A refused object of the index may have any entry.
+        if self.context.refusals.has_any_below(FOLDER) {
+            return Ok(Vec::new());
+        }
         if !self.state.index.loaded.contains(&hour)
             && let Err(error) = self.load_index(hour).await
         {

@@ -3,15 +3,16 @@
 //! A job decides and commits nothing. Each attempt names its copy anew, so none can overwrite a committed one.
 use super::memory::{Memory, Share};
 use crate::catalog::{Cover, Fingerprint, Merged, State, StoredSide};
-use crate::codec::{Codec, Fit, Output, Reading};
-use crate::compact::context::{Context, download};
+use crate::codec::{Codec, Fit, Output, Reading, RowFilter};
+use crate::compact::context::{Context, download_each};
 use crate::compact::crashes::Step;
-use crate::compact::settings::{Cutoffs, Mode, Task};
+use crate::compact::report::Report;
+use crate::compact::settings::{Mode, Task};
 use crate::error::{Error, Result};
-use crate::layout::{COPIES, EMPTY, MergedId, Side};
+use crate::layout::{COPIES, MergedId, Side};
 use crate::storage::Storage;
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::StreamExt;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -19,8 +20,11 @@ use metlog_store::checksum::Integrity;
 use object_store::ObjectMeta;
 use parquet::errors::ParquetError;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// An object without rows is never larger, so the footer of a larger one is not decoded to find out.
+const ROWLESS_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Job {
@@ -72,10 +76,33 @@ impl Job {
 pub(crate) struct JobResult {
     /// The copy, which holds all inputs except the unreadable ones and those that are left.
     pub(crate) copy: Option<Uploaded>,
-    /// The inputs that cannot be decoded, by position, with the reason.
+    /// The inputs that cannot be read, by position, with the reason.
     pub(crate) unreadable: BTreeMap<usize, String>,
+    /// Those of the unreadable inputs that the store refuses.
+    #[serde(default)]
+    pub(crate) refused: BTreeSet<usize>,
+    /// The inputs that have no rows.
+    #[serde(default)]
+    pub(crate) rowless: BTreeSet<usize>,
     /// How many inputs at the end did not fit.
     pub(crate) left: usize,
+}
+
+impl JobResult {
+    /// What a dry run that builds no objects takes a job to have made. `random` names the copy.
+    pub(in crate::compact) fn pretended(job: &Job, random: u32) -> JobResult {
+        let copy = Uploaded { id: MergedId::new(job.version, random), size: 0, sides: BTreeMap::new() };
+        JobResult { copy: Some(copy), ..JobResult::default() }
+    }
+
+    /// Reports the input at a position, which has this key, if it could not be read.
+    pub(in crate::compact) fn report_input(&self, at: usize, key: &str, context: &Context, report: &mut Report) {
+        match self.unreadable.get(&at) {
+            Some(reason) if self.refused.contains(&at) => context.refusals.note(key, reason),
+            Some(reason) => report.note_unreadable(key, reason),
+            None => (),
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -89,7 +116,18 @@ impl Uploaded {
     /// Its entry in the manifest.
     pub(crate) fn entry(self, created_at: i64, inputs: Fingerprint, cover: Cover) -> Merged {
         let Uploaded { id, size, sides } = self;
-        Merged { id, state: State::Copy, created_at, size, sides, summary_size: None, is_held: false, inputs, cover }
+        Merged {
+            id,
+            state: State::Copy,
+            created_at,
+            size,
+            sides,
+            summary_size: None,
+            is_held: false,
+            is_filtered: false,
+            inputs,
+            cover,
+        }
     }
 }
 
@@ -107,8 +145,8 @@ pub(crate) struct Worker {
     pub(crate) storage: Storage,
     pub(crate) codec: Arc<dyn Codec>,
     pub(crate) table: Table,
-    /// In a dry run, which stores nothing: the rows that a real pass would have removed before it merged.
-    pub(crate) preview: Option<Cutoffs>,
+    /// False in a dry run.
+    pub(crate) stores: bool,
     /// What the jobs that run side by side have to share.
     pub(crate) memory: Memory,
     /// A copy that is half as large again as its inputs is given up at this size, and made from fewer.
@@ -121,7 +159,7 @@ impl Worker {
             storage: context.storage.clone(),
             codec: context.codec.clone(),
             table,
-            preview: None,
+            stores: true,
             memory: Memory::default(),
             copy_bytes_max: context.limits.copy_bytes_max,
         }
@@ -129,17 +167,27 @@ impl Worker {
 
     /// A worker that stores nothing if `task` is a dry run.
     pub(in crate::compact) fn for_task(context: &Context, task: &Task<'_>, table: Table) -> Worker {
-        let preview = (task.mode == Mode::DryRun).then(|| task.cutoffs.clone());
-        Worker { preview, ..Worker::new(context, table) }
+        Worker { stores: task.mode != Mode::DryRun, ..Worker::new(context, table) }
     }
 
     /// Carries out a job. `random` names the copy. `on_step` is called before each step that may run out of memory.
     pub(crate) async fn run(&self, job: &Job, random: u32, on_step: &dyn Fn(Step)) -> Result<JobResult> {
+        self.run_filtered(job, None, random, on_step).await
+    }
+
+    /// Like [`Worker::run`], but leaves out the rows that match `filter`.
+    pub(crate) async fn run_filtered(
+        &self,
+        job: &Job,
+        filter: Option<&dyn RowFilter>,
+        random: u32,
+        on_step: &dyn Fn(Step),
+    ) -> Result<JobResult> {
         // Only an eager merger can tell which input is at fault, for an error or for a crash.
         let mut reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
         let mut taken = job.inputs.len();
         let (mut done, output, _share) = loop {
-            match self.build(job, taken, reading, on_step).await {
+            match self.build(job, filter, taken, reading, on_step).await {
                 Ok(AttemptOutcome::Ended { done, output, share }) => break (done, output, share),
                 Ok(AttemptOutcome::TooLarge(inputs)) => taken = inputs,
                 Err(Error::Parquet(_)) if reading == Reading::Lazy => reading = Reading::Eager,
@@ -153,12 +201,19 @@ impl Worker {
         let object = self.codec.with_cover(object, &job.cover(&done))?;
         let size = object.len() as u64;
         self.store(&id.copy_key(self.table, hour), object).await?;
-        done.copy = Some(Uploaded { id, size, sides: self.store_sides(hour, id, sides, None).await? });
+        done.copy = Some(Uploaded { id, size, sides: self.store_sides(hour, id, sides).await? });
         Ok(done)
     }
 
     /// Merges at most the first `taken` inputs.
-    async fn build(&self, job: &Job, taken: usize, reading: Reading, on_step: &dyn Fn(Step)) -> Result<AttemptOutcome> {
+    async fn build(
+        &self,
+        job: &Job,
+        filter: Option<&dyn RowFilter>,
+        taken: usize,
+        reading: Reading,
+        on_step: &dyn Fn(Step),
+    ) -> Result<AttemptOutcome> {
         let hour = Hour(job.hour);
         // One input cannot be merged in smaller pieces, so it is to blame for a crash until its copy is stored.
         let blamed = job.inputs.first().filter(|_| job.inputs.len() == 1);
@@ -171,9 +226,17 @@ impl Worker {
             e_tag: None,
             version: None,
         };
-        let downloads = download(&self.storage, job.inputs.iter().take(taken).map(meta).collect());
-        let objects: Vec<Bytes> = downloads.map_ok(|(_, bytes)| bytes).try_collect().await?;
-        let unpacked = || objects.iter().map(|object| self.codec.unpacked_bytes(object)).fold(0, u64::saturating_add);
+        let mut downloads =
+            std::pin::pin!(download_each(&self.storage, job.inputs.iter().take(taken).map(meta).collect()));
+        let mut objects: Vec<Result<Bytes>> = Vec::new();
+        while let Some((_, bytes)) = downloads.next().await {
+            match bytes {
+                Err(error) if !error.is_unreadable() => return Err(error),
+                bytes => objects.push(bytes),
+            }
+        }
+        let unpacked =
+            || objects.iter().flatten().map(|object| self.codec.unpacked_bytes(object)).fold(0, u64::saturating_add);
         let share = self.memory.wait_for_share(job.bytes(), unpacked).await;
 
         let mut merger = self.codec.merger(self.table, reading)?;
@@ -189,9 +252,15 @@ impl Worker {
             done.left -= 1;
             input_bytes += input.1;
             step(Some(input), input_bytes);
-            let added_now = self.check_copy(&input.0, &bytes).and_then(|()| merger.add(self.as_merged(hour, bytes)?));
-            match added_now {
+            if bytes.as_ref().is_ok_and(is_rowless) {
+                done.rowless.insert(at);
+            }
+            match bytes.and_then(|bytes| merger.add(self.rows_to_merge(&input.0, bytes, filter)?)) {
                 Ok(()) => added += 1,
+                Err(Error::Refused { cause, .. }) => {
+                    done.unreadable.insert(at, cause.to_string());
+                    done.refused.insert(at);
+                }
                 Err(Error::Parquet(error)) => drop(done.unreadable.insert(at, error.to_string())),
                 Err(error) => return Err(error),
             }
@@ -212,19 +281,16 @@ impl Worker {
         })
     }
 
-    /// Damage in a copy without checksums would get valid ones, although the originals are still there.
-    fn check_copy(&self, key: &str, object: &[u8]) -> Result<()> {
-        if key.starts_with(COPIES) && self.codec.check(object)? == Integrity::NoChecksum {
+    /// An input without the rows that match `filter`.
+    fn rows_to_merge(&self, key: &str, object: Bytes, filter: Option<&dyn RowFilter>) -> Result<Bytes> {
+        let key_in_table = key.strip_prefix(COPIES).map(|rest| rest.trim_start_matches('/'));
+        // Damage in a copy without checksums would get valid ones, although the originals are still there.
+        if key_in_table.is_some() && self.codec.check(&object)? == Integrity::NoChecksum {
             return Err(ParquetError::General("it has no checksums".to_owned()).into());
         }
-        Ok(())
-    }
-
-    /// An input as a real pass would find it when it merges. Only in a dry run does that differ from the stored object.
-    pub(crate) fn as_merged(&self, hour: Hour, object: Bytes) -> Result<Bytes> {
-        let Some(cutoffs) = self.preview.as_ref().filter(|it| it.rules(hour).is_some()) else { return Ok(object) };
-        let path = ObjectPath { table: self.table, partition: hour.into(), listener: EMPTY.into(), segment: 0 };
-        Ok(self.codec.erase(&path, object, cutoffs)?.object)
+        let Some(filter) = filter else { return Ok(object) };
+        let path = ObjectPath::parse(key_in_table.unwrap_or(key)).ok_or(Error::Conflict)?;
+        Ok(self.codec.erase(&path, object, filter)?.object)
     }
 
     /// Stores side objects, and returns their entries for the manifest.
@@ -233,11 +299,10 @@ impl Worker {
         hour: Hour,
         id: MergedId,
         sides: Vec<(Side, Bytes)>,
-        source: Option<u32>,
     ) -> Result<BTreeMap<String, StoredSide>> {
         let mut stored = BTreeMap::new();
         for (side, bytes) in sides {
-            stored.insert(side.name().to_owned(), StoredSide { id, size: bytes.len() as u64, source });
+            stored.insert(side.name().to_owned(), StoredSide { id, size: bytes.len() as u64 });
             if !bytes.is_empty() {
                 self.store(&side.key(self.table, hour, id), bytes).await?;
             }
@@ -246,6 +311,11 @@ impl Worker {
     }
 
     async fn store(&self, key: &str, bytes: Bytes) -> Result<()> {
-        if self.preview.is_some() { Ok(()) } else { self.storage.put(key, bytes).await }
+        if self.stores { self.storage.put(key, bytes).await } else { Ok(()) }
     }
+}
+
+fn is_rowless(object: &Bytes) -> bool {
+    object.len() <= ROWLESS_BYTES_MAX
+        && metlog_writer::footer(object).is_ok_and(|it| it.file_metadata().num_rows() == 0)
 }

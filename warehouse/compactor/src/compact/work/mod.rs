@@ -4,7 +4,7 @@ mod memory;
 mod offer;
 mod threads;
 
-pub(super) use job::{Job, JobResult, Uploaded, Worker};
+pub(super) use job::{Job, JobResult, Worker};
 pub(super) use offer::{PATIENCE, Patience, remove_expired};
 
 use super::context::Context;

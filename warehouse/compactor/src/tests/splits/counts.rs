@@ -33,38 +33,25 @@ impl Fleet {
 }
 
 #[tokio::test]
-async fn count_notices_a_lost_or_cut_object_before_any_pass() {
+async fn next_pass_notices_what_a_lifecycle_rule_has_deleted() {
     for is_cut in [false, true] {
         let fleet = Fleet::replaced().await;
-        let catalog = &fleet.warehouse.catalog;
         let hours = [Hour(fleet.hour().0 - 1), fleet.hour()];
-        assert_eq!(fleet.view(catalog).await.changed_hours(&hours, u64::MAX).await.unwrap(), []);
-        let is_due = |later: i64| catalog.is_check_due(Table::Messages, fleet.hour(), fleet.warehouse.now() + later);
-        assert_eq!([0, HOUR].map(is_due), [false, true]);
-        let key = fleet.only_object().await;
-        match is_cut {
-            true => fleet.storage().put(&key, Bytes::from_static(b"PAR1")).await.unwrap(),
-            false => fleet.warehouse.delete(&key).await,
+        let mut compactor = fleet.compactor();
+        compactor.run(Mode::Background).await.unwrap();
+        for (lost, hour) in (1..).zip(hours) {
+            let key = fleet.warehouse.keys(&layout::directory("messages", hour)).await.remove(0);
+            match is_cut {
+                true => fleet.storage().put(&key, Bytes::from_static(b"PAR1")).await.unwrap(),
+                false => fleet.warehouse.delete(&key).await,
+            }
+            let view = fleet.view(&fleet.warehouse.catalog).await;
+            assert_eq!(view.changed_hours(&hours, u64::MAX).await.unwrap(), hours[..lost]);
+            compactor.run(Mode::Background).await.unwrap();
+            assert_eq!(compactor.losses().count(), lost);
+            let totals = fleet.view(&fleet.warehouse.catalog).await.totals(fleet.day()).await.unwrap();
+            assert_eq!(hours.map(|hour| totals.iter().any(|it| it.hour == hour)), [false, lost == 1]);
         }
-        assert_eq!(fleet.view(catalog).await.changed_hours(&hours, u64::MAX).await.unwrap(), [fleet.hour()]);
-        let totals = fleet.view(catalog).await.totals(fleet.day()).await.unwrap();
-        assert_eq!(hours.map(|hour| totals.iter().any(|it| it.hour == hour)), [true, false]);
-    }
-}
-
-#[tokio::test]
-async fn hours_that_are_too_many_for_one_count_are_checked_in_turn() {
-    let fleet = Fleet::replaced().await;
-    let hours = [Hour(fleet.hour().0 - 1), fleet.hour()];
-    let mut manifest = fleet.manifest().await;
-    for hour in hours {
-        manifest.hour_mut(hour).listed.objects = 50_000;
-    }
-    fleet.commit(manifest).await;
-    fleet.warehouse.delete(&fleet.only_object().await).await;
-    for expected in [&hours[..0], &hours[1..]] {
-        let view = fleet.view(&fleet.warehouse.catalog).await;
-        assert_eq!(view.changed_hours(&hours, u64::MAX).await.unwrap(), expected);
     }
 }
 

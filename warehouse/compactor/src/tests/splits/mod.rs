@@ -216,7 +216,10 @@ async fn background_pass_converts_what_an_earlier_release_has_committed() {
     let start = fleet.warehouse.hours_ago(AGE);
     assert_eq!((converted.rows, converted.times), (Some(4), Some((start, start + 6))));
     fleet.commit_as_earlier_release().await;
-    assert_eq!((fleet.check().await, fleet.split().await), (Some(HourTotals { times: None, ..converted }), None));
+    assert_eq!(
+        (fleet.check().await, fleet.split().await),
+        (Some(HourTotals { rows: None, times: None, ..converted }), None)
+    );
     fleet.compact(Mode::Background).await;
     assert_eq!(fleet.check().await, Some(converted));
 

@@ -1,0 +1,102 @@
+//! The objects that the store refuses to deliver, such as archived ones. They are skipped and named, but are no losses.
+//!
+//! A background compactor remembers them, so that a year of archived hours does not cost every pass a request for each.
+use crate::error::Result;
+use crate::layout::{self, COPIES};
+use crate::storage::Storage;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+/// A background pass stops asking again once the store has repeated this many refusals.
+const REPEATS_MAX: usize = 2;
+/// The status names at most this many objects.
+const NAMES_MAX: usize = 5;
+
+/// The refused objects, and how far they have been asked for again.
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    /// The store's reason for each key.
+    reasons: RefCell<BTreeMap<String, String>>,
+    /// The key that was asked for last.
+    cursor: String,
+}
+
+impl Refusals {
+    pub(super) fn note(&self, key: &str, reason: &dyn Display) {
+        if self.reasons.borrow_mut().insert(key.to_owned(), reason.to_string()).is_none() {
+            tracing::warn!("warehouse: skipping {key}, which the store refuses: {reason}");
+        }
+    }
+
+    pub(super) fn forget(&self, key: &str) {
+        self.reasons.borrow_mut().remove(key);
+    }
+
+    pub(super) fn contains(&self, key: &str) -> bool {
+        self.reasons.borrow().contains_key(key)
+    }
+
+    /// Each key with the store's reason.
+    pub(super) fn all(&self) -> BTreeMap<String, String> {
+        self.reasons.borrow().clone()
+    }
+
+    pub(super) fn has_any_below(&self, directory: &str) -> bool {
+        let start = format!("{directory}/");
+        self.reasons.borrow().range(start.clone()..).next().is_some_and(|(key, _)| key.starts_with(&start))
+    }
+
+    /// True if an object of this hour is refused, or a copy of one.
+    pub(super) fn has_any_in(&self, table: Table, hour: Hour) -> bool {
+        if self.reasons.borrow().is_empty() {
+            return false;
+        }
+        let directory = layout::directory(table.name(), hour);
+        self.has_any_below(&directory) || self.has_any_below(&format!("{COPIES}/{directory}"))
+    }
+
+    /// Forgets all refusals, and returns their keys.
+    pub(super) fn clear(&mut self) -> Vec<String> {
+        self.reasons.take().into_keys().collect()
+    }
+
+    /// Asks for the objects again in turn, and returns the keys of those that have been restored or deleted.
+    pub(super) async fn ask_again(&mut self, storage: &Storage) -> Result<Vec<String>> {
+        let mut keys: Vec<String> = self.reasons.get_mut().keys().cloned().collect();
+        let asked = keys.partition_point(|key| *key <= self.cursor);
+        keys.rotate_left(asked);
+        let mut ended = Vec::new();
+        let mut repeats = 0;
+        for key in keys {
+            if repeats == REPEATS_MAX {
+                break;
+            }
+            self.cursor.clone_from(&key);
+            if storage.is_refused(&key).await? {
+                repeats += 1;
+            } else {
+                ended.push(key);
+            }
+        }
+        for key in &ended {
+            self.forget(key);
+        }
+        Ok(ended)
+    }
+
+    /// What the status says about them, if there are any.
+    pub(super) fn warning(&self) -> Option<String> {
+        let reasons = self.reasons.borrow();
+        let names: Vec<&str> = reasons.keys().take(NAMES_MAX).map(String::as_str).collect();
+        let more = match reasons.len() - names.len() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        let warning =
+            format!("skipped what the store refuses to deliver, as it does archived objects: {}", names.join(", "));
+        (!names.is_empty()).then(|| warning + &more)
+    }
+}

@@ -1,0 +1,82 @@
+//! Merged objects that leave out the rows that have expired or are being erased.
+//!
+//! No object is overwritten, because other engines cache objects by path. The remaining rows get a new name instead, and
+//! replace their inputs as any merged object does.
+use super::Replacer;
+use crate::catalog::{Cover, HourState, Merged};
+use crate::codec::RowFilter;
+use crate::compact::merge::UncommittedCopy;
+use crate::compact::work::{Job, JobResult, Worker};
+use crate::error::Result;
+use crate::storage::Listed;
+use metlog_model::time::Hour;
+use std::collections::{BTreeSet, VecDeque};
+
+/// An object with rows to remove.
+#[derive(Debug)]
+pub(in crate::compact) struct Matching {
+    pub(in crate::compact) key: String,
+    pub(in crate::compact) size: u64,
+    /// What it holds, if it is a merged object.
+    pub(in crate::compact) cover: Option<Cover>,
+    /// The number of its rows that match.
+    pub(in crate::compact) rows: u64,
+}
+
+impl Replacer<'_> {
+    /// Writes the remaining rows of `inputs` as copies for the manifest `version`, and enters those in `state`.
+    pub(in crate::compact) async fn remove_rows(
+        &mut self,
+        state: &mut HourState,
+        (hour, version): (Hour, u64),
+        listing: &[Listed],
+        inputs: Vec<Matching>,
+    ) -> Result<Vec<UncommittedCopy>> {
+        let filter: &dyn RowFilter = self.task.erase.unwrap_or(&self.task.cutoffs);
+        let worker = Worker::for_task(self.context, self.task, self.table);
+        // A disk that is nearly full may have room for only one more object at a time.
+        let is_cramped = worker.stores && self.context.is_low_on_disk();
+        let job_bytes = if is_cramped { 0 } else { self.context.limits.job_bytes };
+        let mut pending = VecDeque::from(inputs);
+        let mut copies = Vec::new();
+        while !pending.is_empty() && (copies.is_empty() || !is_cramped) {
+            self.runner.lease.renew(&self.context.storage, self.context.now()).await?;
+            let taken = take_inputs(&mut pending, job_bytes);
+            let job = Job {
+                inputs: taken.iter().map(|input| (input.key.clone(), input.size)).collect(),
+                covers: taken.iter().enumerate().filter_map(|(at, it)| Some((at, it.cover.clone()?))).collect(),
+                ..Job::new(hour, version)
+            };
+            let done = if self.task.builds_objects(&self.context.settings) {
+                worker.run_filtered(&job, Some(filter), self.context.random(), &drop).await?
+            } else {
+                JobResult::pretended(&job, self.context.random())
+            };
+            self.note_unreadable(&job, &done);
+            let added: BTreeSet<usize> = job.added(&done).collect();
+            let erased_rows = added.iter().map(|at| taken[*at].rows).sum();
+            for (at, input) in taken.into_iter().enumerate().rev() {
+                if !added.contains(&at) && !done.unreadable.contains_key(&at) {
+                    pending.push_front(input);
+                }
+            }
+            if !added.is_empty() {
+                let merged = Merged { is_filtered: true, ..self.read_back(&job, done, listing).await? };
+                copies.push(UncommittedCopy::Filtered { id: merged.id, erased_rows });
+                self.start(state, hour, merged);
+            }
+        }
+        Ok(copies)
+    }
+}
+
+/// The inputs of the next job: one merged object, or as many originals as fit in `job_bytes`, but at least one.
+fn take_inputs(pending: &mut VecDeque<Matching>, job_bytes: u64) -> Vec<Matching> {
+    let mut bytes = 0;
+    let fitting = pending.iter().take_while(|input| {
+        bytes += input.size;
+        input.cover.is_none() && bytes <= job_bytes
+    });
+    let count = fitting.count().max(1);
+    pending.drain(..count).collect()
+}

@@ -1,0 +1,51 @@
+//! Where a remote store is, for other engines that read it with credentials of their own.
+use crate::Store;
+use object_store::ObjectStore;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use url::Url;
+
+/// The address of each store that is open. Programs build a [`Store`] from its fields, so it cannot gain one.
+static ADDRESSES: Mutex<Vec<(Weak<dyn ObjectStore>, Address)>> = Mutex::new(Vec::new());
+
+/// The settings of a store that say where it is. None of them is a credential.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Address {
+    /// Amazon S3, or a store that imitates it.
+    S3 {
+        /// `None` for Amazon's own.
+        endpoint: Option<String>,
+        /// `None` if no setting names one.
+        region: Option<String>,
+        /// True if the bucket is named by the host instead of the path.
+        is_virtual_hosted: bool,
+    },
+    /// Google Cloud Storage.
+    Gs {
+        /// `None` for Google's own.
+        endpoint: Option<String>,
+    },
+    /// Azure Blob Storage.
+    Az {
+        /// The storage account.
+        account: Option<String>,
+    },
+}
+
+/// An endpoint without the parts of a URL that can hold a credential: user, password, query and fragment.
+pub(crate) fn public_endpoint(endpoint: &str) -> Option<String> {
+    let url = Url::parse(endpoint).ok().filter(Url::has_host)?;
+    Some(format!("{}{}", url.origin().ascii_serialization(), url.path().trim_end_matches('/')))
+}
+
+pub(crate) fn register(store: &Store, address: Address) {
+    let mut addresses = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
+    addresses.retain(|(client, _)| client.strong_count() > 0);
+    addresses.push((Arc::downgrade(&store.objects), address));
+}
+
+/// The address of a remote store that [`crate::open_store`] has opened.
+pub fn address(store: &Store) -> Option<Address> {
+    let client = Arc::downgrade(&store.objects);
+    let addresses = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
+    addresses.iter().find(|(known, _)| known.ptr_eq(&client)).map(|(_, address)| address.clone())
+}

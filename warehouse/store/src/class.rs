@@ -1,0 +1,62 @@
+//! The three classes of a store's errors, which decide what a reader or a compactor does next.
+use object_store::Error;
+
+/// Error codes and messages that refuse one object, whatever status they come with: Amazon's and Azure's for an
+/// archive tier, and all three clouds' for a key that the object is encrypted with.
+const REFUSALS: [&str; 8] = [
+    "InvalidObjectState",
+    "BlobArchived",
+    "BlobBeingRehydrated",
+    "<Code>KMS.",
+    "stored using a form of Server Side Encryption",
+    "ResourceIsEncryptedWithCustomerEncryptionKey",
+    "BlobUsesCustomerSpecifiedEncryption",
+    "KeyVaultEncryptionKeyNotFound",
+];
+
+/// Error codes that look like a refusal, but concern every object.
+const STORE_FAULTS: [&str; 8] = [
+    "InvalidAccessKeyId",
+    "SignatureDoesNotMatch",
+    "ExpiredToken",
+    "RequestTimeTooSkewed",
+    "AuthenticationFailed",
+    "AllAccessDisabled",
+    "AccountIsDisabled",
+    "KMS.ThrottlingException",
+];
+
+/// What a failed read says about the object and the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorClass {
+    /// The object does not exist.
+    Gone,
+    /// The store works, but does not deliver this object, for example because it is archived. Its rows are not lost.
+    Refused,
+    /// The store is down, overloaded or misconfigured, so the error says nothing about the object.
+    Failing,
+}
+
+impl From<&Error> for ErrorClass {
+    fn from(error: &Error) -> ErrorClass {
+        match error {
+            Error::NotFound { .. } => ErrorClass::Gone,
+            _ if mentions(error, &STORE_FAULTS) => ErrorClass::Failing,
+            // The client turns 409, with which Azure refuses a read, into `AlreadyExists`.
+            Error::PermissionDenied { .. } | Error::AlreadyExists { .. } => ErrorClass::Refused,
+            _ if names_refusal(error) => ErrorClass::Refused,
+            _ => ErrorClass::Failing,
+        }
+    }
+}
+
+/// True if the store has said why it refuses an object, which therefore exists. A bare 403 may also stand for 404.
+pub fn names_refusal(error: &Error) -> bool {
+    mentions(error, &REFUSALS)
+}
+
+/// The client keeps a response's code only as text.
+pub(crate) fn mentions(error: &Error, codes: &[&str]) -> bool {
+    let text = error.to_string();
+    codes.iter().any(|code| text.contains(code))
+}

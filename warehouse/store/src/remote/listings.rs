@@ -1,0 +1,182 @@
+//! Makes listings mean the same on every store, or fail.
+//!
+//! Stores differ most in listings from an offset. SeaweedFS skips a directory that the offset names, Google's and
+//! Azure's stores may include the offset itself, some ignore it, and OneLake has returned nothing at all. So an offset is
+//! sent only once the store has shown, on the same directory, that it leaves out no later key. That probe only lists,
+//! so it works with any credentials.
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use object_store::path::{DELIMITER, Path};
+use object_store::{ListResult, ObjectMeta, ObjectStore, Result};
+use std::collections::{BTreeSet, HashMap};
+use std::future::ready;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A directory with fewer objects is listed whole, which costs no more than listing a part of it.
+const SAMPLE_OBJECTS: usize = 100;
+/// The probe looks for the keys of its sample among this many.
+const PROBED_OBJECTS_MAX: usize = 1_000;
+/// A failed probe is repeated after this long, because a key that was deleted meanwhile also fails it.
+const DISTRUST_TIME: Duration = Duration::from_secs(10 * 60);
+
+type Listing = BoxStream<'static, Result<ObjectMeta>>;
+
+#[derive(Debug, Clone, Copy)]
+enum Verdict {
+    Trusted,
+    Distrusted { until: Instant },
+}
+
+/// What the probes of one store have shown, by directory.
+#[derive(Debug, Default)]
+pub struct Offsets(Mutex<HashMap<Path, Verdict>>);
+
+impl Offsets {
+    /// The objects below `directory` whose keys sort after `offset`.
+    pub fn list(self: Arc<Self>, client: Arc<dyn ObjectStore>, directory: Path, offset: Path) -> Listing {
+        let listing = stream::once(self.list_at_least(client, directory, offset.clone())).try_flatten();
+        listing.try_filter(move |object| ready(object.location > offset)).boxed()
+    }
+
+    /// Lists the objects after `offset`, and perhaps others.
+    async fn list_at_least(
+        self: Arc<Self>,
+        client: Arc<dyn ObjectStore>,
+        directory: Path,
+        offset: Path,
+    ) -> Result<Listing> {
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&directory).copied();
+        let verdict = match known {
+            Some(Verdict::Trusted) => Verdict::Trusted,
+            Some(Verdict::Distrusted { until }) if Instant::now() < until => Verdict::Distrusted { until },
+            _ => {
+                let sample: Vec<ObjectMeta> = client.list(Some(&directory)).take(SAMPLE_OBJECTS).try_collect().await?;
+                if sample.len() < SAMPLE_OBJECTS {
+                    return Ok(stream::iter(sample).map(Ok).boxed());
+                }
+                let verdict = probe(&*client, &directory, sample).await;
+                self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(directory.clone(), verdict);
+                verdict
+            }
+        };
+        Ok(match verdict {
+            Verdict::Trusted => client.list_with_offset(Some(&directory), &just_before(&offset)),
+            Verdict::Distrusted { .. } => walk(client, directory, offset),
+        })
+    }
+}
+
+/// Tries each kind of offset that callers use, on keys that a plain listing has shown: one among files, one between
+/// directories, and one inside a directory that does not exist.
+async fn probe(client: &dyn ObjectStore, directory: &Path, sample: Vec<ObjectMeta>) -> Verdict {
+    let keys: BTreeSet<Path> = sample.into_iter().map(|object| object.location).collect();
+    let distrusted = Verdict::Distrusted { until: Instant::now() + DISTRUST_TIME };
+    let Some(key) = keys.iter().nth(keys.len() / 4) else { return distrusted };
+    let depth = directory.parts().count();
+    let ancestor = |parts: usize| just_before(&Path::from_iter(key.parts().take(parts)));
+    let offsets = match key.parts().count() {
+        parts if parts <= depth + 1 => vec![just_before(key)],
+        parts => vec![ancestor(parts - 1), ancestor(depth + 1).join("absent")],
+    };
+    for offset in offsets {
+        let mut expected: BTreeSet<&Path> = keys.iter().filter(|key| **key > offset).collect();
+        let mut listing = client.list_with_offset(Some(directory), &offset).take(PROBED_OBJECTS_MAX);
+        while !expected.is_empty() {
+            // An error counts as a failed probe too: a store may reject the parameter.
+            let Some(Ok(object)) = listing.next().await else { return distrusted };
+            expected.remove(&object.location);
+        }
+    }
+    Verdict::Trusted
+}
+
+/// An offset that sorts just before `offset`, and is the name of no directory: `hour=17~` for `hour=18`.
+fn just_before(offset: &Path) -> Path {
+    let mut text = offset.to_string();
+    match text.pop() {
+        // The character before `0` is the delimiter.
+        Some('0') => text.push_str(".~"),
+        Some(last @ '"'..='~') => text.extend([char::from(last as u8 - 1), '~']),
+        _ => (),
+    }
+    Path::parse(text).unwrap_or_default()
+}
+
+/// Lists the objects after `offset` without sending it, and skips the directories that lie wholly before it.
+fn walk(client: Arc<dyn ObjectStore>, directory: Path, offset: Path) -> Listing {
+    let listings = async move {
+        let ListResult { common_prefixes, objects } = list_level(&*client, Some(&directory)).await?;
+        let mut listings = vec![stream::iter(objects).map(Ok).boxed()];
+        for child in common_prefixes {
+            let start = format!("{child}{DELIMITER}");
+            if offset.as_ref().starts_with(&start) {
+                listings.push(walk(Arc::clone(&client), child, offset.clone()));
+            } else if start.as_str() > offset.as_ref() {
+                listings.push(client.list(Some(&child)));
+            }
+        }
+        Result::<_>::Ok(stream::iter(listings).flatten())
+    };
+    stream::once(listings).try_flatten().boxed()
+}
+
+/// The objects and directories directly in `directory`, even on a store that ignores the delimiter.
+pub async fn list_level(client: &dyn ObjectStore, directory: Option<&Path>) -> Result<ListResult> {
+    let listing = client.list_with_delimiter(directory).await?;
+    let depth = directory.map_or(0, |directory| directory.parts().count());
+    let mut directories = BTreeSet::from_iter(listing.common_prefixes);
+    let mut objects = Vec::new();
+    for object in listing.objects {
+        if object.location.parts().count() > depth + 1 {
+            directories.insert(Path::from_iter(object.location.parts().take(depth + 1)));
+        } else {
+            objects.push(object);
+        }
+    }
+    Ok(ListResult { common_prefixes: directories.into_iter().collect(), objects })
+}
+
+/// What is wrong with a page of an S3 listing, if its reader would miss objects or never finish. `query` is the request's.
+pub fn paging_fault(query: &str, page: &str) -> Option<&'static str> {
+    let next = element(page, "NextContinuationToken").filter(|token| !token.is_empty());
+    let mut parameters = url::form_urlencoded::parse(query.as_bytes());
+    match next {
+        None if element(page, "IsTruncated") == Some("true") => {
+            Some("the store cuts a listing short without a continuation token; it must support ListObjectsV2")
+        }
+        Some(next) if parameters.any(|(name, sent)| name == "continuation-token" && sent == next) => {
+            Some("the store returns the same page of a listing again")
+        }
+        _ => None,
+    }
+}
+
+fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    Some(rest.split_once('<')?.0.trim())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offset_that_is_sent_sorts_just_before_the_wanted_one_and_names_no_directory() {
+        for (wanted, sent) in [("t/hour=18", "t/hour=17~"), ("t/hour=10", "t/hour=1.~"), ("index/web-", "index/web,~")]
+        {
+            assert_eq!(just_before(&wanted.into()).as_ref(), sent);
+            assert!(sent < wanted);
+        }
+    }
+
+    #[test]
+    fn page_that_cannot_be_continued_is_a_fault() {
+        let page = |token: &str| format!("<IsTruncated>true</IsTruncated><NextContinuationToken>{token}</Next");
+        assert_eq!(paging_fault("continuation-token=a", &page("b")), None);
+        assert_eq!(paging_fault("", "<IsTruncated>false</IsTruncated>"), None);
+        assert!(paging_fault("", "<IsTruncated>true</IsTruncated><NextMarker>b</NextMarker>").is_some());
+        assert!(paging_fault("continuation-token=a%2Fb", &page("a/b")).is_some());
+    }
+}
