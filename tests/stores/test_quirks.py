@@ -1,6 +1,7 @@
 """Stores that differ from Amazon S3: metlog works with them, or `check --online` names the difference."""
 
 import json
+import re
 import time
 
 import pytest
@@ -67,7 +68,8 @@ def test_check_names_the_quirk(start, quirk, cause):
         return (501, {}, b"NotImplemented") if request.headers["x-amz-copy-source"] else None
 
     def lists_nothing_new(request):
-        return (200, {}, b"<ListBucketResult/>") if "_probe" in request.query.get("prefix", "") else None
+        is_new = re.search("_probe/.", request.query.get("prefix", ""))
+        return (200, {}, b"<ListBucketResult/>") if is_new else None
 
     faults = {
         "forbids missing": forbids_missing,

@@ -64,7 +64,8 @@ def test_archived_object_is_skipped_and_named_until_it_is_restored(start, scheme
         metlog.stop()
         metlog.start()
         until("the object is named", lambda: name in json.dumps(metlog.health()), 60)
-        assert name in metlog.run("status")[1]
+        code, output = metlog.run("status")
+        assert code == 1 and name in output, output
         assert store.keys("warehouse/messages/")[0] == archived[0], "the hour before it has expired"
         archived.clear()
         until("the warning ends", lambda: name not in json.dumps(metlog.health()), 60)

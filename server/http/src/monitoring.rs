@@ -60,7 +60,8 @@ async fn health(
     State(monitored): State<Monitored>,
 ) -> Response {
     let hides_details = permissions.is_none_or(|permissions| permissions.is_restricted());
-    let loss = monitored.process.warehouse().1.loss_warning();
+    let (warehouse, merging) = monitored.process.warehouse();
+    let failure = warehouse.error.map(|error| format!("compaction failed: {error}"));
     // Read before the problems: a stop that begins in between must not be reported without its explanation.
     let is_stopping = monitored.listener.as_ref().is_some_and(Listener::is_stopping);
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
@@ -73,7 +74,9 @@ async fn health(
     // A refused file leaves `ok` alone: the process works, and would not start again.
     let Pending { problems, warning } = reloading.map(|process| process.pending()).unwrap_or_default();
     health.problems.extend(problems);
-    health.warnings.extend(monitored.process.warning().into_iter().chain(loss).chain(warning));
+    health
+        .warnings
+        .extend(monitored.process.warning().into_iter().chain(merging.loss_warning()).chain(failure).chain(warning));
     let status = if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if hides_details {
         health.problems.clear();

@@ -41,5 +41,7 @@ use metlog_catalog::{catalog, error, layout, read, rollup, storage};
 
 pub use codec::RowFilter;
 pub use compact::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Retention, Role, Settings, Step};
-pub use compact::{Event, Finding, FindingOutcome, Scope, Totals, default_workers, merge_status, status};
+pub use compact::{
+    Event, Finding, FindingOutcome, Scope, Totals, default_workers, merge_status, refusal_warning, status,
+};
 pub use metlog_catalog::{Defect, Error, Place, Result};

@@ -54,12 +54,11 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         add_overwriting(&server, &mut health).await;
         let warehouse: Value = json(&server, "/api/warehouse", false).await.unwrap_or_default();
         let merging: Option<MergeStatus> = serde_json::from_value(warehouse["merging"].clone()).ok();
-        let loss = merging.as_ref().and_then(MergeStatus::loss_warning).map(|loss| metlog_read::harmless(&loss).to_string());
-        let in_warehouse = describe(
-            &serde_json::from_value(warehouse.clone()).unwrap_or_default(),
-            merging.as_ref(),
-            chrono::Utc::now().timestamp_micros(),
-        );
+        let stored = serde_json::from_value(warehouse.clone()).unwrap_or_default();
+        let refusal = metlog_compactor::refusal_warning(&stored).map(|refusal| format!("compaction {refusal}"));
+        let loss = merging.as_ref().and_then(MergeStatus::loss_warning).or(refusal);
+        let loss = loss.map(|loss| metlog_read::harmless(&loss).to_string());
+        let in_warehouse = describe(&stored, merging.as_ref(), chrono::Utc::now().timestamp_micros());
         let Some(ledger) = optional(&server, "/api/ledger").await? else {
             let address = server.address();
             eprint!("{}", notices(&health));

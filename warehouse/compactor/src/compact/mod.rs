@@ -60,6 +60,7 @@ pub use backlog::merge_status;
 pub use crashes::Step;
 pub use expire::cap::{CapObstacle, CapOutcome};
 pub use lease::Role;
+pub use refusals::refusal_warning;
 pub use report::{Progress, Report, status};
 pub use settings::{Mode, Retention, Settings};
 pub use verify::{Event, Finding, FindingOutcome, Scope, Totals};

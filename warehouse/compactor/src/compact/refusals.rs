@@ -6,6 +6,7 @@ use crate::layout::{self, COPIES};
 use crate::storage::Storage;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
+use metlog_model::warehouse_status::WarehouseStatus;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,6 +15,14 @@ use std::fmt::Display;
 const REPEATS_MAX: usize = 2;
 /// The status names at most this many objects.
 const NAMES_MAX: usize = 5;
+
+/// Begins the part of a status's error that names them.
+const SKIPPED: &str = "skipped what the store refuses to deliver, as it does archived objects";
+
+/// The part of a status's error that names refused objects, if it has one.
+pub fn refusal_warning(status: &WarehouseStatus) -> Option<&str> {
+    status.error.as_deref()?.split("; ").find(|part| part.starts_with(SKIPPED))
+}
 
 /// The refused objects, and how far they have been asked for again.
 #[derive(Debug, Default)]
@@ -95,8 +104,6 @@ impl Refusals {
             0 => String::new(),
             count => format!(" and {count} more"),
         };
-        let warning =
-            format!("skipped what the store refuses to deliver, as it does archived objects: {}", names.join(", "));
-        (!names.is_empty()).then(|| warning + &more)
+        (!names.is_empty()).then(|| format!("{SKIPPED}: {}{more}", names.join(", ")))
     }
 }
