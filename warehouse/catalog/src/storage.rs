@@ -377,13 +377,17 @@ impl Storage {
             return Ok(());
         }
         let mut deleted = self.store.delete_stream(futures::stream::iter(paths).map(Ok).boxed());
+        let mut refusal = None;
         while let Some(result) = deleted.next().await {
-            match result {
-                Err(error) if ErrorClass::from(&error) != ErrorClass::Gone => return Err(error.into()),
-                _ => (),
+            let Err(error) = result else { continue };
+            match ErrorClass::from(&error) {
+                ErrorClass::Gone => (),
+                // An object under a legal hold must not keep the others.
+                ErrorClass::Refused => refusal = refusal.or(Some(error)),
+                ErrorClass::Failing => return Err(error.into()),
             }
         }
-        Ok(())
+        refusal.map_or(Ok(()), |error| Err(error.into()))
     }
 
     /// Removes the local directories of a day if they are empty.

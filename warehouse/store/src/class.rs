@@ -26,12 +26,15 @@ const STORE_FAULTS: [&str; 8] = [
     "KMS.ThrottlingException",
 ];
 
-/// What a failed read says about the object and the store.
+/// How S3 and Azure refuse one key of a bulk delete, for example because of a lock or a legal hold.
+const KEY_REFUSALS: [&str; 3] = ["(code: AccessDenied)", "(code: 403)", "(code: 409)"];
+
+/// What a failed request says about the object and the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorClass {
     /// The object does not exist.
     Gone,
-    /// The store works, but does not deliver this object, for example because it is archived. Its rows are not lost.
+    /// The store works, but refuses this object, for example because it is archived. Its rows are not lost.
     Refused,
     /// The store is down, overloaded or misconfigured, so the error says nothing about the object.
     Failing,
@@ -44,7 +47,7 @@ impl From<&Error> for ErrorClass {
             _ if mentions(error, &STORE_FAULTS) => ErrorClass::Failing,
             // The client turns 409, with which Azure refuses a read, into `AlreadyExists`.
             Error::PermissionDenied { .. } | Error::AlreadyExists { .. } => ErrorClass::Refused,
-            _ if names_refusal(error) => ErrorClass::Refused,
+            _ if names_refusal(error) || mentions(error, &KEY_REFUSALS) => ErrorClass::Refused,
             _ => ErrorClass::Failing,
         }
     }

@@ -183,6 +183,12 @@ pub struct HourState {
     /// True from when its objects may be deleted for their age until they are all gone. They are no losses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_expired: bool,
+    /// When a pass found that it has expired, and took it out of the export, in µs. Its objects go some time later.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub released_at: Option<i64>,
+    /// When the oldest of the listed objects was stored, in µs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub first_stored_at: Option<i64>,
     /// When its local directory had last changed before the listing, in µs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub modified_at: Option<i64>,

@@ -19,8 +19,8 @@ use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_model::trace_index::{self, IndexPath};
-use metlog_store::Store;
 use metlog_store::late::COMPACTOR_KEY;
+use metlog_store::{ErrorClass, Store};
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use rand::distr::{Distribution, StandardUniform};
@@ -295,6 +295,13 @@ impl Context {
         Ok(None)
     }
 
+    /// Remembers the object of an error that ends the work on a day or a table, if the store refuses it.
+    pub(super) fn note_if_refused(&self, error: &Error) {
+        if let Error::Refused { key, cause } = error {
+            self.refusals.note(key, cause);
+        }
+    }
+
     /// The content of an object; `None` if it is gone, or refused.
     pub(super) async fn get_unless_refused(&self, path: &Path) -> Result<Option<Bytes>> {
         Ok(self.skip_refused(self.storage.get(path).await)?.flatten())
@@ -355,7 +362,8 @@ pub(super) fn is_guard(object: &Listed) -> bool {
 pub(super) fn is_store_failing(error: &Error) -> bool {
     match error {
         Error::Export(cause) => is_store_failing(cause),
-        error => matches!(error, Error::Store(_)),
+        Error::Store(cause) => ErrorClass::from(cause) == ErrorClass::Failing,
+        _ => false,
     }
 }
 

@@ -78,9 +78,11 @@ impl Exporter<'_> {
         let mut attempts = 1;
         loop {
             let transaction = Transaction::begin(context.storage.clone(), url, table).await?;
-            if release.is_some() && !transaction.has_snapshot() {
+            if release.is_some() && transaction.is_first() {
                 return Ok(());
             }
+            // Engines may still read a version that this compactor cannot build on, such as one with other paths.
+            let release = release.filter(|_| transaction.has_snapshot());
             let attempt = Attempt { context, catalog: &catalog, table, cutoffs, transaction, view: None };
             match self.try_export(attempt, release).await {
                 Err(Error::Conflict | Error::Moved(_)) if attempts < ATTEMPTS_MAX => catalog.invalidate(),

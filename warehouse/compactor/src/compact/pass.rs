@@ -170,6 +170,7 @@ impl Compactor {
             Ok(value) => return Some(value),
             Err(error) => error,
         };
+        self.context.note_if_refused(&error);
         self.lease.release_table();
         self.crashes.step(None);
         self.outlines.finished_tables.remove(&table);
@@ -290,6 +291,7 @@ impl Compactor {
                 Err(error @ Error::Predicate(_)) => return Err(error),
                 Err(error) if is_store_failing(&error) && store_errors == STORE_ERRORS_MAX => return Err(error),
                 Err(error) => {
+                    self.context.note_if_refused(&error);
                     store_errors += usize::from(is_store_failing(&error));
                     report.errors.push((table, day, error));
                 }

@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, HashMap};
 
 /// Holds the newest version's number, for engines that need no catalog.
 const VERSION_HINT: &str = "version-hint.text";
-/// At most this many versions are kept, however short the interval between passes.
+/// Versions beyond this many are kept only half as long, which is still the time that running queries are promised.
 const VERSIONS_MAX: usize = 100;
 /// Manifests wait for the commit, so that a failed export leaves none behind, until they have this many bytes.
 const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
@@ -121,7 +121,12 @@ impl Transaction {
         Ok(transaction)
     }
 
-    /// False if there is no version that an engine could read.
+    /// True if the table has never been exported.
+    pub(crate) fn is_first(&self) -> bool {
+        self.base.number == 0
+    }
+
+    /// False if the newest version's manifests cannot be used again.
     pub(crate) fn has_snapshot(&self) -> bool {
         self.base.manifests.is_some()
     }
@@ -254,7 +259,7 @@ impl Transaction {
                 self.storage.put(&self.key(name), content).await?;
             }
         }
-        self.prune(keep_since).await
+        self.prune(keep_since, now).await
     }
 
     async fn create(&mut self, manifests: &[ManifestFile], now: i64) -> Result<(u64, Bytes)> {
@@ -284,10 +289,11 @@ impl Transaction {
         if is_newest { Ok((version, bytes)) } else { Err(Error::Conflict) }
     }
 
-    async fn prune(&self, keep_since: i64) -> Result<()> {
+    async fn prune(&self, keep_since: i64, now: i64) -> Result<()> {
         let versions = self.versions();
-        let in_use_then = versions.iter().rposition(|version| version.created_at <= keep_since).unwrap_or(0);
-        let first_kept = in_use_then.max(versions.len().saturating_sub(VERSIONS_MAX));
+        let in_use_at = |time: i64| versions.iter().rposition(|version| version.created_at <= time).unwrap_or(0);
+        let surplus = versions.len().saturating_sub(VERSIONS_MAX).min(in_use_at(keep_since.midpoint(now)));
+        let first_kept = in_use_at(keep_since).max(surplus);
         if first_kept == 0 {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! The Iceberg export, read as another engine would.
 use super::{Logger, Warehouse, messages, strings};
-use crate::{Compactor, Error, Mode, Retention, Settings, layout};
+use crate::{Compactor, Error, Mode, Retention, Settings};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
 use bytes::Bytes;
@@ -73,6 +73,16 @@ impl Warehouse {
         payloads
     }
 
+    async fn is_exported(&self, key: &str) -> bool {
+        let mut paths = Vec::new();
+        for url in self.manifest_urls(0).await {
+            for entries in self.avro(&url).await {
+                paths.extend(strings(&RecordBatch::from(entries["data_file"].as_struct()), "file_path"));
+            }
+        }
+        paths.contains(&format!("{LOCATION}{key}"))
+    }
+
     /// What engines read, whether they follow the hint or the copy of the newest metadata.
     pub(super) async fn exported(&self) -> Vec<String> {
         let version = self.version().await;
@@ -127,49 +137,36 @@ async fn follows_retention_in_the_unknown_partition() {
     assert!((10..=11).contains(&warehouse.payloads().await.len()));
 }
 
-/// After each kind of change, the snapshot from before stays whole for half an hour, and its files go afterwards.
 #[tokio::test]
-async fn previous_snapshot_outlasts_a_join_and_retention() {
+async fn object_leaves_the_snapshot_half_an_hour_before_it_is_deleted() {
     let debug = Retention { default: None, owners: [("debug".to_owned(), Duration::from_secs(3_600))].into() };
     let replacing = Settings { replace_after: Some(Duration::from_secs(1_800)), ..Settings::default() };
     for (case, retention, expected) in [
-        ("join", Retention::default(), &["a", "b", "c", "d", "z"][..]),
-        ("logger", debug, &["a", "c", "d", "z"]),
-        ("hour", keep_hours(5).retention["messages"].clone(), &["z"]),
+        ("join", Retention::default(), &["a", "b", "c", "d", "y", "z"][..]),
+        ("logger", debug, &["a", "c", "d", "y", "z"]),
+        ("hour", keep_hours(24).retention["messages"].clone(), &["y", "z"]),
     ] {
         let warehouse = Warehouse::remote();
-        // The minutes since the next hour began, when the hour of these rows becomes five hours old.
-        let set_clock = |minutes: i64| {
-            warehouse.ahead.set(warehouse.hours_ago(-1) + minutes * MINUTE - warehouse.clock.now());
-        };
-        warehouse.store(5, "app", &["a"]).await;
-        warehouse.store(5, "debug", &["b"]).await;
-        warehouse.store(5, "app", &["c", "d"]).await;
+        warehouse.store(50, "app", &["a"]).await;
+        warehouse.store(50, "debug", &["b"]).await;
+        warehouse.store(0, "app", &["y"]).await;
+        warehouse.export(Mode::Complete, &replacing).await;
+        let key = warehouse.keys("messages").await.remove(0);
+        warehouse.store(50, "app", &["c", "d"]).await;
         warehouse.store(0, "app", &["z"]).await;
-        // Two jobs make two replacements, which a later pass joins.
-        let mut first = warehouse.exporter(&replacing);
-        first.context.limits.job_bytes = 1;
-        first.run_tables(Mode::Complete, &[Table::Messages]).await.unwrap();
-        let before = warehouse.version().await;
-        let old_keys = warehouse.keys(&layout::directory("messages", Hour::of(warehouse.hours_ago(5)))).await;
-        if case == "join" {
-            warehouse.put(&format!("catalog/late/messages/{}_web-1", Hour::of(warehouse.hours_ago(5)).0), "").await;
-        }
+        warehouse.export(Mode::Background, &replacing).await;
+        assert!(warehouse.is_exported(&key).await, "{case}");
 
         let settings = Settings { retention: [("messages".to_owned(), retention)].into(), ..replacing.clone() };
-        for minutes in [1, 29] {
-            set_clock(minutes);
+        for (minutes, exists) in [(31, true), (60, true), (62, false)] {
+            warehouse.ahead.set(minutes * MINUTE);
+            // A marker makes the pass look at the hour, as late rows do at any time.
+            warehouse.put(&format!("catalog/late/messages/{}_web-1", Hour::of(warehouse.hours_ago(50)).0), "").await;
             warehouse.export(Mode::Background, &settings).await;
-            assert!(warehouse.version().await > before, "{case}");
-            assert_eq!(warehouse.exported().await, expected, "{case}");
-            assert_eq!(warehouse.payloads_of(before).await, ["a", "b", "c", "d", "z"], "{case}");
+            assert!(!warehouse.is_exported(&key).await, "{case} {minutes}");
+            assert_eq!(warehouse.exported().await, expected, "{case} {minutes}");
+            assert_eq!(warehouse.keys("messages").await.contains(&key), exists, "{case} {minutes}");
         }
-        set_clock(32);
-        warehouse.export(Mode::Background, &settings).await;
-        let left = warehouse.keys("messages").await;
-        assert!(old_keys.iter().any(|key| !left.contains(key)), "{case}");
-        assert_eq!(warehouse.exported().await, expected, "{case}");
-        assert_eq!(warehouse.glob("messages", "payload").await, expected, "{case}");
     }
 }
 

@@ -136,6 +136,15 @@ async fn new_warehouse_keeps_its_originals_where_nothing_can_be_deleted() {
     assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "c"]);
 }
 
+#[tokio::test]
+async fn erasure_leaves_no_guard_where_nothing_can_be_deleted() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(3, "secret", &["a"]).await;
+    let report = compactor(&warehouse, Quirk::DeniesDeletes).erase(Table::Messages, &Logger("secret")).await.unwrap();
+    assert!(!report.errors.is_empty());
+    assert_eq!(warehouse.glob("messages", "payload").await, ["a"]);
+}
+
 /// Guarantees: an idle server's pass takes no lease for a table, and repeats the check of conditional writes only if
 /// the object that it leaves is gone.
 #[tokio::test(start_paused = true)] // so that the time that passes counts the requests

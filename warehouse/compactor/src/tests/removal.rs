@@ -258,10 +258,23 @@ async fn erasure_that_overwrote_objects_is_finished() {
     for (key, content) in [(&key, rest.object), (&marker, Bytes::new())] {
         warehouse.store.objects.put(&warehouse.store.path(key), content.into()).await.unwrap();
     }
+    // Its manifests have tags, side objects that name their source, and the commit before the overwriting.
+    for key in warehouse.keys("catalog/messages").await {
+        let mut manifest: serde_json::Value = serde_json::from_slice(&warehouse.content(&key).await).unwrap();
+        manifest["held_until"] = (warehouse.now() + 600 * SECOND).into();
+        for hour in manifest["hours"].as_array_mut().unwrap().iter_mut().filter(|hour| hour.get("merged").is_some()) {
+            hour["pending_since"] = hour["listed_at"].clone();
+            hour["sealed_replacements"] = serde_json::json!([]);
+            hour["merged"][0]["sides"] = serde_json::json!({"search_2": {"id": 1, "size": 0, "source": 7}});
+            hour["checked"].as_object_mut().unwrap().values_mut().for_each(|checked| checked["tag"] = 7.into());
+        }
+        let content = metlog_store::checksum::add_to_json(manifest.to_string());
+        warehouse.store.objects.put(&warehouse.store.path(&key), content.into()).await.unwrap();
+    }
     assert_eq!(warehouse.payloads().await, ["a", "a", "last", "password"]);
-    warehouse.compact(Mode::Background, &settings).await;
     let report = warehouse.compactor(&settings).erase(Table::Messages, &Logger("secret")).await.unwrap();
     assert_eq!((report.erased_rows, report.errors.len()), (1, 0));
+    warehouse.compact(Mode::Complete, &settings).await;
     assert_eq!(warehouse.glob("messages", "payload").await, ["a", "a", "last"]);
     assert!(!warehouse.keys("").await.iter().any(|left| [&key, &marker].contains(&left)));
 }
@@ -286,4 +299,17 @@ async fn objects_without_rows_are_no_loss_and_one_is_written_again() {
         assert_eq!((compactor.losses().count(), report.errors.len()), (0, 0), "{listeners} {replace_after:?}");
         assert_eq!(warehouse.keys("spans").await.len(), 1);
     }
+}
+
+#[tokio::test]
+async fn erasure_reaches_a_waiting_copy_from_a_clock_that_is_ahead() {
+    let warehouse = Warehouse::remote();
+    let rows = ["app", "debug", "secret"].map(|logger| (warehouse.hours_ago(10), logger, logger));
+    warehouse.store_rows(Table::Messages, messages(&rows)).await;
+    warehouse.ahead.set(120 * SECOND);
+    warehouse.compact(Mode::Background, &keeping(Table::Messages, None, &[("debug", 5)])).await;
+    warehouse.ahead.set(0);
+    warehouse.compactor(&Settings::default()).erase(Table::Messages, &Logger("secret")).await.unwrap();
+    assert_eq!(warehouse.glob("messages", "payload").await, ["app"]);
+    assert_eq!(warehouse.payloads().await, ["app"]);
 }

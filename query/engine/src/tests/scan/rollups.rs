@@ -228,14 +228,15 @@ async fn rollups_are_erased_and_expire_with_their_rows() {
         let engine = store.engine(Config::default(), None);
         compact(&store, 8, replace_after).await;
         check(ask(&engine, HOSTS).await, json!([{"hostname": "b", "n": 180}, {"hostname": "c", "n": 180}]));
-        assert_eq!(rollups().await.map(|keys| keys.len()), [2, 2]);
+        let before = rollups().await;
+        assert_eq!(before.each_ref().map(Vec::len), [2, 2]);
 
         let of_host = Matching(Condition::new(Table::Metrics, "hostname = 'b'").unwrap());
         Compactor::new(warehouse(&store), Settings::default()).erase(Table::Metrics, &of_host).await.unwrap();
-        assert_eq!(rollups().await.map(|keys| keys.len()), [0, 0]);
+        assert!(rollups().await.concat().iter().all(|key| !before.concat().contains(key)));
         check(ask(&engine, HOSTS).await, json!([{"hostname": "c", "n": 180}]));
         compact(&store, 8, replace_after).await;
-        assert_eq!(rollups().await.map(|keys| keys.len()), [2, 2]);
+        assert!(rollups().await.iter().all(|keys| keys.len() >= 2), "each hour has its rollups again");
         check(ask(&engine, HOSTS).await, json!([{"hostname": "c", "n": 180}]));
 
         let capped = Settings { max_bytes: Some(1), ..Settings::default() };

@@ -63,6 +63,11 @@ impl DayJob<'_> {
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
+        if self.planner().waits_to_expire(hour, state, &listing.objects) {
+            state.released_at.get_or_insert(listing.started_at);
+            self.markers.remove(&hour);
+            return Ok(HourOutcome::Finished);
+        }
         state.is_expired |= self.task.cutoffs.expires_all(hour);
         // An erasure must delete the copies of a catalog that was lost, whatever they hold.
         if state.listed_at == 0 && self.task.erase.is_none() {
@@ -180,6 +185,8 @@ impl DayJob<'_> {
             Due::WholeHour => return Ok(Some(Action::Expire(objects.clone()))),
             Due::Rows(inputs) => inputs,
         };
+        // A replacement that cannot delete its inputs would make other engines fail for good.
+        self.compactor.context.try_deleting().await?;
         let version = manifest.version + 1;
         let state = manifest.hour_mut(hour);
         let copies = Box::pin(self.replacer().remove_rows(state, (hour, version), objects, inputs)).await?;

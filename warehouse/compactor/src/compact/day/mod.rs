@@ -18,7 +18,7 @@ use super::garbage::{Collect, Garbage, tidy};
 use super::merge::UncommittedCopy;
 use super::report::Report;
 use super::settings::{Mode, Task};
-use crate::catalog::{self, CLOCK_LEAD_MICROS, Expired, Manifest, Merged, State, Versions};
+use crate::catalog::{self, CLOCK_LEAD_MICROS, Expired, HourState, Manifest, Merged, State, Versions};
 use crate::error::{Error, Result};
 use crate::layout::Day;
 use metlog_model::object_path::Partition;
@@ -197,7 +197,7 @@ impl<'j> DayJob<'j> {
     }
 
     /// Takes what the garbage and the `actions` are about to delete out of the export, and then deletes the garbage.
-    /// It also exports the hours whose inputs have just begun `waiting`, since the pass may go on for a long time.
+    /// It also exports the hours whose objects have just begun `waiting`, since the pass may go on for a long time.
     /// Returns false if the export has failed, so that nothing may be deleted. Merging goes on after either failure.
     async fn release_and_collect(
         &mut self,
@@ -307,8 +307,8 @@ impl<'j> DayJob<'j> {
             garbage.copies.dedup();
         }
         let is_new = |merged: &Merged| merged.state == State::Replacing && merged.id.version() == manifest.version;
-        let waiting =
-            Vec::from_iter(manifest.merged_by_hour(self.day).filter(|(_, it)| is_new(it)).map(|(hour, _)| hour));
+        let begins_to_wait = |state: &HourState| state.merged.iter().any(is_new) || state.released_at >= Some(started);
+        let waiting = Vec::from_iter(self.day.hours().filter(|hour| begins_to_wait(manifest.hour(*hour))));
         if !self.release_and_collect(garbage, &actions, &waiting).await? {
             finished.extend(actions.drain(..).map(|(hour, _)| hour));
         }

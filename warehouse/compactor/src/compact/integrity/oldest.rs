@@ -2,7 +2,8 @@
 //!
 //! Queries count a sealed hour from its manifest, and a pass lists such an hour only twice a day. But a rule deletes the
 //! oldest objects first. So each pass lists a table's oldest hour, and goes on for as long as it finds differences.
-use crate::catalog::{self, CLOSED_AFTER_MICROS, HourState, Versions};
+//! Late rows and erasures put young objects into old hours, so it does the same from the hour with the oldest object.
+use crate::catalog::{self, CLOSED_AFTER_MICROS, Fingerprint, Versions};
 use crate::compact::context::Context;
 use crate::compact::outlines::Outlines;
 use crate::error::{Error, Result};
@@ -26,12 +27,9 @@ pub(in crate::compact) async fn changed_hours(
 ) -> Result<Vec<Hour>> {
     let cutoffs = context.cutoffs(table, 0);
     let mut changed = Vec::new();
-    let mut is_searching = true;
+    // The hours that should still be there, each after the time of its oldest object.
+    let mut candidates = Vec::new();
     for day in versions.days() {
-        let exists = existing.contains(&day);
-        if exists && !is_searching {
-            continue;
-        }
         match outlines.refresh(&context.storage, table, day, versions).await {
             Ok(()) => (),
             Err(error @ Error::Store(_)) => return Err(error),
@@ -46,22 +44,36 @@ pub(in crate::compact) async fn changed_hours(
             if state.listed.objects == 0 || !state.losses.is_empty() || is_open {
                 continue;
             }
-            if exists && is_searching {
-                is_searching = !is_as_listed(context, table, hour, state).await?;
-            }
-            if !exists || is_searching {
+            if existing.contains(&day) {
+                candidates.push((state.first_stored_at.unwrap_or(layout::end(hour)), hour, state.listed));
+            } else {
                 changed.push(hour);
             }
+        }
+    }
+    let mut by_age = candidates.clone();
+    by_age.sort_by_key(|(stored_at, hour, _)| (*stored_at, *hour));
+    let mut unchanged = None;
+    for order in [candidates, by_age] {
+        for (_, hour, listed) in order {
+            if changed.contains(&hour) {
+                continue;
+            }
+            if unchanged == Some(hour) || is_as_listed(context, table, hour, listed).await? {
+                unchanged = Some(hour);
+                break;
+            }
+            changed.push(hour);
         }
     }
     Ok(changed)
 }
 
-async fn is_as_listed(context: &Context, table: Table, hour: Hour, state: &HourState) -> Result<bool> {
+async fn is_as_listed(context: &Context, table: Table, hour: Hour, listed: Fingerprint) -> Result<bool> {
     let storage = &context.storage;
     let directory = layout::directory(table.name(), hour);
-    if state.listed.objects <= LISTED_OBJECTS_MAX {
-        return Ok(catalog::fingerprint(&storage.list_objects(&directory).await?) == state.listed);
+    if listed.objects <= LISTED_OBJECTS_MAX {
+        return Ok(catalog::fingerprint(&storage.list_objects(&directory).await?) == listed);
     }
     let page: Vec<_> = storage.store.list(Some(&storage.path(&directory))).take(PAGE_OBJECTS).try_collect().await?;
     Ok(page.len() == PAGE_OBJECTS)

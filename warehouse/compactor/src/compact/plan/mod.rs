@@ -4,12 +4,12 @@
 //! caller commits. Those that decide whether an object survives are the plain functions of `rules`.
 pub(super) mod rules;
 
-use super::context::Context;
+use super::context::{Context, is_guard};
 use super::crashes::Crashes;
 use super::garbage::GRACE_MICROS;
 use super::one_copy::REPLACE_AFTER;
 use super::outlines::Outlines;
-use super::settings::{Cutoffs, Mode, Task, micros};
+use super::settings::{Mode, Task, micros};
 use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, HourState, Merged, Outline, State};
 use crate::layout::{self, Kind, MergedId, Side};
 use crate::storage::Listed;
@@ -47,7 +47,7 @@ impl Planner<'_> {
         let cutoffs = &self.task.cutoffs;
         let sums = outline.hour(hour);
         let is_expiring = if cutoffs.expires_all(hour) {
-            !self.waits_to_expire(hour, state)
+            !self.is_waiting(state)
         } else {
             cutoffs.rules(hour).is_some_and(|rules| state.checked_rules != Some(rules))
                 && sums.replacing_bytes == 0
@@ -74,13 +74,21 @@ impl Planner<'_> {
         if self.task.mode == Mode::Background { wait } else { 0 }
     }
 
-    /// True for an hour that has reached its retention, and so left the export, only a short time ago.
-    fn waits_to_expire(&self, hour: Hour, state: &HourState) -> bool {
-        let retention = self.context.settings.retention.get(self.table.name());
-        let had_expired = |time: i64| Cutoffs::new(self.table, retention, time, 0).expires_all(hour);
-        let now = self.context.clock.retention_time();
-        // The size cap does not wait, and an hour that was listed after its time was never exported.
-        self.context.export_url.is_some() && had_expired(now) && !had_expired(state.listed_at.max(now - self.wait()))
+    /// True for an expired hour that has left the export only a short time ago.
+    fn is_waiting(&self, state: &HourState) -> bool {
+        state.released_at.is_some_and(|at| (at - CLOCK_LEAD_MICROS..at + self.wait()).contains(&self.context.now()))
+    }
+
+    /// True if an hour has reached its retention, but queries on an export may still be reading its objects.
+    pub(super) fn waits_to_expire(&self, hour: Hour, state: &HourState, listing: &[Listed]) -> bool {
+        let was_exported = self.context.export_url.is_some() && state.listed.objects > 0 && !state.is_expired;
+        was_exported
+            && self.wait() > 0
+            && (state.released_at.is_none() || self.is_waiting(state))
+            && self.task.cutoffs.expires_all(hour)
+            // The size cap does not wait, since it protects the disk.
+            && self.context.cutoffs(self.table, 0).expires_all(hour)
+            && !listing.iter().any(is_guard)
     }
 
     /// The merged objects that are `Replacing`, and whose inputs may be deleted now.
@@ -88,7 +96,8 @@ impl Planner<'_> {
         let is_due = |merged: &&Merged| {
             let is_own = |kind| matches!(kind, Kind::Guard(id) | Kind::Replacement(id) if id == merged.id);
             let is_earlier_attempt = |kind| matches!(kind, Kind::Guard(id) if merged.holds(id));
-            merged.created_at + self.wait() <= self.context.now()
+            // Another machine's clock may be ahead, and an erasure must not pass over the object for that.
+            self.task.mode != Mode::Background || merged.created_at + self.wait() <= self.context.now()
                 || self.task.cutoffs.expires_all(hour)
                 || (merged.is_filtered && self.context.is_low_on_disk())
                 // Other engines fail until a swap that has begun is finished.
@@ -113,6 +122,8 @@ impl Planner<'_> {
         let is_spared = listed == state.listed && self.task.erase.is_none() && !self.task.cutoffs.expires_all(hour);
         state.is_expired &= !objects.is_empty() && !is_spared;
         state.listed = listed;
+        state.released_at = None;
+        state.first_stored_at = objects.iter().map(|it| it.meta.last_modified.timestamp_micros()).min();
         state.listed_at = listing.started_at;
         state.summary_bytes = listing.summaries.iter().map(|meta| meta.size).sum();
         state.modified_at = listing.modified_at;
