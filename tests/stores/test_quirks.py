@@ -22,12 +22,7 @@ def start(binary, tmp_path):
         (directory := tmp_path / "metlog").mkdir()
         environment = {"HOME": str(tmp_path)}
         return RemoteMetlog(
-            binary,
-            directory,
-            store.url,
-            store.options(),
-            extra=NO_COMPACTOR + extra,
-            environment=environment,
+            binary, directory, store.url, store.options(), extra=NO_COMPACTOR + extra, environment=environment
         )
 
     return start
@@ -39,10 +34,7 @@ def ignores(header):
 
 @pytest.mark.parametrize("scheme", ["s3", "az"])
 def test_retention_works_without_bulk_delete(start, scheme):
-    with (
-        StubStore(scheme) as store,
-        start(store, 'retention = { messages = "1d" }\n') as metlog,
-    ):
+    with StubStore(scheme) as store, start(store, 'retention = { messages = "1d" }\n') as metlog:
         metlog.store("old", 72)
         metlog.store("new", 0)
         for command in (["check", "--online"], ["compact"]):
@@ -66,23 +58,14 @@ def test_retention_works_without_bulk_delete(start, scheme):
 )
 def test_check_names_the_quirk(start, quirk, cause):
     def forbids_missing(request):
-        is_missing = request.method == "GET" and key_of(request) not in (
-            "",
-            *store.objects,
-        )
+        is_missing = request.method == "GET" and key_of(request) not in ("", *store.objects)
         return (403, {}, b"AccessDenied") if is_missing else None
 
     def rejects_conditions(request):
-        return (
-            (501, {}, b"NotImplemented") if request.headers["If-None-Match"] else None
-        )
+        return (501, {}, b"NotImplemented") if request.headers["If-None-Match"] else None
 
     def rejects_copies(request):
-        return (
-            (501, {}, b"NotImplemented")
-            if request.headers["x-amz-copy-source"]
-            else None
-        )
+        return (501, {}, b"NotImplemented") if request.headers["x-amz-copy-source"] else None
 
     def lists_nothing_new(request):
         is_new = re.search("_probe/.", request.query.get("prefix", ""))
@@ -102,43 +85,21 @@ def test_check_names_the_quirk(start, quirk, cause):
 
 
 def test_server_with_a_webhook_notices_ignored_conditions(start):
-    with (
-        StubStore("s3", ignores("If-None-Match")) as store,
-        Stub() as webhook,
-        start(store, webhook=webhook) as metlog,
-    ):
-        error = until(
-            "it is noticed",
-            lambda: json.loads(metlog.get("/api/alerts"))["sharing_error"],
-        )
+    with StubStore("s3", ignores("If-None-Match")) as store, Stub() as webhook, start(store, webhook=webhook) as metlog:
+        error = until("it is noticed", lambda: json.loads(metlog.get("/api/alerts"))["sharing_error"])
         assert "ignores the condition If-None-Match" in error
 
 
 def test_rewrites_wait_out_the_limit_of_one_a_second(start):
     def throttle(request):
         found = store.objects.get(key_of(request))
-        is_rewrite = (
-            request.method == "PUT"
-            and found
-            and request.headers["x-goog-if-generation-match"] != "0"
-        )
-        return (
-            (429, {}, b"SlowDown")
-            if is_rewrite and time.time() < found.written + 1
-            else None
-        )
+        is_rewrite = request.method == "PUT" and found and request.headers["x-goog-if-generation-match"] != "0"
+        return (429, {}, b"SlowDown") if is_rewrite and time.time() < found.written + 1 else None
 
     def is_recorded():
-        return any(
-            json.loads(store.objects[key].content).get("told")
-            for key in store.keys("warehouse/alerts/")
-        )
+        return any(json.loads(store.objects[key].content).get("told") for key in store.keys("warehouse/alerts/"))
 
-    with (
-        StubStore("gs", throttle) as store,
-        Stub() as webhook,
-        start(store, webhook=webhook) as metlog,
-    ):
+    with StubStore("gs", throttle) as store, Stub() as webhook, start(store, webhook=webhook) as metlog:
         until("the notification is recorded for other servers", is_recorded)
         assert len(webhook.requests) == 1
         assert metlog.run("check", "--online")[0] == 0

@@ -8,10 +8,7 @@ import pytest
 from metlog_process import until
 from stub_store import RemoteMetlog, StubStore, key_of
 
-ARCHIVED = {
-    "s3": (403, {}, b"<Code>InvalidObjectState</Code>"),
-    "az": (409, {}, b"<Code>BlobArchived</Code>"),
-}
+ARCHIVED = {"s3": (403, {}, b"<Code>InvalidObjectState</Code>"), "az": (409, {}, b"<Code>BlobArchived</Code>")}
 DAY = 24
 
 
@@ -19,13 +16,8 @@ DAY = 24
 def start(binary, tmp_path):
     def start(store):
         (directory := tmp_path / "metlog").mkdir()
-        options = {
-            "extra": '[warehouse]\ncompactor = "none"\n',
-            "environment": {"HOME": str(tmp_path)},
-        }
-        return RemoteMetlog(
-            binary, directory, store.url, store.options(), roll="100ms", **options
-        )
+        options = {"extra": '[warehouse]\ncompactor = "none"\n', "environment": {"HOME": str(tmp_path)}}
+        return RemoteMetlog(binary, directory, store.url, store.options(), roll="100ms", **options)
 
     return start
 
@@ -43,10 +35,7 @@ def succeed(metlog, *command):
 def payloads(metlog):
     metlog.stop()
     metlog.start()
-    return [
-        row["payload"]
-        for row in metlog.sql("select payload from messages order by payload")
-    ]
+    return [row["payload"] for row in metlog.sql("select payload from messages order by payload")]
 
 
 @pytest.mark.parametrize("scheme", ARCHIVED)
@@ -54,48 +43,30 @@ def test_archived_object_is_skipped_and_named_until_it_is_restored(start, scheme
     archived = []
 
     def refuse(request):
-        return (
-            ARCHIVED[scheme]
-            if request.method == "GET" and key_of(request) in archived
-            else None
-        )
+        return ARCHIVED[scheme] if request.method == "GET" and key_of(request) in archived else None
 
     with StubStore(scheme, refuse) as store, start(store) as metlog:
-        for payload, age in [
-            ("expired", 100 * DAY),
-            ("a", 40 * DAY),
-            ("b", 40 * DAY),
-            ("a", DAY),
-            ("c", 0),
-        ]:
+        for payload, age in [("expired", 100 * DAY), ("a", 40 * DAY), ("b", 40 * DAY), ("a", DAY), ("c", 0)]:
             metlog.store(payload, age)
         succeed(metlog, "compact")
-        (name,) = (
-            key.removeprefix("warehouse/")
-            for key in store.keys("warehouse/messages/")
-            if "merged" in key
-        )
+        (name,) = (key.removeprefix("warehouse/") for key in store.keys("warehouse/messages/") if "merged" in key)
         archived.append(f"warehouse/{name}")
         erase = ["delete", "--table", "messages", "--where", "payload = 'a'", "--yes"]
         for command in (erase, ["verify"], ["verify", "--repair", "--accept-loss"]):
             code, output = metlog.run(*command)
             assert code == 1 and name in output and "LOST" not in output, output
-        assert metlog.sql(
-            "select payload from messages where timestamp > now() - interval '2 days'"
-        ) == [{"payload": "c"}]
+        assert metlog.sql("select payload from messages where timestamp > now() - interval '2 days'") == [
+            {"payload": "c"}
+        ]
 
-        rules = (
-            'retention = { messages = "90d" }\nlogger_retention = { debug = "30d" }\n'
-        )
+        rules = 'retention = { messages = "90d" }\nlogger_retention = { debug = "30d" }\n'
         configure(metlog, f'interval = "1s"\nreplace_after = "0s"\n{rules}')
         metlog.stop()
         metlog.start()
         until("the object is named", lambda: name in json.dumps(metlog.health()), 60)
         code, output = metlog.run("status")
         assert code == 1 and name in output, output
-        assert store.keys("warehouse/messages/")[0] == archived[0], (
-            "the hour before it has expired"
-        )
+        assert store.keys("warehouse/messages/")[0] == archived[0], "the hour before it has expired"
         archived.clear()
         until("the warning ends", lambda: name not in json.dumps(metlog.health()), 60)
         succeed(metlog, *erase)
@@ -104,11 +75,7 @@ def test_archived_object_is_skipped_and_named_until_it_is_restored(start, scheme
 
 def test_failing_table_does_not_end_the_pass(start):
     def deny_messages(request):
-        return (
-            (403, {}, b"AccessDenied")
-            if "/messages/" in request.query.get("prefix", "")
-            else None
-        )
+        return (403, {}, b"AccessDenied") if "/messages/" in request.query.get("prefix", "") else None
 
     with StubStore("s3") as store, start(store) as metlog:
         metlog.store("old", 10 * DAY)
@@ -126,17 +93,11 @@ def test_commands_and_queries_wait_out_throttling_and_lost_responses(start):
     def fail_at_first(request):
         """Each commit is stored but gets a 500, and each read of rows gets four 503s first."""
         key = key_of(request)
-        attempts[request.method, key] = attempt = (
-            attempts.get((request.method, key), 0) + 1
-        )
+        attempts[request.method, key] = attempt = attempts.get((request.method, key), 0) + 1
         if request.headers["If-None-Match"] and attempt == 1:
             store.serve(request, key)
             return 500, {}, b"InternalError"
-        return (
-            (503, {}, b"SlowDown")
-            if request.method == "GET" and "/messages/dt=" in key and attempt <= 4
-            else None
-        )
+        return (503, {}, b"SlowDown") if request.method == "GET" and "/messages/dt=" in key and attempt <= 4 else None
 
     with StubStore("s3") as store, start(store) as metlog:
         for payload, age in [("a", 3), ("b", 3), ("c", 0)]:
@@ -145,15 +106,8 @@ def test_commands_and_queries_wait_out_throttling_and_lost_responses(start):
         assert payloads(metlog) == ["a", "b", "c"]
         code, output = metlog.run("compact")
         assert code == 0 and "replaced 2 originals" in output, output
-        versions = [
-            key
-            for key in store.keys("warehouse/iceberg/messages/")
-            if key.endswith(".metadata.json")
-        ]
-        assert [key.rpartition("/")[2] for key in versions] == [
-            "v0.metadata.json",
-            "v1.metadata.json",
-        ]
+        versions = [key for key in store.keys("warehouse/iceberg/messages/") if key.endswith(".metadata.json")]
+        assert [key.rpartition("/")[2] for key in versions] == ["v0.metadata.json", "v1.metadata.json"]
 
 
 def test_key_that_fails_in_a_bulk_delete_is_tried_again(start):

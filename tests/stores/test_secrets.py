@@ -16,15 +16,7 @@ from stub_store import RemoteMetlog, StubStore
 
 MARKER = "Mrk7q"
 RULE = 'title = "T"\nsql = "select count(*) as n from messages"\n[alert]\nthreshold = ">= 0"\nevery = "1s"\n'
-VIEWS = [
-    "/",
-    "/overview",
-    "/overview/pipeline",
-    "/alerts",
-    "/alerts/new",
-    "/reports",
-    "/dashboards",
-]
+VIEWS = ["/", "/overview", "/overview/pipeline", "/alerts", "/alerts/new", "/reports", "/dashboards"]
 VIEWS += ["/messages", "/services"]
 COMMANDS = [
     ["check"],
@@ -54,44 +46,24 @@ def echo(status):
         values = [request.target, *request.query.values()]
         for value in request.headers.values():
             scheme, _, rest = value.rpartition(" ")
-            values += (
-                [rest, base64.b64decode(rest).decode()] if scheme == "Basic" else [rest]
-            )
+            values += [rest, base64.b64decode(rest).decode()] if scheme == "Basic" else [rest]
         text = " ".join(sorted(values, key=lambda value: MARKER not in value))
-        return (
-            status,
-            {},
-            f"echoed {text} {json.dumps(text).replace('/', chr(92) + '/')}".encode(),
-        )
+        return status, {}, f"echoed {text} {json.dumps(text).replace('/', chr(92) + '/')}".encode()
 
     return respond
 
 
 def options_of(store, credentials):
-    account = {
-        "private_key": secret("pem"),
-        "private_key_id": "",
-        "client_email": "",
-        "disable_oauth": True,
-    }
+    account = {"private_key": secret("pem"), "private_key_id": "", "client_email": "", "disable_oauth": True}
     chosen = {
-        "s3": {
-            name: secret(name)
-            for name in ("access_key_id", "secret_access_key", "session_token")
-        },
+        "s3": {name: secret(name) for name in ("access_key_id", "secret_access_key", "session_token")},
         # The client decodes a token before it splits it, so a signature can have no `&`.
-        "az-sas": {
-            "sas_token": f"sv=2022-11-02&sig={quoted('sig').replace('%26', '')}"
-        },
+        "az-sas": {"sas_token": f"sv=2022-11-02&sig={quoted('sig').replace('%26', '')}"},
         "az-bearer": {"bearer_token": secret("bearer")},
         "gs": {"service_account_key": json.dumps(account)},
     }[credentials]
     # The store is its own proxy.
-    return (
-        store.options()
-        | chosen
-        | {"proxy_url": f"http://ann:{quoted('proxy')}@{store.address}"}
-    )
+    return store.options() | chosen | {"proxy_url": f"http://ann:{quoted('proxy')}@{store.address}"}
 
 
 def settings(server, reports):
@@ -141,9 +113,7 @@ def settings(server, reports):
 
 def fetch(metlog, path, body=None):
     try:
-        response = urllib.request.urlopen(
-            f"http://127.0.0.1:{metlog.http}{path}", body, timeout=60
-        )
+        response = urllib.request.urlopen(f"http://127.0.0.1:{metlog.http}{path}", body, timeout=60)
     except urllib.error.HTTPError as error:
         response = error
     with response:
@@ -152,16 +122,8 @@ def fetch(metlog, path, body=None):
 
 def everything_shown(metlog):
     described = json.loads(metlog.get("/api"))["paths"]
-    paths = [
-        path
-        for path, item in described.items()
-        if "metlog" in item.get("get", {}).get("tags", [])
-    ]
-    paths = (
-        [path for path in paths if path != "/api/tail"]
-        + VIEWS
-        + ["/api/sql?query=select+*+from+messages"]
-    )
+    paths = [path for path, item in described.items() if "metlog" in item.get("get", {}).get("tags", [])]
+    paths = [path for path in paths if path != "/api/tail"] + VIEWS + ["/api/sql?query=select+*+from+messages"]
     shown = {path: fetch(metlog, path) for path in paths}
     shown["test"] = fetch(metlog, "/alerts/test", b"receiver=default")
     return shown | {" ".join(command): metlog.run(*command)[1] for command in COMMANDS}
@@ -185,17 +147,11 @@ def peer_address():
 
 
 def leaks(texts):
-    return {
-        where: text[max(0, text.find(MARKER) - 200) :][:400]
-        for where, text in texts.items()
-        if MARKER in text
-    }
+    return {where: text[max(0, text.find(MARKER) - 200) :][:400] for where, text in texts.items() if MARKER in text}
 
 
 @pytest.mark.parametrize("credentials", ["s3", "az-sas", "az-bearer", "gs"])
-def test_no_secret_is_shown_or_stored_when_everything_fails(
-    binary, tmp_path, credentials
-):
+def test_no_secret_is_shown_or_stored_when_everything_fails(binary, tmp_path, credentials):
     (reports := tmp_path / "reports").mkdir()
     (reports / "plain.toml").write_text(RULE)
     (reports / "chat.toml").write_text(RULE + 'receiver = "chat"\n')
@@ -213,93 +169,48 @@ def test_no_secret_is_shown_or_stored_when_everything_fails(
             f"{store.url}?sig={quoted('url')}",
             options_of(store, credentials),
             extra=settings(server, reports),
-            environment={
-                "METLOG_LOG": "debug,datafusion=warn,sqlparser=warn",
-                "HOME": str(tmp_path),
-            },
+            environment={"METLOG_LOG": "debug,datafusion=warn,sqlparser=warn", "HOME": str(tmp_path)},
         ) as metlog,
     ):
         metlog.store("old", 72)
         metlog.store("new", 3)
-        until(
-            "a document is set aside",
-            lambda: list(tmp_path.glob("data/set_aside/http/*.reason.txt")),
-        )
-        until(
-            "retention fails", lambda: "echoed" in fetch(metlog, "/api/warehouse"), 60
-        )
-        until(
-            "both receivers fail",
-            lambda: "; chat: it returned 400" in fetch(metlog, "/api/alerts"),
-        )
+        until("a document is set aside", lambda: list(tmp_path.glob("data/set_aside/http/*.reason.txt")))
+        until("retention fails", lambda: "echoed" in fetch(metlog, "/api/warehouse"), 60)
+        until("both receivers fail", lambda: "; chat: it returned 400" in fetch(metlog, "/api/alerts"))
         own = json.loads(store.objects["warehouse/listeners/test.json"].content)
-        store.put(
-            "warehouse/listeners/peer.json",
-            json.dumps(own | {"name": "peer", "address": address}).encode(),
-        )
+        store.put("warehouse/listeners/peer.json", json.dumps(own | {"name": "peer", "address": address}).encode())
         until("the peer is called", lambda: fetch(metlog, "/api/fleet") and received)
         texts = everything_shown(metlog)
-        assert (
-            "403 Forbidden: echoed" in texts["check --online"]
-            and "sink.kafka: " in texts["check --online"]
-        )
+        assert "403 Forbidden: echoed" in texts["check --online"] and "sink.kafka: " in texts["check --online"]
 
         store.fault, server.respond = echo(403), echo(503)
         metlog.send(metlog.metlog, ['{"type": "t"}'])
-        until(
-            "the store is failing",
-            lambda: "messages/dt=" in fetch(metlog, "/api/sinks"),
-            60,
-        )
-        texts |= {
-            f"{where}, later": text for where, text in everything_shown(metlog).items()
-        }
-        assert (
-            "echoed" in texts["/health, later"] and "echoed" in texts["compact, later"]
-        )
+        until("the store is failing", lambda: "messages/dt=" in fetch(metlog, "/api/sinks"), 60)
+        texts |= {f"{where}, later": text for where, text in everything_shown(metlog).items()}
+        assert "echoed" in texts["/health, later"] and "echoed" in texts["compact, later"]
 
-    files = [
-        file for file in tmp_path.rglob("*") if file.is_file() and file != metlog.config
-    ]
+    files = [file for file in tmp_path.rglob("*") if file.is_file() and file != metlog.config]
     texts |= {str(file): file.read_text(errors="replace") for file in files}
-    texts |= {
-        key: found.content.decode(errors="replace")
-        for key, found in store.objects.items()
-    }
+    texts |= {key: found.content.decode(errors="replace") for key, found in store.objects.items()}
     assert "echoed" in texts[str(tmp_path / "metlog.log")]
     assert leaks(texts) == {}
 
 
-def test_credential_that_an_earlier_release_stored_is_hidden_and_removed(
-    binary, tmp_path
-):
-    key, no_compactor = (
-        "warehouse/catalog/status.json",
-        '[warehouse]\ncompactor = "none"\ninterval = "200ms"\n',
-    )
+def test_credential_that_an_earlier_release_stored_is_hidden_and_removed(binary, tmp_path):
+    key, no_compactor = "warehouse/catalog/status.json", '[warehouse]\ncompactor = "none"\ninterval = "200ms"\n'
     with (
         StubStore("az") as store,
-        RemoteMetlog(
-            binary, tmp_path, store.url, store.options(), extra=no_compactor
-        ) as metlog,
+        RemoteMetlog(binary, tmp_path, store.url, store.options(), extra=no_compactor) as metlog,
     ):
         metlog.store("one", 3)
         assert metlog.run("compact")[0] == 0
-        error = f"Error performing POST https://a.example/logs?restype=container&comp=batch&sv=1&sig={quoted('old')} in 2ms"
+        error = (
+            f"Error performing POST https://a.example/logs?restype=container&comp=batch&sv=1&sig={quoted('old')} in 2ms"
+        )
         status = json.loads(store.objects[key].content) | {"error": error}
         store.put(key, json.dumps(status).encode())
-        until(
-            "the error is shown",
-            lambda: "sig=*** in 2ms" in fetch(metlog, "/api/warehouse"),
-        )
+        until("the error is shown", lambda: "sig=*** in 2ms" in fetch(metlog, "/api/warehouse"))
         assert json.loads(store.objects[key].content) | {"error": error} == status
-        texts = {
-            path: fetch(metlog, path) for path in ("/", "/health", "/api/warehouse")
-        }
-        assert (
-            leaks(
-                texts | {"log": metlog.log(), key: store.objects[key].content.decode()}
-            )
-            == {}
-        )
+        texts = {path: fetch(metlog, path) for path in ("/", "/health", "/api/warehouse")}
+        assert leaks(texts | {"log": metlog.log(), key: store.objects[key].content.decode()}) == {}
         assert "replace that credential" in metlog.log()

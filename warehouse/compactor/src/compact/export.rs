@@ -1,7 +1,7 @@
 //! Keeps each table's Iceberg export equal to what a query would read, and skips the days that have not changed.
 //!
-//! **Invariant.** The newest snapshot names only objects that exist. Whoever deletes an object that queries may have read
-//! first commits the change that hides it, and then [releases](Exporter::release) its partition.
+//! **Invariant.** The newest snapshot names only objects that exist. Whoever deletes an object that queries may have
+//! read first commits the change that hides it, and then [releases](Exporter::release) its partition.
 use super::context::Context;
 use super::garbage::GRACE_MICROS;
 use super::lease::Lease;

@@ -96,8 +96,8 @@ impl GarbageCollector<'_> {
         })
     }
 
-    /// Takes what a version of the manifest uses out of `garbage`, unless that may have rows of `expired` hours. It looks
-    /// only into the hours that have garbage.
+    /// Takes what a version of the manifest uses out of `garbage`, unless that may have rows of `expired` hours. It
+    /// looks only into the hours that have garbage.
     async fn spare_used(
         &self,
         versions: &Versions,

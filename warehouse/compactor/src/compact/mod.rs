@@ -13,7 +13,7 @@
 //! | `plan` | `Planner` | decides what an hour needs; its `rules` say which objects survive |
 //! | `merge` | `HourMerger` | merges originals into copies, as `policy` chooses; `work` runs the jobs |
 //! | `replace` | `Replacer` | puts a copy in the place of its inputs, also one that joins others or leaves out rows |
-//! | `expire` | `Expirer`, `CapPlanner`, `Sweeper` | finds the rows to remove for their age, for the size cap, or for an erasure |
+//! | `expire` | `Expirer`, `CapPlanner`, `Sweeper` | finds the rows that expire, or that are being erased |
 //! | `moves` | `Mover` | moves rows from the unknown partition to their hours, or removes them from it |
 //! | `shards` | `ShardMerger` | merges the trace index across listeners |
 //! | `garbage` | `GarbageCollector` | deletes the copies and manifests that no query needs |

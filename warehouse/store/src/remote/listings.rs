@@ -1,9 +1,9 @@
 //! Makes listings mean the same on every store, or fail.
 //!
 //! Stores differ most in listings from an offset. SeaweedFS skips a directory that the offset names, Google's and
-//! Azure's stores may include the offset itself, some ignore it, and OneLake has returned nothing at all. So an offset is
-//! sent only once the store has shown, on the same directory, that it leaves out no later key. That probe only lists,
-//! so it works with any credentials.
+//! Azure's stores may include the offset itself, some ignore it, and OneLake has returned nothing at all. So an offset
+//! is sent only once the store has shown, on the same directory, that it leaves out no later key. That probe only
+//! lists, so it works with any credentials.
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::{DELIMITER, Path};
@@ -138,7 +138,8 @@ pub async fn list_level(client: &dyn ObjectStore, directory: Option<&Path>) -> R
     Ok(ListResult { common_prefixes: directories.into_iter().collect(), objects })
 }
 
-/// What is wrong with a page of an S3 listing, if its reader would miss objects or never finish. `query` is the request's.
+/// What is wrong with a page of an S3 listing, if its reader would miss objects or never finish. `query` is the
+/// request's.
 pub fn paging_fault(query: &str, page: &str) -> Option<&'static str> {
     let next = element(page, "NextContinuationToken").filter(|token| !token.is_empty());
     let mut parameters = url::form_urlencoded::parse(query.as_bytes());

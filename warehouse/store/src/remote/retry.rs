@@ -1,7 +1,7 @@
 //! Repeats a request for as long as the store asks for patience, within the caller's deadline.
 //!
-//! The client of `object_store` has one rule for all failures. Its two quick retries suit a store that cannot be reached,
-//! which should be reported at once, whereas a store that throttles needs seconds.
+//! The client of `object_store` has one rule for all failures. Its two quick retries suit a store that cannot be
+//! reached, which should be reported at once, whereas a store that throttles needs seconds.
 use metlog_runtime::backoff::Backoff;
 use std::cell::Cell;
 use std::time::Duration;

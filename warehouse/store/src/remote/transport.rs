@@ -18,7 +18,8 @@ use std::time::Duration;
 
 /// The statuses after which Amazon, Google and Microsoft all advise waiting and trying again.
 const TRANSIENT_STATUSES: [u16; 6] = [408, 429, 500, 502, 503, 504];
-/// The codes with which S3 says the same under other statuses: a conditional write has raced with another, or KMS throttles.
+/// The codes with which S3 says the same under other statuses: a conditional write has raced with another, or KMS
+/// throttles.
 const TRANSIENT_CODES: [&str; 3] = ["ConditionalRequestConflict", "OperationAborted", "KMS.ThrottlingException"];
 
 /// Makes the clients for a store and for its source of credentials.
@@ -79,7 +80,8 @@ impl HttpService for Transport {
     }
 }
 
-/// How long the store wants to be left alone. Google's responds with 429 to a second change of an object within a second.
+/// How long the store wants to be left alone. Google's responds with 429 to a second change of an object within a
+/// second.
 fn requested_wait(request: &HttpRequest, status: StatusCode, headers: &HeaderMap) -> Duration {
     let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
     let is_rewrite = status == StatusCode::TOO_MANY_REQUESTS && !request.method().is_safe();

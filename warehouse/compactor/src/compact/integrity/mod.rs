@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | `compact::clock` | the machine's time | the store's time, or the machine's uptime |
 //! | `losses`, `unpartitioned` | that a listing has all objects, and that they are whole | the manifest, and their footers |
-//! | `oldest` | that a sealed hour still has its objects | a listing of the oldest, which a lifecycle rule deletes first |
+//! | `oldest` | that a sealed hour still has its objects | a listing of those that a lifecycle rule reaches first |
 //! | `notes` | that a pass has seen every object | the notes that listeners write after storing |
 //! | `history`, `moved` | that the catalog is there | lists of objects that are kept outside it |
 //! | `leftovers`, `rows` | that an object with a replaced name has only replaced rows | the hashes of its rows |

@@ -1,7 +1,7 @@
 //! Notices within one pass that a bucket's lifecycle rule has deleted objects.
 //!
-//! Queries count a sealed hour from its manifest, and a pass lists such an hour only twice a day. But a rule deletes the
-//! oldest objects first. So each pass lists a table's oldest hour, and goes on for as long as it finds differences.
+//! Queries count a sealed hour from its manifest, and a pass lists such an hour only twice a day. But a rule deletes
+//! the oldest objects first. So each pass lists a table's oldest hour, and goes on for as long as it finds differences.
 //! Late rows and erasures put young objects into old hours, so it does the same from the hour with the oldest object.
 use crate::catalog::{self, CLOSED_AFTER_MICROS, Fingerprint, Versions};
 use crate::compact::context::Context;

@@ -47,7 +47,7 @@ impl Planner<'_> {
         let cutoffs = &self.task.cutoffs;
         let sums = outline.hour(hour);
         let is_expiring = if cutoffs.expires_all(hour) {
-            !self.is_waiting(state)
+            !self.is_waiting(hour, state)
         } else {
             cutoffs.rules(hour).is_some_and(|rules| state.checked_rules != Some(rules))
                 && sums.replacing_bytes == 0
@@ -74,9 +74,11 @@ impl Planner<'_> {
         if self.task.mode == Mode::Background { wait } else { 0 }
     }
 
-    /// True for an expired hour that has left the export only a short time ago.
-    fn is_waiting(&self, state: &HourState) -> bool {
-        state.released_at.is_some_and(|at| (at - CLOCK_LEAD_MICROS..at + self.wait()).contains(&self.context.now()))
+    /// True for an hour that has reached its retention, and left the export only a short time ago.
+    fn is_waiting(&self, hour: Hour, state: &HourState) -> bool {
+        let now = self.context.now();
+        state.released_at.is_some_and(|at| (at - CLOCK_LEAD_MICROS..at + self.wait()).contains(&now))
+            && self.context.cutoffs(self.table, 0).expires_all(hour)
     }
 
     /// True if an hour has reached its retention, but queries on an export may still be reading its objects.
@@ -84,7 +86,7 @@ impl Planner<'_> {
         let was_exported = self.context.export_url.is_some() && state.listed.objects > 0 && !state.is_expired;
         was_exported
             && self.wait() > 0
-            && (state.released_at.is_none() || self.is_waiting(state))
+            && (state.released_at.is_none() || self.is_waiting(hour, state))
             && self.task.cutoffs.expires_all(hour)
             // The size cap does not wait, since it protects the disk.
             && self.context.cutoffs(self.table, 0).expires_all(hour)
@@ -161,7 +163,8 @@ impl Planner<'_> {
         self.task.erase.is_none() && self.context.is_replace_due(hour)
     }
 
-    /// Marks the copies that are ready to replace their inputs, and returns them. Once committed, this cannot be undone.
+    /// Marks the copies that are ready to replace their inputs, and returns them. Once committed, this cannot be
+    /// undone.
     pub(super) fn start_replacing(&self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> Vec<MergedId> {
         let created_before = self.context.now() - self.wait();
         let is_due = self.is_replace_due(hour);

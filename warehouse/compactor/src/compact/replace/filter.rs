@@ -1,7 +1,7 @@
 //! Merged objects that leave out the rows that have expired or are being erased.
 //!
-//! No object is overwritten, because other engines cache objects by path. The remaining rows get a new name instead, and
-//! replace their inputs as any merged object does.
+//! No object is overwritten, because other engines cache objects by path. The remaining rows get a new name instead,
+//! and replace their inputs as any merged object does.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged};
 use crate::codec::RowFilter;

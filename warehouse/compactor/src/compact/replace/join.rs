@@ -1,8 +1,8 @@
 //! Merged objects that replace other merged objects: the small ones that late rows leave in an hour, a damaged one,
 //! one that has been written again under its name, or one of an earlier release that has lost its search index.
 //!
-//! The commit that introduces such an object takes the entries of its inputs out of the manifest. Its cover has all that
-//! theirs had, and their own paths.
+//! The commit that introduces such an object takes the entries of its inputs out of the manifest. Its cover has all
+//! that theirs had, and their own paths.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged, State};
 use crate::compact::policy::{self, Candidate};
@@ -61,7 +61,8 @@ impl Replacer<'_> {
         Ok(())
     }
 
-    /// Merges the inputs of a bad replacement into one that replaces it too. Returns `None` if one is gone or unreadable.
+    /// Merges the inputs of a bad replacement into one that replaces it too. Returns `None` if one is gone or
+    /// unreadable.
     pub(super) async fn merge_again(
         &mut self,
         state: &mut HourState,

@@ -1,8 +1,9 @@
 //! Decides whether a merged object may take the place of its inputs: only once it has been read back whole.
 //!
-//! Every change has one order. A copy is committed, and then exported. Queries that began earlier get their time, and only
-//! then does `swap` delete the inputs. That holds whether the copy merges originals, joins merged objects (`join`), or
-//! leaves out rows (`filter`). The last two are `Replacing` from the start, since readers must not go back to their inputs.
+//! Every change has one order. A copy is committed, and then exported. Queries that began earlier get their time, and
+//! only then does `swap` delete the inputs. That holds whether the copy merges originals, joins merged objects
+//! (`join`), or leaves out rows (`filter`). The last two are `Replacing` from the start, since readers must not go back
+//! to their inputs.
 //!
 //! A copy is read before the commit that starts its replacement, and a bad one is merged again. The object in the table
 //! is read before the inputs are deleted, and a bad one is replaced together with them. Nothing is deleted for being

@@ -1,7 +1,7 @@
 //! Makes room on a volume that is too full for a commit, by deleting what the commit would have allowed to delete.
 //!
-//! This is the one exception to "commit, export, then delete". It is safe because it only deletes: rows that are due to go, and
-//! objects that can be made again. The pass that follows records it.
+//! This is the one exception to "commit, export, then delete". It is safe because it only deletes: rows that are due to
+//! go, and objects that can be made again. The pass that follows records it.
 mod note;
 
 use super::Compactor;
