@@ -104,7 +104,7 @@ async fn refuse() -> Error {
 
 /// The store's address is a default, since a client may reach the store under another name than the server does.
 async fn config(State(store): State<Store>) -> Json<Value> {
-    let defaults = address(&store).map(store_properties).unwrap_or_default();
+    let defaults = address(&store.objects).map(store_properties).unwrap_or_default();
     // Older Java clients would post a report after every scan.
     let overrides = json!({"rest-metrics-reporting-enabled": "false"});
     Json(json!({"defaults": defaults, "overrides": overrides, "endpoints": ENDPOINTS}))

@@ -1,10 +1,9 @@
 //! Where a remote store is, for other engines that read it with credentials of their own.
-use crate::Store;
 use object_store::ObjectStore;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use url::Url;
 
-/// The address of each store that is open. Programs build a [`Store`] from its fields, so it cannot gain one.
+/// The address of each store that is open. Programs build a [`crate::Store`] from its fields, so it cannot gain one.
 static ADDRESSES: Mutex<Vec<(Weak<dyn ObjectStore>, Address)>> = Mutex::new(Vec::new());
 
 /// The settings of a store that say where it is. None of them is a credential.
@@ -37,15 +36,15 @@ pub(crate) fn public_endpoint(endpoint: &str) -> Option<String> {
     Some(format!("{}{}", url.origin().ascii_serialization(), url.path().trim_end_matches('/')))
 }
 
-pub(crate) fn register(store: &Store, address: Address) {
+pub(crate) fn register(client: &Arc<dyn ObjectStore>, address: Address) {
     let mut addresses = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
     addresses.retain(|(client, _)| client.strong_count() > 0);
-    addresses.push((Arc::downgrade(&store.objects), address));
+    addresses.push((Arc::downgrade(client), address));
 }
 
-/// The address of a remote store that [`crate::open_store`] has opened.
-pub fn address(store: &Store) -> Option<Address> {
-    let client = Arc::downgrade(&store.objects);
+/// The address of a remote store, given the client that [`crate::open_store`] has made for it.
+pub fn address(client: &Arc<dyn ObjectStore>) -> Option<Address> {
+    let client = Arc::downgrade(client);
     let addresses = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
     addresses.iter().find(|(known, _)| known.ptr_eq(&client)).map(|(_, address)| address.clone())
 }

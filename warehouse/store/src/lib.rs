@@ -50,8 +50,8 @@ pub use open::{
     CONNECT_TIMEOUT, Fault, REQUEST_TIMEOUT, Store, check_option, faults, open_renewable, open_store, usual_options,
     warnings,
 };
-pub use quirks::{Quirk, REWRITE_PAUSE, quirks};
-pub use remote::{Remote, UNHURRIED_BYTES_MIN, timeout};
+pub use quirks::{Quirk, quirks};
+pub use remote::{REWRITE_PAUSE, Remote, UNHURRIED_BYTES_MIN, timeout};
 pub use settings::{credential_files, is_credential, is_location};
 pub use status::redact_stored_status;
 

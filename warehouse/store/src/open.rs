@@ -151,7 +151,7 @@ pub fn open_renewable(
     };
     let remote = Arc::new(Remote::new(client.into(), matches!(address, Address::Az { .. })));
     let store = Store { objects: remote.clone(), prefix: prefix()?, folder: None };
-    address::register(&store, address);
+    address::register(&store.objects, address);
     Ok((store, Some(remote)))
 }
 

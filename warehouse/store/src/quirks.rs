@@ -1,13 +1,11 @@
 //! Finds out whether a remote store behaves as the warehouse needs, beyond granting permissions.
 use crate::Store;
+use crate::remote::REWRITE_PAUSE;
 use futures::TryStreamExt;
 use metlog_runtime::boxed;
 use object_store::path::Path;
 use object_store::{Error, ObjectStoreExt, PutMode, UpdateVersion};
-use std::time::Duration;
 
-/// Google Cloud Storage allows one write a second to an object, so a write that follows another may have to wait this long.
-pub const REWRITE_PAUSE: Duration = Duration::from_millis(1_100);
 const NEEDS_CONDITIONS: &str = "merging, `metlog delete`, saved reports and shared alerts need conditional writes";
 
 /// A way in which a store differs from what the warehouse needs.

@@ -11,6 +11,6 @@ mod uploads;
 
 pub use client::{Remote, redacted};
 pub use deletes::S3Signer;
-pub use retry::{RETRY_TIME, timeout, watch_for_doubt};
+pub use retry::{RETRY_TIME, REWRITE_PAUSE, timeout, watch_for_doubt};
 pub use transport::Connector;
 pub use uploads::UNHURRIED_BYTES_MIN;

@@ -10,6 +10,8 @@ use tokio::time::{Instant, sleep_until};
 
 /// A request is repeated for this long after its first failure.
 pub const RETRY_TIME: Duration = Duration::from_secs(10);
+/// Google Cloud Storage allows one write a second to an object, so a second write may have to wait this long.
+pub const REWRITE_PAUSE: Duration = Duration::from_millis(1_100);
 /// Retries end this long before a deadline, so that the caller gets the store's own error instead of a timeout.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(700);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));

@@ -1,9 +1,8 @@
 //! The HTTP client beneath a remote store. Only here are short-lived credentials, such as a role's, ever seen.
 use super::deletes::{Deletes, S3Signer};
 use super::listings::paging_fault;
-use super::retry::{Retries, note_doubt};
+use super::retry::{REWRITE_PAUSE, Retries, note_doubt};
 use super::uploads::{UNHURRIED_BYTES_MIN, Uploads};
-use crate::REWRITE_PAUSE;
 use crate::secret::Secrets;
 use async_trait::async_trait;
 use object_store::ClientOptions;
