@@ -8,12 +8,12 @@ use crate::positions::Positions;
 use crate::rules::Fields;
 use crate::undated::Undated;
 use crate::{clock, config, intake, lock};
-use metlog_logs::files::{Changes, Follower, Input, Lag, Options, Summary};
+use metlog_logs::files::{Changes, Follower, Input, Lag, LogPlan, Options, Summary};
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::{Parsed, Throttle};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -42,6 +42,8 @@ const NOTICES_MAX: usize = 100;
 pub struct FilesStatus {
     /// Each file, with the amount that is not in the journal yet.
     pub files: Vec<Lag>,
+    /// For each log, where its lines have their time, level and text, and what was assumed.
+    pub plans: Vec<LogPlan>,
     /// True while reading waits for room in the journal.
     pub is_waiting: bool,
     /// Describes the files that cannot be read now, and the lines that were lost or not understood since the start.
@@ -91,10 +93,14 @@ pub struct Files {
     /// For each input, its constant fields.
     fields: Vec<Fields>,
     logged: BTreeSet<String>,
+    /// The logs whose lines without a level have been logged.
+    logged_levels: BTreeSet<PathBuf>,
     notices: VecDeque<String>,
     /// Why the last scan failed.
     scan_failure: Option<String>,
     reads_once: bool,
+    /// Whether the settings come from a command line, so that advice names options instead of keys.
+    has_options: bool,
 }
 
 impl Files {
@@ -136,9 +142,11 @@ impl Files {
             inputs: Vec::new(),
             fields: Vec::new(),
             logged,
+            logged_levels: BTreeSet::new(),
             notices,
             scan_failure: None,
             reads_once: false,
+            has_options: false,
         };
         std::thread::Builder::new().name("log files".into()).spawn(move || files.run())
     }
@@ -197,6 +205,8 @@ impl Files {
         let Some(options) = lock(&self.next).take() else { return };
         let name = |input: &Input| Vec::from_iter(input.paths.iter().map(|path| path.to_string_lossy())).join(", ");
         self.inputs = options.files.iter().map(|input| (name(input), Throttle::default())).collect();
+        self.follower.set_mentions(options.mentions());
+        self.follower.set_settings_only(options.files_for_settings);
         self.follower.set_inputs(options.files);
         self.follower.set_services(options.file_services);
         self.follower.set_keys(options.file_keys);
@@ -207,6 +217,7 @@ impl Files {
             self.follower.skip_binary_files();
         }
         self.reads_once = options.reads_files_once;
+        self.has_options |= self.reads_once;
         self.fields = options.file_fields;
     }
 
@@ -287,7 +298,8 @@ impl Files {
         self.notices.extend(self.follower.take_notices());
         if self.reads_once {
             // Problems are reported only once, when reading has finished.
-            *lock(&self.status) = FilesStatus { files: self.follower.lags(), is_waiting, ..FilesStatus::default() };
+            let files = self.follower.lags();
+            *lock(&self.status) = FilesStatus { files, plans: self.plans(), is_waiting, ..FilesStatus::default() };
             return;
         }
         let problems = self.follower.problems().iter().chain(&self.scan_failure).chain(&self.notices);
@@ -311,10 +323,12 @@ impl Files {
                 problems.push(problem);
             }
         }
+        problems.extend(self.missing_levels());
         let undated = self.follower.undated().into_iter().map(undated_row).collect();
         let check_interval_ms = self.follower.rest().as_millis() as u64;
         *lock(&self.status) = FilesStatus {
             files: self.follower.lags(),
+            plans: self.plans(),
             is_waiting,
             problems,
             undated,
@@ -323,6 +337,31 @@ impl Files {
             failures,
             warnings,
         };
+    }
+
+    fn plans(&self) -> Vec<LogPlan> {
+        let mut plans = self.follower.plans();
+        if !self.has_options {
+            for line in plans.iter_mut().flat_map(|log| &mut log.plan) {
+                *line = with_keys(line);
+            }
+        }
+        plans
+    }
+
+    /// Describes each log in which only some lines have a level, and logs that once.
+    fn missing_levels(&mut self) -> Vec<String> {
+        let logged = std::mem::take(&mut self.logged_levels);
+        let mut problems = Vec::new();
+        for (path, remark) in self.follower.missing_levels() {
+            let problem = format!("{}: {}", path.display(), with_keys(&remark.to_string()));
+            if !logged.contains(path) {
+                tracing::warn!("listener.files: {problem}");
+            }
+            self.logged_levels.insert(path.to_owned());
+            problems.push(problem);
+        }
+        problems
     }
 }
 
@@ -339,6 +378,10 @@ pub fn record_bytes(pipeline: &Pipeline) -> usize {
 
 /// Replaces the options of `metlog replay` in `text` by the configuration's keys: `--time-zone` becomes `time_zone`.
 fn with_keys(text: &str) -> String {
-    let key = |word: &str| word.strip_prefix("--").map_or_else(|| word.to_owned(), |name| name.replace('-', "_"));
-    Vec::from_iter(text.split(' ').map(key)).join(" ")
+    let mut words = Vec::new();
+    for word in text.split(' ') {
+        let is_option = word.trim_start_matches('(').starts_with("--");
+        words.push(if is_option { word.replacen("--", "", 1).replace('-', "_") } else { word.to_owned() });
+    }
+    words.join(" ")
 }

@@ -54,6 +54,10 @@ impl Live for LiveListener {
         status.undated.iter().map(ToString::to_string).chain(status.problems).collect()
     }
 
+    fn log_plans(&self) -> Vec<(String, Vec<String>)> {
+        self.listener.files().plans.into_iter().map(|log| (log.path, log.plan)).collect()
+    }
+
     fn rejected(&self) -> Vec<Rejected> {
         let rejected = |row: metlog_listener::Rejected| Rejected {
             received_at: row.received_at,

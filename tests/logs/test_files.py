@@ -1,5 +1,6 @@
 """`[[listener.files]]` in a real server: kills, many files, and `status`."""
 
+import datetime
 import html
 import json
 import lzma
@@ -66,6 +67,25 @@ def test_rows_carry_their_path_and_lines_without_a_time_are_reported(start_metlo
     note = f"{undated}: 2 lines got the time of reading"
     assert note in status and "time_format or line_regex" in status
     assert html.escape(note) in metlog.get("/overview").decode()
+
+
+def test_local_time_missing_levels_and_plans_are_shown(start_metlog, tmp_path):
+    log = tmp_path.resolve() / "<app>.log"
+    now = datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=-5))).strftime("%F %T")
+    log.write_text("".join(f"{now} {level} Auftrag\n" for level in ["INFO", "FEHLER", "INFO"]))
+    metlog = following(start_metlog, tmp_path)
+    until("the zone is reported", lambda: "time_zone" in str(metlog.health()["warnings"]))
+    command = [metlog.binary, "status", "--server", f"127.0.0.1:{metlog.http}"]
+    status = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert f"{log}: its times are 5 h before" in status and 'or to "-05:00"' in status
+    assert f"{log}: 1 line has no level" in status
+    plan = [
+        "plan: time at the start; level near the start; text is the line",
+        "assumed: times without a zone are in UTC (time_zone)",
+    ]
+    assert json.loads(metlog.get("/api/files"))["plans"] == [{"path": str(log), "plan": plan}]
+    page = metlog.get("/overview/pipeline").decode()
+    assert f"<code>{html.escape(str(log))}</code>" in page and plan[0] in page
 
 
 def test_last_words_carriage_returns_and_arrays_become_rows(start_metlog, tmp_path):

@@ -99,3 +99,64 @@ def test_large_file_is_served_at_once_and_whole_to_a_script(binary, tmp_path):
         sql = "select count(*) as n from messages"
         response = requests.get(f"http://{address}/api/sql", {"query": sql}, timeout=240)
         assert response.json() == [{"n": 40_002}] and "metlog-partial" not in response.headers
+
+
+def login(user):
+    return json.dumps({"time": "2025-03-04 05:06:07", "msg": "login", "email": f"{user}@example.org"}) + "\n"
+
+
+def masking(logger):
+    return f'[[privacy.rules]]\nlogger = "{logger}"\nfields = "email"\naction = "mask"\n'
+
+
+def test_rotations_have_the_settings_and_rules_of_their_log_by_every_way(binary, start_metlog, tmp_path):
+    logs = tmp_path / "logs"
+    logs.mkdir()
+    for name in ["app.log", "app.log.1", "app-2025-03-03.log", "other.log.1"]:
+        (logs / name).write_text(login(name))
+    (logs / "app.log.2.gz").write_bytes(gzip.compress(login("old").encode()))
+    settings = 'logger = "accounts"\ntime_zone = "Asia/Tokyo"\nservice = "shop"\n'
+    files = f'[[listener.files]]\npaths = ["{logs}/app.log"]\n{settings}[[listener.files]]\npaths = ["{logs}/*"]\n'
+    config = tmp_path / "files.toml"
+    config.write_text(files + masking("accounts"))
+    sql = """
+        select logger, fields['email'] as email, fields['service.name'] as service, date_part('hour', timestamp) as hour,
+            count(*) as n
+        from messages group by 1, 2, 3, 4 order by 1
+    """
+    expected = [
+        {"logger": "accounts", "email": "***", "service": "shop", "hour": 20, "n": 4},
+        {"logger": "other.log", "email": "other.log.1@example.org", "hour": 5, "n": 1},
+    ]
+
+    def rows(*arguments):
+        return [{key: value for key, value in row.items() if value} for row in query(binary, *arguments, sql)]
+
+    assert rows("--config", config, "--from-files", logs) == expected
+    with opened(binary, "--config", config, logs) as (address, _):
+        assert rows("--server", address) == expected
+    metlog = start_metlog(extra=config.read_text())
+    until("the listener has read all", lambda: metlog.ledger()["received"] == 5, 120)
+    assert rows("--server", f"127.0.0.1:{metlog.http}") == expected
+
+    config.write_text(files)
+    scanned = rows("--config", config, "--time-zone", "utc", "--from-files", logs / "app.log.1")
+    assert scanned == [{"logger": "accounts", "email": "app.log.1@example.org", "service": "shop", "hour": 5, "n": 1}]
+
+
+def test_rules_and_queries_may_name_a_log_or_its_rotation(binary, tmp_path):
+    logs = tmp_path / "logs"
+    logs.mkdir()
+    names = ["app.log", "app.log.1", "app.log.2", "web-2025-03-04.log", "webapp.log"]
+    for name in names:
+        (logs / name).write_text(login("ann") + login(name))
+    config = tmp_path / "metlog.toml"
+    sql = "select distinct fields['log.file.path'] as path from messages where fields['email'] = '***' order by 1"
+    for logger, masked in [("app.log", names[:3]), ("app.log.1", ["app.log.1"]), ("web.log", ["web-2025-03-04.log"])]:
+        config.write_text(masking(logger))
+        rows = query(binary, "--config", config, "--from-files", logs, sql)
+        assert [row["path"] for row in rows] == [str(logs.resolve() / name) for name in masked]
+    config.write_text(masking("app.log"))
+    sql = "select fields['email'] as email from messages where logger = 'app.log.1'"
+    assert query(binary, "--config", config, "--from-files", logs, sql) == [{"email": "***"}] * 2
+    assert len(query(binary, "--from-files", logs, sql)) == 2

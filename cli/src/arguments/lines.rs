@@ -41,36 +41,46 @@ pub struct TemplateOptions {
     /// becomes the latest one that is not in the future.
     #[arg(long, value_name = "FORMAT")]
     pub time_format: Option<String>,
-    /// Time zone for timestamps that have none: utc, an offset such as -05:00, or a name such as Europe/Berlin.
-    #[arg(long, value_name = "ZONE", default_value = "utc", allow_hyphen_values = true)]
-    pub time_zone: Zone,
-    /// Encoding of files without a byte order mark: utf-8, latin-1, utf-16le or utf-16be.
-    #[arg(long, value_name = "NAME", default_value = "utf-8")]
-    pub encoding: Encoding,
+    /// Time zone for timestamps that have none: utc, an offset such as -05:00, or a name such as Europe/Berlin
+    /// [default: utc].
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    pub time_zone: Option<Zone>,
+    /// Encoding of files without a byte order mark: utf-8, latin-1, utf-16le or utf-16be [default: utf-8].
+    #[arg(long, value_name = "NAME")]
+    pub encoding: Option<Encoding>,
 }
 
 impl TemplateOptions {
     /// An input without paths, whose format is `default` unless one was given.
     pub fn input(&self, default: Format) -> Input {
-        let parse = parse::Options {
-            format: self.input_format.unwrap_or(default),
-            multiline: self.multiline_start.clone().map(Multiline::Start).or(self.multiline.clone()),
-            r#type: "line".to_owned(),
-            logger: None,
-            pattern: self.line_regex.clone(),
-            time_format: self.time_format.clone(),
-            zone: self.time_zone,
-        };
-        Input { encoding: self.encoding, parse, ..Input::default() }
+        let parse = parse::Options { format: default, r#type: "line".to_owned(), ..parse::Options::default() };
+        self.override_input(Input { parse, ..Input::default() })
+    }
+
+    /// Replaces those of an input's settings for which an option was given.
+    pub fn override_input(&self, mut input: Input) -> Input {
+        let multiline = self.multiline_start.clone().map(Multiline::Start).or(self.multiline.clone());
+        let parse = &mut input.parse;
+        parse.format = self.input_format.unwrap_or(parse.format);
+        parse.multiline = multiline.or(parse.multiline.take());
+        parse.pattern = self.line_regex.clone().or(parse.pattern.take());
+        parse.time_format = self.time_format.clone().or(parse.time_format.take());
+        parse.zone = self.time_zone.unwrap_or(parse.zone);
+        input.encoding = self.encoding.unwrap_or(input.encoding);
+        input
     }
 
     /// The keys that were named.
     pub fn keys(&self) -> Keys {
-        let mut keys = Keys::default();
-        keys.time.clone_from(&self.time_key);
-        keys.severity.clone_from(&self.severity_key);
-        keys.message.clone_from(&self.message_key);
-        keys.severity_scale = self.severity_scale;
+        self.override_keys(Keys::default())
+    }
+
+    /// Replaces those of the keys for which an option was given.
+    pub fn override_keys(&self, mut keys: Keys) -> Keys {
+        keys.time = self.time_key.clone().or(keys.time);
+        keys.severity = self.severity_key.clone().or(keys.severity);
+        keys.message = self.message_key.clone().or(keys.message);
+        keys.severity_scale = self.severity_scale.or(keys.severity_scale);
         keys
     }
 }

@@ -30,7 +30,7 @@ pub struct OpenOptions {
     /// Address of the web UI; the port 0 stands for any free one.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0")]
     pub http: SocketAddr,
-    /// A configuration file whose privacy rules are applied to the lines.
+    /// A configuration file whose privacy rules, and whose settings for these files, are applied to the lines.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     #[command(flatten)]

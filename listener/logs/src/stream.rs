@@ -1,85 +1,88 @@
 //! Reads one source from its start to its end, without keeping positions.
-use crate::lines::{Encoding, Line, Lines};
-use crate::parse::{Joiner, Parsed, Parser, Plan, Previous, Sample, Settled};
+use crate::files::{Extent, Identity, Naming};
+use crate::lines::{Encoding, Lines};
+use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Previous, Progress, Settled};
 use metlog_formats::metlog_json::as_json;
 use metlog_model::time::SECOND;
-use std::collections::VecDeque;
+use std::fs::File;
 use std::io::{self, Cursor, Read};
 use std::ops::ControlFlow;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
 /// Reads the messages of one source. The name is part of the released API, and has nothing to do with a *stream* of
 /// fields that many messages share.
 pub struct Stream {
     lines: Lines,
-    joiner: Joiner<()>,
+    encoding: Encoding,
+    planner: Planner<()>,
     previous: Previous,
-    number: u64,
-    path: PathBuf,
-    /// The source's first lines, kept until there are enough of them for a final plan.
-    sample: Option<Sample>,
-    /// The lines that were read for the sample, and have not been parsed yet.
-    ahead: VecDeque<io::Result<Option<Line>>>,
+    /// How far the source has been read: in bytes for a log, and in lines for a request.
+    offset: u64,
+    /// Whether the source is a log. A request gets no plan: it holds a few arbitrary lines of a log, which must be read
+    /// in the same way as the lines of the next request.
+    is_log: bool,
+    /// The source if it is a regular file, until its calendar takes it.
+    file: Option<Arc<File>>,
     /// When the source was last written, if it is a regular file.
     written_at: Option<i64>,
 }
 
 impl Stream {
-    /// Opens a source. The file name in `path` becomes the default logger.
+    /// Opens a source. The file name in `path` becomes the default logger; a request has an empty path.
     ///
     /// # Errors
     /// As for [`Lines::open`].
     pub fn open(source: impl Read + Send + 'static, path: &Path, encoding: Encoding) -> io::Result<Stream> {
-        let lines = Lines::open(source, encoding)?;
-        let joiner = Joiner::new(path);
-        // A request has no path, and gets no plan: it holds a few arbitrary lines of a log, which must be read in the
-        // same way as the lines of the next request.
-        let sample = (!path.as_os_str().is_empty()).then(Sample::default);
         Ok(Stream {
-            lines,
-            joiner,
+            lines: Lines::open(source, encoding)?,
+            encoding,
+            planner: Planner::new(Joiner::new(path)),
             previous: Previous::default(),
-            number: 0,
-            path: path.to_owned(),
-            sample,
-            ahead: VecDeque::new(),
+            offset: 0,
+            is_log: !path.as_os_str().is_empty(),
+            file: None,
             written_at: None,
         })
     }
 
-    /// Makes each message carry the path of its file, in the field `log.file.path`.
+    /// Makes each message carry the path of its file, in the field `log.file.path`. If that file is a rotation, the
+    /// name of its log becomes the default logger.
     pub fn add_path(&mut self, path: &Path) {
+        let identity = Naming::default().identify(path);
         let path = crate::files::resolved(path);
-        self.written_at = path.metadata().ok().filter(|it| it.is_file()).and_then(|it| it.mtime().checked_mul(SECOND));
-        self.joiner.add_path(&path);
-        self.joiner.source.add_docker(&mut Default::default(), &path);
+        if identity.log != path {
+            self.set_identity(&identity);
+        }
+        if let Some(metadata) = path.metadata().ok().filter(|metadata| metadata.is_file()) {
+            self.written_at = metadata.mtime().checked_mul(SECOND);
+            self.file = File::open(&path).ok().map(Arc::new);
+        }
+        self.planner.joiner.add_path(&path);
+        self.planner.joiner.source.add_docker(&mut Default::default(), &path);
+    }
+
+    /// Makes the identity's name the default logger.
+    pub fn set_identity(&mut self, identity: &Identity) {
+        self.planner.joiner.source.name.clone_from(&identity.name);
     }
 
     /// True if the next step may block.
     pub fn is_drained(&self) -> bool {
-        self.ahead.is_empty() && self.lines.is_drained()
+        self.lines.is_drained()
     }
 
-    /// Adds the next line to the sample, with any further lines that can be read without blocking, and makes a new
-    /// plan.
-    fn plan(&mut self, parser: &Parser, now: i64) {
-        let Some(sample) = &mut self.sample else { return };
-        let mut has_more = true;
-        while has_more {
-            let read = self.lines.read(|_| ());
-            has_more = false;
-            if let Ok(Some(line)) = &read {
-                sample.push(&line.text);
-                has_more = !sample.is_full() && (self.written_at.is_some() || self.lines.has_buffered_line());
-            }
-            self.ahead.push_back(read);
+    fn start_planning(&mut self, parser: &Parser, now: i64) {
+        self.planner.activate(parser, 0, &Plan::default(), &Progress::default());
+        if let Some(file) = self.file.take() {
+            let extent = Extent { file, encoding: self.encoding, end: u64::MAX };
+            let calendar = extent.calendar(0, &self.planner, (), parser, &self.previous, now);
+            self.planner.joiner.source.calendar = Some(calendar);
         }
-        self.joiner.set_plan(&parser.survey(sample, &self.path, &Plan::default(), now).plan);
-        self.sample.take_if(|sample| sample.is_full());
     }
 
-    /// Reads a line, and passes on the messages that it completes. Returns false at the end of the source. `now` is in
+    /// Reads a line, and passes on the messages that are complete. Returns false at the end of the source. `now` is in
     /// µs since 1970 UTC.
     ///
     /// # Errors
@@ -87,21 +90,26 @@ impl Stream {
     pub fn step(&mut self, parser: &mut Parser, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> io::Result<bool> {
         if parser.reads_json() {
             self.lines.split_array();
-            self.joiner.source.list = self.lines.framing.list();
+            self.planner.joiner.source.list = self.lines.framing.list();
         }
         parser.times.written_at = self.written_at;
-        if self.ahead.is_empty() {
-            self.plan(parser, now);
+        if self.is_log && self.offset == 0 {
+            self.start_planning(parser, now);
         }
         let mut output = parser.output(&mut self.previous, now, each);
-        match self.ahead.pop_front().unwrap_or_else(|| self.lines.read(|_| ())) {
+        let mut bytes = 0;
+        match self.lines.read(|consumed| bytes += consumed.len() as u64) {
             Ok(Some(line)) => {
-                self.number += 1;
-                self.joiner.push(line, (), self.number, &mut output);
+                self.offset += if self.is_log { bytes } else { 1 };
+                self.planner.push(line, (), self.offset, &mut output);
+                // No line may wait for a sample while a pipe is silent.
+                if self.is_log && self.written_at.is_none() && !self.lines.has_buffered_line() {
+                    self.planner.release(&mut output);
+                }
                 Ok(true)
             }
             end => {
-                self.joiner.flush(Settled::ALL, &mut output);
+                self.planner.flush(Settled::ALL, &mut output);
                 end.map(|_| false)
             }
         }

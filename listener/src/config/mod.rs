@@ -100,6 +100,11 @@ pub struct Options {
     pub file_keys: Vec<metlog_logs::parse::Keys>,
     /// For each entry of `files`, where reading starts.
     pub file_starts: Vec<metlog_logs::files::Start>,
+    /// How many of the first entries of `files` are not followed. They only supply the settings for those files of the
+    /// other entries that they match.
+    pub files_for_settings: usize,
+    /// The texts of queries. A rotation that one of them or a rule names keeps its own name as its logger.
+    pub file_mentions: Vec<String>,
     /// True if the files are read to their ends once, and not followed: see
     /// [`FilesStatus::finished`](crate::FilesStatus).
     pub reads_files_once: bool,
@@ -134,6 +139,14 @@ pub struct Options {
     pub acknowledges_stored: bool,
     /// How long the program waits for [`Listener::deliver_received`](crate::Listener::deliver_received).
     pub stop_timeout: Option<Duration>,
+}
+
+impl Options {
+    /// The texts of all rules and queries that may name a rotation, for [`metlog_logs::files::Naming::new`].
+    pub fn mentions(&self) -> Vec<String> {
+        let filters = self.rules.rules.iter().map(|rule| rule.filter.to_string());
+        filters.chain(self.file_mentions.iter().cloned()).collect()
+    }
 }
 
 /// The settings for following systemd's journal.

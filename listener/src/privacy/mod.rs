@@ -20,6 +20,8 @@ use copies::{CoveredValues, Within};
 use hmac::{Hmac, KeyInit, Mac};
 use metlog_formats::metlog_json::nested;
 use metlog_formats::{DROPPED, Redactor, UNREADABLE};
+use metlog_logs::files::is_name_of;
+use metlog_logs::parse::PATH_FIELD;
 use metlog_model::wire::Message;
 use pattern::{Key, Whole};
 use regex::Regex;
@@ -34,7 +36,8 @@ const JSON_IN_STRINGS_MAX: usize = 8;
 pub struct Rule {
     /// Only messages of this type.
     pub r#type: Option<String>,
-    /// Only messages from this logger.
+    /// Only messages from this logger. The name of a log also stands for its rotations, and that of a rotation for the
+    /// messages that were read from it.
     pub logger: Option<String>,
     /// The part of a message that the rule covers.
     pub target: Target,
@@ -43,14 +46,20 @@ pub struct Rule {
 }
 
 impl Rule {
-    fn applies_to(&self, r#type: &str, logger: &str) -> bool {
-        let allows = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);
-        allows(&self.r#type, r#type) && allows(&self.logger, logger)
+    /// `file` is the name of the file that the message was read from, if any.
+    fn applies_to(&self, r#type: &str, logger: &str, file: Option<&str>) -> bool {
+        self.r#type.as_ref().is_none_or(|wanted| wanted == r#type) && self.covers_logger(logger, file)
+    }
+
+    /// Whether the rule names this logger, or both name the same file: one as a rotation, and the other as its log.
+    fn covers_logger(&self, logger: &str, file: Option<&str>) -> bool {
+        let Some(wanted) = &self.logger else { return true };
+        wanted == logger || file.is_some_and(|file| is_name_of(wanted, file) && is_name_of(logger, file))
     }
 
     /// True if the message is broken JSON that was stored as text, and the rule could have applied to the intact
     /// message.
-    fn applies_to_damaged(&self, message: &Message) -> bool {
+    fn applies_to_damaged(&self, message: &Message, file: Option<&str>) -> bool {
         let text = &message.payload;
         let has = |string: &str| text.contains(&format!("\"{string}\""));
         // Sorted keys put `fields` before `logger` and `type`, so a truncated message may have lost those two keys.
@@ -60,9 +69,20 @@ impl Rule {
         };
         text.starts_with('{')
             && allows(&self.r#type, "type", &message.r#type)
-            && allows(&self.logger, "logger", &message.logger)
+            && (allows(&self.logger, "logger", &message.logger) || self.covers_logger(&message.logger, file))
             && !is_json(text)
     }
+}
+
+/// The name of the file that a message with these fields was read from. A line may have a path of its own, which comes
+/// before the one that the parser adds.
+fn file_among<'f>(fields: impl Iterator<Item = (&'f str, &'f str)>) -> Option<&'f str> {
+    let (_, path) = fields.filter(|(key, _)| key.starts_with(PATH_FIELD)).last()?;
+    path.rsplit('/').next()
+}
+
+fn file_of(message: &Message) -> Option<&str> {
+    file_among(message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())))
 }
 
 /// What a rule applies to.
@@ -160,8 +180,9 @@ impl Redactor for Rules {
         self.tag_rules().any(|(key, _)| key.matches_tag(name))
     }
 
+    /// Whether a rule for a logger applies to a message's other fields can depend on the field with its file's path.
     fn is_by_field(&self) -> bool {
-        true
+        self.rules.iter().all(|compiled| compiled.rule.logger.is_none())
     }
 }
 

@@ -11,7 +11,7 @@
 //! A rule for the field `events.user` then covers the field `user` of both messages.
 use super::copies::{self, CoveredValues, LINE_TYPE, Within};
 use super::members::{self, Place};
-use super::{CompiledRule, Matcher, Rule, Rules, rewrite};
+use super::{CompiledRule, Matcher, Rule, Rules, file_of, rewrite};
 use metlog_formats::UNREADABLE;
 use metlog_logs::parse::unpacked::{LIST_FIELD, List, ORIGINAL_FIELD, OTLP_LIST, fields_within};
 use metlog_model::wire::Message;
@@ -22,7 +22,8 @@ impl Rules {
     /// that line, the rewritten line becomes the payload.
     pub(super) fn apply_to_unpacked(&self, message: &mut Message) -> Result<(), &'static str> {
         let list = list_field(message).and_then(List::from_field);
-        if !self.rules.iter().any(|compiled| reaches(&compiled.rule, list, message)) {
+        let file = file_of(message);
+        if !self.rules.iter().any(|compiled| reaches(&compiled.rule, list, file, message)) {
             return Ok(());
         }
         if let Some(at) = message.fields.iter().position(|(key, _)| key == ORIGINAL_FIELD) {
@@ -31,7 +32,7 @@ impl Rules {
             whole.payload = whole.fields.remove(at).1;
             self.apply_to_line(&mut whole)?;
             if whole.payload != *line {
-                self.cover_text(&message.payload, line, &mut whole);
+                self.cover_text(&message.payload, line, file, &mut whole);
                 *message = whole;
                 return Ok(());
             }
@@ -41,10 +42,10 @@ impl Rules {
 
     /// Applies the payload rules that match the unpacked `text` but not the `line` that contains it, such as patterns
     /// that begin with `^`. The matches are replaced in the payload of `whole`.
-    fn cover_text(&self, text: &str, line: &str, whole: &mut Message) {
+    fn cover_text(&self, text: &str, line: &str, file: Option<&str>, whole: &mut Message) {
         for CompiledRule { rule, matcher } in &self.rules {
             if let Matcher::Payload(pattern) = matcher
-                && rule.applies_to(&whole.r#type, &whole.logger)
+                && rule.applies_to(&whole.r#type, &whole.logger, file)
                 && !pattern.is_match(line)
             {
                 for found in pattern.find_iter(text).filter(|found| !found.is_empty()) {
@@ -61,11 +62,12 @@ impl Rules {
     fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);
         let received = may_be_line.then(|| message.clone());
-        // Copy the field that describes the list, since a rule may change that field too.
+        // Copy the fields that describe the file and the list, since a rule may change those fields too.
+        let file = file_of(message).map(str::to_owned);
         let list = list_field(message).map(str::to_owned);
         let list = list.as_deref().and_then(List::from_field);
         for compiled in &self.rules {
-            if reaches(&compiled.rule, list, message) {
+            if reaches(&compiled.rule, list, file.as_deref(), message) {
                 if let Some(list) = list {
                     cover_item(list, compiled, message)?;
                 }
@@ -107,7 +109,8 @@ impl Rules {
 
     /// True if a rule replaces the whole value of this field.
     fn names_field(&self, name: &str, message: &Message) -> bool {
-        let mut rules = self.rules.iter().filter(|compiled| compiled.rule.applies_to(&message.r#type, &message.logger));
+        let file = file_of(message);
+        let mut rules = self.rules.iter().filter(|it| it.rule.applies_to(&message.r#type, &message.logger, file));
         rules.any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
     }
 }
@@ -122,12 +125,12 @@ fn list_field(message: &Message) -> Option<&str> {
 }
 
 /// True if the rule applies to the message, or to the whole line of which the message is a list item.
-fn reaches(rule: &Rule, list: Option<List<'_>>, message: &Message) -> bool {
-    rule.applies_to(&message.r#type, &message.logger)
+fn reaches(rule: &Rule, list: Option<List<'_>>, file: Option<&str>, message: &Message) -> bool {
+    rule.applies_to(&message.r#type, &message.logger, file)
         || list.is_some_and(|list| {
-            rule.applies_to(&message.r#type, list.logger) || rule.applies_to(LINE_TYPE, list.logger)
+            rule.applies_to(&message.r#type, list.logger, file) || rule.applies_to(LINE_TYPE, list.logger, file)
         })
-        || rule.applies_to_damaged(message)
+        || rule.applies_to_damaged(message, file)
 }
 
 /// Removes from a list item what a rule would cover only in the whole line. In the whole line, the item's fields are

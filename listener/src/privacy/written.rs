@@ -11,7 +11,7 @@
 //! contain the value, or a part of it, through any chain of extractions and renames.
 use super::copies::{self, CoveredValues, Within};
 use super::pattern::Key;
-use super::{Action, Matcher, Rules, redact_fields};
+use super::{Action, Matcher, Rules, file_among, redact_fields};
 use metlog_filter::row::Row;
 use metlog_formats::UNREADABLE;
 use metlog_formats::metlog_json::nested;
@@ -61,9 +61,11 @@ impl Rules {
         scope: Scope<'_>,
         others: &mut [&mut String],
     ) -> Result<Message, &'static str> {
+        let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
         let rules = Vec::from_iter(self.rules.iter().filter_map(|compiled| {
             let Matcher::Fields(key) = &compiled.matcher else { return None };
-            let applies_to = |logger: &&str| scope.types.iter().any(|r#type| compiled.rule.applies_to(r#type, logger));
+            let applies_to =
+                |logger: &&str| scope.types.iter().any(|r#type| compiled.rule.applies_to(r#type, logger, file));
             scope.loggers.iter().any(applies_to).then_some((key, &compiled.rule.action))
         }));
         let mut secrets = Vec::new();
@@ -117,12 +119,13 @@ impl Rules {
         has_new_payload: bool,
     ) -> Result<(), &'static str> {
         let hashes = new_hashes(message, row);
+        let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
         for compiled in &self.rules {
-            let has_applied = compiled.rule.applies_to(&message.r#type, former_logger);
+            let has_applied = compiled.rule.applies_to(&message.r#type, former_logger, file);
             let is_due = if has_applied {
                 has_new_payload && matches!(compiled.matcher, Matcher::Payload(_))
             } else {
-                compiled.rule.applies_to(&message.r#type, &message.logger)
+                compiled.rule.applies_to(&message.r#type, &message.logger, file)
             };
             if !is_due {
                 continue;

@@ -3,7 +3,7 @@ use super::print;
 use crate::config::Config;
 use crate::failure::Failure;
 use metlog_listener::rules::{Rules, Trial};
-use metlog_logs::files::{Input, Pattern};
+use metlog_logs::files::{Input, Naming};
 use metlog_logs::parse::{self, Format, Parsed, Parser};
 use metlog_logs::stream::Stream;
 use metlog_read::harmless;
@@ -19,8 +19,8 @@ use std::path::Path;
 pub fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<(), Failure> {
     let unreadable = |error: io::Error| Failure::failed(format!("--lines: {}: {error}", path.display()));
     let intake = &config.intake;
-    let absolute = std::path::absolute(path).map_err(unreadable)?;
-    let at = intake.files.iter().position(|input| follows(input, &absolute));
+    let identity = Naming::new(&intake.files, &intake.mentions()).identify(path);
+    let at = identity.input;
     let unnamed = parse::Options { format: Format::Auto, r#type: "line".to_owned(), ..parse::Options::default() };
     let mut input = at.map_or(Input { parse: unnamed, ..Input::default() }, |at| intake.files[at].clone());
     input.parse.logger = logger.map(str::to_owned).or(input.parse.logger);
@@ -34,6 +34,7 @@ pub fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<(), Fai
     let mut stream = Stream::open(source, path, input.encoding).map_err(unreadable)?;
     if !is_stdin {
         stream.add_path(path);
+        stream.set_identity(&identity);
     }
     let rules = Rules::new(&config.listener.privacy, &intake.rules);
     let mut has_more = true;
@@ -54,11 +55,6 @@ pub fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<(), Fai
         print(&text)?;
     }
     Ok(())
-}
-
-fn follows(input: &Input, path: &Path) -> bool {
-    let patterns = input.paths.iter().filter_map(|pattern| std::path::absolute(pattern).ok());
-    patterns.filter_map(|pattern| Pattern::new(pattern.to_str()?).ok()).any(|pattern| pattern.matches_path(path))
 }
 
 fn describe(trial: &Trial) -> String {

@@ -22,6 +22,8 @@ const LISTENER_FILES: [&str; 6] = ["journal", "set_aside", RECEIPTS, "owner.json
 const ROW_DIRECTORIES: [&str; 3] = ["journal", "set_aside", "warehouse"];
 /// The part of the warehouse that users make in the web UI.
 const SAVED: &str = "saved";
+/// Raised when the same files and options give other rows, since releases may share a version.
+const READING_REVISION: u32 = 2;
 const PRIVATE: u32 = 0o700;
 /// Marks a directory that several users share, such as `/tmp`.
 const STICKY: u32 = 0o1000;
@@ -99,9 +101,9 @@ impl Kept {
     }
 
     fn prepare(&mut self, sources: &Sources, recipe: &Recipe) -> io::Result<()> {
-        let release = env!("CARGO_PKG_VERSION").to_owned();
+        let release = format!("{}+{READING_REVISION}", env!("CARGO_PKG_VERSION"));
         let settings = recipe.fingerprint();
-        let (files, outdated) = self.record.files.update(&recipe.input(sources), &recipe.keys())?;
+        let (files, outdated) = self.record.files.update_with(&sources.files, &|file| recipe.settings(file))?;
         let is_archive = self.record.is_archive;
         if is_archive {
             if let Some(file) = self.record.files.repeated_file(&files, outdated.as_ref()) {

@@ -41,14 +41,15 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let scratch = Scratch::new()?;
     let reads_only_messages = query::check(&mut options, scratch.path())?;
     let data = options.files.data.as_deref();
-    let recipe = Recipe::new(&options.files.template, options.server.config.as_deref())?;
+    let mut recipe = Recipe::new(&options.files.template, options.server.config.as_deref())?;
     let sources = Sources::find(&files, &scratch, data, false)?;
-    // Only a listener applies privacy rules, and makes metrics of counters. At the prompt, its indexes pay off.
-    if reads_only_messages && data.is_none() && recipe.privacy.is_empty() {
-        return scan(&options, &sources, &recipe.table(&sources)?, &scratch);
+    recipe.set_files(&sources, options.sql.as_deref().unwrap_or_default());
+    // Only a listener makes metrics of counters. At the prompt, its indexes pay off.
+    if reads_only_messages && data.is_none() && !recipe.needs_listener(&sources) {
+        return scan(&options, &sources, &recipe.table()?, &scratch);
     }
     let mut kept = data.map(|data| Kept::open(data, scratch.user, &sources, &recipe)).transpose()?;
-    let config = session::config(kept.as_ref().map(Kept::path), &scratch, session::ANY_PORT, &sources, &recipe)?;
+    let config = session::config(kept.as_ref().map(Kept::path), &scratch, session::ANY_PORT, &recipe)?;
     options.warehouse = Some(config.sinks.parquet.require_url()?.to_owned());
     let read = store(config, &sources)?;
     if let Some(kept) = &mut kept {

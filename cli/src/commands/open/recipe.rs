@@ -1,57 +1,120 @@
-//! All that decides which rows the files become.
+//! All that decides which rows the files become: the options, and a configuration's settings and privacy rules.
 use super::sources::Sources;
 use crate::arguments::TemplateOptions;
 use crate::config;
 use crate::failure::Failure;
+use crate::output::logs;
+use metlog_listener::config::Options;
 use metlog_listener::privacy::{Action, Rule};
-use metlog_logs::files::{FileTable, Input};
+use metlog_logs::files::{self, FileTable, Follower, Input, Naming, Tracked};
 use metlog_logs::parse::{Format, Keys};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 
 /// How the files are read.
 pub struct Recipe {
-    template: TemplateOptions,
-    hostname: String,
+    /// The settings of a listener for the files. The last entry has the files themselves, and the options alone. The
+    /// entries before it are those of the configuration, with the options applied.
+    pub intake: Options,
     pub privacy: Vec<Rule>,
+    naming: Naming,
+    hostname: String,
 }
 
 impl Recipe {
-    /// With the privacy rules of a configuration file.
+    /// Combines the options with a configuration file.
     ///
     /// # Errors
-    /// If that is invalid.
+    /// If the configuration is invalid.
     pub fn new(template: &TemplateOptions, config: Option<&Path>) -> Result<Recipe, Failure> {
-        let privacy = config::look_into(config)?.listener.privacy;
+        let config = config::look_into(config)?;
+        let configured = config.intake;
+        let mut intake = Options::default();
+        intake.files = configured.files.into_iter().map(|input| template.override_input(input)).collect();
+        intake.file_keys = configured.file_keys.into_iter().map(|keys| template.override_keys(keys)).collect();
+        intake.file_services = configured.file_services;
+        intake.file_fields = configured.file_fields;
+        intake.files_for_settings = intake.files.len();
+        let naming = Naming::new(&intake.files, &[]);
+        intake.files.push(template.input(Format::Auto));
+        intake.file_keys.push(template.keys());
         let hostname = config::look_into(None)?.listener.hostname;
-        Ok(Recipe { template: template.clone(), hostname, privacy })
+        Ok(Recipe { intake, privacy: config.listener.privacy, naming, hostname })
     }
 
-    pub fn input(&self, sources: &Sources) -> Input {
-        Input { paths: sources.files.clone(), ..self.template.input(Format::Auto) }
+    /// Sets the files to read. A rotation that the `query` names keeps its own name as its logger.
+    pub fn set_files(&mut self, sources: &Sources, query: &str) {
+        self.intake.files[self.intake.files_for_settings].paths.clone_from(&sources.files);
+        let mut unmatched = Vec::new();
+        for file in &sources.files {
+            let identity = self.naming.identify(file);
+            let own_name = file.file_name().unwrap_or_default().to_string_lossy();
+            if identity.name != own_name && files::mentions(query, &own_name) {
+                let log = &identity.name;
+                logs::say(&format!("{}: its logger is {own_name} and not {log}, as in the query", file.display()));
+                self.intake.file_mentions.push(own_name.into_owned());
+            }
+            if identity.input.is_none() {
+                unmatched.push(sources.name_of(file));
+            }
+        }
+        if let Some((first, more)) = unmatched.split_first()
+            && let Some(logger) = self.configured_logger_with_rules()
+        {
+            let others = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+            logs::say(&format!(
+                "{}{others}: in no [[listener.files]], so the privacy rules for the logger {logger} may not apply",
+                first.display()
+            ));
+        }
     }
 
-    pub fn keys(&self) -> Keys {
-        self.template.keys()
+    /// A logger that the configuration gives to some files, and for which it has privacy rules.
+    fn configured_logger_with_rules(&self) -> Option<&String> {
+        let mut loggers = self.intake.files.iter().filter_map(|input| input.parse.logger.as_ref());
+        loggers.find(|logger| self.privacy.iter().any(|rule| rule.logger.as_ref() == Some(logger)))
     }
 
-    /// The rows of the files, before any privacy rule.
+    /// The settings with which a file is read.
+    pub fn settings(&self, file: &Path) -> (Input, Keys) {
+        let at = self.naming.identify(file).input.unwrap_or(self.intake.files_for_settings);
+        (self.intake.files[at].clone(), self.intake.file_keys[at].clone())
+    }
+
+    /// Whether only a listener can make the rows, because privacy rules or constant fields apply to them.
+    pub fn needs_listener(&self, sources: &Sources) -> bool {
+        let fields = |file: &Path| self.intake.file_fields.get(self.naming.identify(file).input?);
+        !self.privacy.is_empty() || sources.files.iter().any(|file| fields(file).is_some_and(|it| !it.is_empty()))
+    }
+
+    /// The rows of the files, before any privacy rule, and without constant fields.
     ///
     /// # Errors
     /// If a directory cannot be read.
-    pub fn table(&self, sources: &Sources) -> Result<FileTable, Failure> {
+    pub fn table(&self) -> Result<FileTable, Failure> {
+        let options = files::Options { inputs: self.intake.files.clone(), ..files::Options::default() };
+        let mut follower = Follower::new(options, Tracked::default());
+        follower.set_keys(self.intake.file_keys.clone());
+        follower.set_services(self.intake.file_services.clone());
+        follower.set_settings_only(self.intake.files_for_settings);
+        follower.set_mentions(self.intake.mentions());
         let now = chrono::Utc::now().timestamp_micros();
-        FileTable::new(self.input(sources), self.keys(), &self.hostname, now).map_err(Failure::failed)
+        FileTable::from_follower(follower, &self.hostname, now).map_err(Failure::failed)
     }
 
-    /// A text that differs for any other recipe, and has no secret.
+    /// A text that differs for any other recipe, whatever its files, and has no secret.
     pub fn fingerprint(&self) -> String {
-        let mut keys = DefaultHasher::new();
+        let Options { files, file_keys, file_services, file_fields, file_mentions, .. } = &self.intake;
+        let mut secrets = DefaultHasher::new();
+        file_fields.hash(&mut secrets);
         for rule in &self.privacy {
             if let Action::Hash(key) = &rule.action {
-                key.hash(&mut keys);
+                key.hash(&mut secrets);
             }
         }
-        format!("{:?} {:?} {:x}", self.template, self.privacy, keys.finish())
+        let (configured, own) = files.split_at(self.intake.files_for_settings);
+        let own = own.first().map(|input| (&input.parse, input.encoding));
+        let settings = (configured, own, file_keys, file_services, file_mentions, &self.privacy);
+        format!("{settings:?} {:x}", secrets.finish())
     }
 }

@@ -51,10 +51,11 @@ pub fn run(options: &OpenOptions) -> Result<(), Failure> {
     let scratch = Scratch::new()?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let data = options.data.as_deref();
-    let recipe = Recipe::new(&options.template, options.config.as_deref())?;
+    let mut recipe = Recipe::new(&options.template, options.config.as_deref())?;
     let sources = Sources::find(&options.files, &scratch, data, options.follow)?;
+    recipe.set_files(&sources, "");
     let kept = data.map(|data| Kept::open(data, scratch.user, &sources, &recipe)).transpose()?;
-    let config = session::config(kept.as_ref().map(Kept::path), &scratch, options.http, &sources, &recipe)?;
+    let config = session::config(kept.as_ref().map(Kept::path), &scratch, options.http, &recipe)?;
     let mut server = runtime.block_on(server::bind(&config))?;
     let accounts = served_accounts(scratch.user);
     server.ports().check_accounts(move |from, to| account_of_client(from, to).is_some_and(|it| accounts.contains(&it)));
@@ -97,7 +98,7 @@ impl Opened<'_> {
         let _servers = server::serve(server, config, Some(listener), Some(pool), warehouse.clone(), &reloader)?;
         // Small files are read in a moment, and then their link has the exact times.
         let link = if !self.sources.are_small() && self.session.has_rows_before_the_end().await {
-            self.link(recipe.table(&self.sources)?.estimated_times())
+            self.link(recipe.table()?.estimated_times())
         } else {
             self.read_all().await?
         };

@@ -36,17 +36,11 @@ const TEMPORARY_SETTINGS: &str = "sink.parquet.compression = 'lz4'\n";
 /// How long the store may go without taking a row. It has failed by then.
 const STALL_MAX: Duration = Duration::from_secs(120);
 
-/// The configuration for reading these files into `data`, or else into `scratch`.
+/// The configuration for reading the recipe's files into `data`, or else into `scratch`.
 ///
 /// # Errors
 /// If anyone could reach the address `http`.
-pub fn config(
-    data: Option<&Path>,
-    scratch: &Scratch,
-    http: SocketAddr,
-    sources: &Sources,
-    recipe: &Recipe,
-) -> Result<Config, Failure> {
+pub fn config(data: Option<&Path>, scratch: &Scratch, http: SocketAddr, recipe: &Recipe) -> Result<Config, Failure> {
     let is_temporary = data.is_none();
     let context = Context::of_this_process(Some(data.unwrap_or(&scratch.data())))?;
     let context = Context { addresses: AddressOptions { http: Some(http), ..AddressOptions::default() }, ..context };
@@ -55,8 +49,12 @@ pub fn config(
     config.listener.sockets.clear();
     config.listener.servers.clear();
     config.warehouse.compactor.take_if(|_| is_temporary);
-    config.intake.files = vec![recipe.input(sources)];
-    config.intake.file_keys = vec![recipe.keys()];
+    config.intake.files.clone_from(&recipe.intake.files);
+    config.intake.files_for_settings = recipe.intake.files_for_settings;
+    config.intake.file_keys.clone_from(&recipe.intake.file_keys);
+    config.intake.file_services.clone_from(&recipe.intake.file_services);
+    config.intake.file_fields.clone_from(&recipe.intake.file_fields);
+    config.intake.file_mentions.clone_from(&recipe.intake.file_mentions);
     config.listener.privacy.clone_from(&recipe.privacy);
     config.intake.reads_files_once = true;
     config.intake.is_temporary = is_temporary;
@@ -185,7 +183,7 @@ impl Session {
     pub fn follow(&self, sources: &Sources) {
         let mut intake = self.config.intake.clone();
         intake.reads_files_once = false;
-        for input in &mut intake.files {
+        if let Some(input) = intake.files.last_mut() {
             input.paths.extend(sources.patterns.iter().cloned());
             input.exclude.clone_from(&sources.skipped);
         }

@@ -58,7 +58,7 @@ pub fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
     }
     let paths = options.files.clone();
     let follow = options.follow;
-    let encoding = options.template.encoding;
+    let encoding = options.template.encoding.unwrap_or_default();
     let inputs = vec![files::Input { paths, exclude: Vec::new(), encoding, parse: parse_options(options) }];
     let open_max = metlog_listener::raise_descriptor_limit() / DESCRIPTOR_FRACTION;
     let files = files::Options { inputs, excluded: Vec::new(), follow, open_max };

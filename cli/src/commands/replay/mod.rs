@@ -115,7 +115,8 @@ fn read_files(
             true => (Box::new(stdin()), Path::new("stdin")),
             false => (Box::new(File::open(file).map_err(unreadable)?), file.as_path()),
         };
-        let mut stream = Stream::open(bar.wrap_read(source), path, options.template.encoding).map_err(unreadable)?;
+        let encoding = options.template.encoding.unwrap_or_default();
+        let mut stream = Stream::open(bar.wrap_read(source), path, encoding).map_err(unreadable)?;
         if file.as_os_str() != "-" {
             stream.add_path(file);
         }

@@ -1,7 +1,7 @@
 //! The state that a follower keeps for each file.
 use super::content::Position;
 use super::listing::{Candidate, FileId, Log, Stamp};
-use crate::parse::{Plan, Previous, Seen, Tally};
+use crate::parse::{Calendar, Plan, Previous, Progress, Seen, Tally};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -43,14 +43,30 @@ pub(super) struct Entry {
     /// The header of the table that continues at `position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub header: Option<String>,
+    /// The log's plan at `position`.
     #[serde(default, skip_serializing_if = "Plan::is_empty")]
     pub plan: Plan,
-    /// The file's size when this process last sampled it for a plan.
+    #[serde(default)]
+    pub progress: Progress,
+    /// The log's plan when this file appeared, in case the earlier files are gone before this one has a line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heritage: Option<Heritage>,
+    /// The index of the entry whose file was written before this one.
     #[serde(skip)]
-    pub surveyed_bytes: Option<u64>,
-    /// The plan, described for the user.
+    pub predecessor: Option<usize>,
+    /// Whether this process has given the file a turn.
     #[serde(skip)]
-    pub description: Vec<String>,
+    pub has_had_turn: bool,
+    /// The calendar of a backlog that takes several turns, and the offset up to which it reaches.
+    #[serde(skip)]
+    pub calendar: Option<(Calendar, u64)>,
+    /// The result of the last comparison of a line's time with the file's last change: by how many seconds the line was
+    /// ahead, if that is a zone's offset.
+    #[serde(skip)]
+    pub zone_error: Option<Option<i32>>,
+    /// The file's modification time in seconds when its end was last reached.
+    #[serde(skip)]
+    pub ended_at: Option<i64>,
     pub is_compressed: bool,
     /// Whether the file is compressed and was read to its end.
     pub is_complete: bool,
@@ -125,6 +141,14 @@ pub(super) struct Entry {
     pub is_unsettled: bool,
 }
 
+/// The plan of an earlier file of a log.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Heritage {
+    /// The earlier file's modification time.
+    pub modified: (i64, i64),
+    pub plan: Plan,
+}
+
 /// Tracks the size that a file had a while ago.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PastSize {
@@ -153,6 +177,14 @@ impl Entry {
     /// A key that sorts a log's files in the order of writing: rotations by modification time, then the current file.
     pub fn place_in_log(&self) -> impl Ord + use<> {
         (self.is_current, self.stamp.modified)
+    }
+
+    /// The plan that this entry would hand on to a later file of its log.
+    pub fn to_heritage(&self) -> Option<Heritage> {
+        if self.plan.is_empty() {
+            return self.heritage.clone();
+        }
+        Some(Heritage { modified: self.stamp.modified, plan: self.plan.clone() })
     }
 
     pub fn is_missing(&self) -> bool {

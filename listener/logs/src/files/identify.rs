@@ -256,9 +256,11 @@ impl<'s> Identification<'s> {
             false => self.sample(&candidate, u64::MAX).ok(),
         };
         let position = end.map(|end| end.position()).unwrap_or_default();
+        let family = self.families[log].iter().filter(|_| role == Role::Read);
+        let heritage = family.filter_map(|at| self.tracked.files[*at].to_heritage()).max_by_key(|it| it.modified);
         let log = self.logs[log].clone();
         let found = Some(candidate);
-        self.tracked.files.push(Entry { log, role, position, is_compressed, found, ..Entry::default() });
+        self.tracked.files.push(Entry { log, role, position, heritage, is_compressed, found, ..Entry::default() });
         self.join_family(self.tracked.files.len() - 1);
     }
 

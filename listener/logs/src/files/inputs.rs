@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// As in a shell, only `**` matches several directories.
-const MATCHING: glob::MatchOptions =
+pub(super) const MATCHING: glob::MatchOptions =
     glob::MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: false };
 
 /// Logs that are read in the same way.
@@ -29,7 +29,7 @@ pub struct Input {
 }
 
 impl Input {
-    fn excludes(&self, path: &Path) -> bool {
+    pub(super) fn excludes(&self, path: &Path) -> bool {
         let name = Path::new(path.file_name().unwrap_or_default());
         self.exclude.iter().any(|pattern| [path, name].iter().any(|path| pattern.matches_path_with(path, MATCHING)))
     }
@@ -83,9 +83,10 @@ pub(super) struct Watched {
 
 impl Watched {
     /// Finds the logs that exist. Also includes missing logs that `entries` remember, because such a log may be in the
-    /// middle of a rotation.
+    /// middle of a rotation. The first `settings_only` of the inputs are not searched.
     pub fn find(
         inputs: &[Input],
+        settings_only: usize,
         excluded: &[PathBuf],
         entries: &[Entry],
         before: &Watched,
@@ -93,7 +94,7 @@ impl Watched {
     ) -> Watched {
         let mut watched = Watched::default();
         let mut resolver = Resolver::default();
-        for (at, input) in inputs.iter().enumerate() {
+        for (at, input) in inputs.iter().enumerate().skip(settings_only) {
             for path in &input.paths {
                 let pattern = as_pattern(path).map(resolve_pattern);
                 let mut errors = Vec::new();
@@ -142,8 +143,12 @@ impl Watched {
         watched
     }
 
+    pub fn index_of(&self, log: &Log) -> Option<usize> {
+        self.indexes.get(&log.name).copied()
+    }
+
     pub fn reason_of(&self, log: &Log) -> Option<&Reason> {
-        self.indexes.get(&log.name).map(|at| &self.reasons[*at])
+        self.index_of(log).map(|at| &self.reasons[at])
     }
 
     fn add(&mut self, log: Log, reason: Reason) {
@@ -180,7 +185,7 @@ fn has_wildcard(text: &str) -> bool {
 }
 
 /// The path as a glob pattern. `None` if the path has no wildcard, or a file has exactly that name.
-fn as_pattern(path: &Path) -> Option<&str> {
+pub(super) fn as_pattern(path: &Path) -> Option<&str> {
     path.to_str().filter(|text| has_wildcard(text) && path.symlink_metadata().is_err())
 }
 
@@ -190,7 +195,7 @@ fn split_pattern(pattern: &str) -> (&Path, &str) {
     slash.map_or((Path::new("."), pattern), |at| (Path::new(&pattern[..=at]), &pattern[at + 1..]))
 }
 
-fn resolve_pattern(pattern: &str) -> PathBuf {
+pub(super) fn resolve_pattern(pattern: &str) -> PathBuf {
     let (directory, rest) = split_pattern(pattern);
     let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
     Path::new(&Pattern::escape(&directory.to_string_lossy())).join(rest)

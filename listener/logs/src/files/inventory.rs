@@ -2,11 +2,11 @@
 //! new data gives the same rows as reading everything again.
 //!
 //! That holds only if whole messages were appended, or unrelated files were added. Even a rotation changes the rows,
-//! because each row carries the name of its file.
+//! because each row carries the path of its file.
 use super::Lag;
 use super::inputs::Input;
 use super::listing::{self, Candidate, FileId, Log, Stamp};
-use super::seam;
+use super::seam::{self, Cut};
 use crate::parse::Keys;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
@@ -83,7 +83,19 @@ impl Inventory {
     /// # Errors
     /// If a directory cannot be read. An unreadable file is skipped here, and reported when its lines are read.
     pub fn update(&self, input: &Input, keys: &Keys) -> io::Result<(Inventory, Option<Outdated>)> {
-        let logs: Vec<Log> = input.paths.iter().map(|path| Log::resolve(path)).collect();
+        self.update_with(&input.paths, &|_| (input.clone(), keys.clone()))
+    }
+
+    /// Like [`Inventory::update`], for files that each have their own `settings`.
+    ///
+    /// # Errors
+    /// If a directory cannot be read.
+    pub fn update_with(
+        &self,
+        paths: &[PathBuf],
+        settings: &dyn Fn(&Path) -> (Input, Keys),
+    ) -> io::Result<(Inventory, Option<Outdated>)> {
+        let logs: Vec<Log> = paths.iter().map(|path| Log::resolve(path)).collect();
         let mut now = Inventory::default();
         let mut outdated = None;
         for found in listing::list(&logs, &[], &HashSet::new(), &[])? {
@@ -91,7 +103,7 @@ impl Inventory {
                 now.rotations.insert(text(&found.path), (found.id, found.stamp));
             }
             let Some(name) = found.named.map(|log| text(&logs[log].name)) else { continue };
-            if let Ok((content, change)) = self.examine(&name, &found, input, keys) {
+            if let Ok((content, change)) = self.examine(&name, &found, settings) {
                 now.files.insert(name, content);
                 if outdated.is_none() || matches!(change, Some(Outdated::Changed(_))) {
                     outdated = change;
@@ -119,8 +131,7 @@ impl Inventory {
         &self,
         name: &str,
         found: &Candidate,
-        input: &Input,
-        keys: &Keys,
+        settings: &dyn Fn(&Path) -> (Input, Keys),
     ) -> io::Result<(Content, Option<Outdated>)> {
         let file = found.open()?;
         let size = found.stamp.size;
@@ -133,8 +144,12 @@ impl Inventory {
                 outdated = Some(Outdated::Changed(name.to_owned()));
             } else if is_redated {
                 outdated = Some(Outdated::Redated(name.to_owned()));
-            } else if size > before.bytes && !seam::is_clean(&file, Path::new(name), before.bytes, input, keys)? {
-                outdated = Some(Outdated::Continued(name.to_owned()));
+            } else if size > before.bytes {
+                let (input, keys) = settings(Path::new(name));
+                let cut = Cut { offset: before.bytes, modified: before.modified };
+                if !seam::is_clean(&file, Path::new(name), cut, &input, &keys)? {
+                    outdated = Some(Outdated::Continued(name.to_owned()));
+                }
             }
         }
         content.extend(&file, size)?;

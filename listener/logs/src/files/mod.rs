@@ -3,9 +3,10 @@
 //! A *log* is a path such as `app.log`. Over time a log has many files: the current one, and its *rotations* such as
 //! `app.log.1` and `app.log.2.gz`.
 //!
-//! A *scan* expands the patterns (`inputs`), lists the files that may belong to the logs (`listing`) and matches them
-//! with the tracked entries (`identify`). Then the files with unread lines take turns (`queue`, `read`). A restart at
-//! any point is harmless, because a position never passes a line whose message has not been yielded.
+//! A *scan* expands the patterns (`inputs`), finds each path's name and settings (`naming`), lists the files that may
+//! belong to the logs (`listing`) and matches them with the tracked entries (`identify`). Then the files with unread
+//! lines take turns (`queue`, `read`). A restart at any point is harmless, because a position never passes a line whose
+//! message has not been yielded.
 //!
 //! `table` reads the same files for a query, without positions.
 mod catch_up;
@@ -16,6 +17,7 @@ mod identify;
 mod inputs;
 mod inventory;
 mod listing;
+mod naming;
 mod planning;
 mod pods;
 mod queue;
@@ -36,9 +38,11 @@ pub(crate) use entry::FileV1;
 pub use entry::Tracked;
 pub use inputs::{Input, Pattern, PatternError, expand};
 pub use inventory::{Inventory, Outdated};
+pub use naming::{Identity, Naming, is_name_of, mentions};
+pub(crate) use planning::Extent;
 pub use pods::{Container, ContainerName};
 pub use start::Start;
-pub use summary::Summary;
+pub use summary::{LogPlan, Summary};
 pub use table::{FileTable, Findings};
 pub use text::require_text;
 
@@ -104,7 +108,13 @@ pub struct Follower {
     keys: Vec<Keys>,
     /// For each input, the time before which the messages of its first scan are skipped.
     cutoffs: Vec<Option<i64>>,
+    /// How many of the first inputs only supply settings for the files of the others.
+    settings_only: usize,
+    /// The texts of rules and queries that may name rotations.
+    mentions: Vec<String>,
     watched: Watched,
+    /// The identity of each of the watched logs.
+    identities: Vec<Identity>,
     tracked: Tracked,
     /// The indexes of the entries read since the last [`Changes::take`]. `None` if a scan may have changed any entry.
     touched: Option<BTreeSet<usize>>,
@@ -133,7 +143,10 @@ impl Follower {
             options,
             keys: Vec::new(),
             cutoffs: Vec::new(),
+            settings_only: 0,
+            mentions: Vec::new(),
             watched: Watched::default(),
+            identities: Vec::new(),
             tracked,
             touched: None,
             cache: Cache::new(),
@@ -163,6 +176,7 @@ impl Follower {
         self.reading = None;
         for entry in &mut self.tracked.files {
             entry.input = None;
+            entry.zone_error = None;
         }
     }
 
@@ -176,6 +190,17 @@ impl Follower {
     /// Sets the keys of each input, in the order of the inputs. See [`Parser::set_keys`].
     pub fn set_keys(&mut self, keys: impl IntoIterator<Item = Keys>) {
         self.keys = keys.into_iter().collect();
+    }
+
+    /// Sets how many of the first inputs are not searched. They only supply the settings for those files of the other
+    /// inputs that they match.
+    pub fn set_settings_only(&mut self, count: usize) {
+        self.settings_only = count;
+    }
+
+    /// Sets the texts of rules and queries. See [`Naming::new`].
+    pub fn set_mentions(&mut self, texts: Vec<String>) {
+        self.mentions = texts;
     }
 
     /// Changes [`Options::follow`] from the next scan on.
@@ -280,6 +305,7 @@ impl Follower {
             true => self.problems.all.extend(self.docker.problems().cloned()),
             false => self.notices.extend(new),
         }
+        self.note_zone_errors();
         self.scan_time = started.elapsed();
         Ok(())
     }
@@ -288,8 +314,21 @@ impl Follower {
     fn look(&mut self) -> io::Result<Vec<Candidate>> {
         let Options { inputs, excluded, .. } = &self.options;
         self.problems = Problems::default();
-        self.watched = Watched::find(inputs, excluded, &self.tracked.files, &self.watched, &mut self.problems);
+        let entries = &self.tracked.files;
+        self.watched = Watched::find(inputs, self.settings_only, excluded, entries, &self.watched, &mut self.problems);
+        let are_separate = self.settings_only > 0;
+        let with_settings = if are_separate { &inputs[..self.settings_only.min(inputs.len())] } else { inputs };
+        let naming = Naming::new(with_settings, &self.mentions);
+        self.identities.clear();
+        for (log, reason) in self.watched.logs.iter().zip(&self.watched.reasons) {
+            self.identities.push(naming.identify_resolved(log, (!are_separate).then_some(reason.input)));
+        }
         self.list()
+    }
+
+    /// The identity of the path under which the entry's file was first read.
+    fn identity_of(&self, entry: &Entry) -> Option<&Identity> {
+        self.identities.get(self.watched.index_of(&entry.log)?)
     }
 
     /// Identifies the files that were listed in `before`, and queues them. If some files have moved since the listing,

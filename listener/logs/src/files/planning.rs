@@ -1,65 +1,89 @@
-//! Takes the sample from which a file's plan is made, and decides when a growing file needs a new plan.
-use super::content::{Position, Reader, read_at};
+//! Gives a [`Planner`] what it needs from disk: the plan of the log's previous file, the lines of its open samples, and
+//! the calendar of a file that has only times of day.
+use super::content::{Reader, Sample};
 use super::entry::Entry;
 use crate::lines::Encoding;
-use crate::parse::{Parser, Plan, Sample, Survey};
+use crate::parse::{Calendar, Days, Parsed, Parser, Plan, Planner, Previous, Settled};
 use std::fs::File;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
-/// How much of a file's end is added to its sample. The latest dates reveal the order of day and month, and any banner
-/// has ended by then.
-const END_BYTES: u64 = 8 << 10;
-/// Up to this file size, any growth leads to a new plan.
-const SMALL_BYTES: u64 = 4 << 10;
-
-/// Makes a new plan for the entry, unless its current plan is still good. Errors are ignored, because reading the file
-/// reports them.
-pub(super) fn update(entry: &mut Entry, file: &Arc<File>, parser: &Parser, encoding: Encoding) {
-    let size = entry.stamp.size;
-    let is_due = match entry.surveyed_bytes {
-        // Even a final plan needs one survey in this process, to produce its description.
-        None => true,
-        Some(before) if entry.plan.is_settled() || size == before => false,
-        Some(before) => size <= SMALL_BYTES || size > before + before / 4 || entry.plan.guesses_order(),
-    };
-    let end = if entry.is_compressed { u64::MAX } else { size };
-    if !is_due {
-        return;
-    }
-    let Ok(survey) = survey(file, &entry.log.name, end, parser, encoding, &entry.plan) else {
-        return;
-    };
-    entry.surveyed_bytes = Some(size);
-    entry.plan = survey.plan;
-    entry.description = survey.description;
+/// The content of a file up to an offset.
+#[derive(Clone)]
+pub struct Extent {
+    pub file: Arc<File>,
+    pub encoding: Encoding,
+    pub end: u64,
 }
 
-/// Surveys a file as if it ended at the offset `end`.
-pub(super) fn survey(
-    file: &Arc<File>,
-    path: &Path,
-    end: u64,
-    parser: &Parser,
-    encoding: Encoding,
-    kept: &Plan,
-) -> io::Result<Survey> {
-    let mut reader = Reader::open(file, &Position::default(), end, encoding, parser.reads_json())?;
-    let mut sample = Sample::default();
-    // Stop at an error, but keep the sample: the lines before the damage will be read, and need a plan too.
-    while !sample.is_full()
-        && let Ok(Some(line)) = reader.read(|_| true)
-    {
-        sample.push(&line.text);
+impl Extent {
+    fn lines_from(&self, offset: u64, parser: &Parser) -> io::Result<Reader> {
+        let position = Sample::take(&self.file, offset)?.position();
+        Reader::open(&self.file, &position, self.end, self.encoding, parser.reads_json())
     }
-    if sample.is_full() && reader.has_plain_lines() {
-        let start = end.saturating_sub(END_BYTES).max(reader.position.offset.saturating_sub(1));
-        let bytes = read_at(file, start, end.saturating_sub(start) as usize)?;
-        let whole_lines = bytes.split_inclusive(|byte| *byte == b'\n').skip(1).filter(|line| line.ends_with(b"\n"));
-        for line in whole_lines {
-            sample.push(&encoding.decode(line.trim_ascii_end().to_vec()).0);
-        }
+
+    /// Surveys the planner's open samples with the lines that the file has now. `position` is that of the planner's
+    /// next line. Errors are ignored, because reading the file reports them.
+    pub fn resume<P: Copy>(
+        &self,
+        planner: &mut Planner<P>,
+        position: P,
+        parser: &Parser,
+        previous: &Previous,
+        now: i64,
+    ) {
+        let Some(start) = planner.first_open_sample() else { return };
+        let Ok(mut reader) = self.lines_from(start, parser) else { return };
+        let next = || Some((reader.read(|_| false).ok()??, reader.position.offset));
+        planner.resume(next, position, parser, previous, now);
     }
-    Ok(parser.survey(&sample, path, kept, chrono::Utc::now().timestamp_micros()))
+
+    /// The calendar of the lines from `offset` on. The other arguments are the state of a reader at that offset.
+    pub fn calendar<P: Copy + Send + 'static>(
+        &self,
+        offset: u64,
+        planner: &Planner<P>,
+        position: P,
+        parser: &Parser,
+        previous: &Previous,
+        now: i64,
+    ) -> Calendar {
+        let extent = self.clone();
+        let mut planner = planner.clone();
+        let mut parser = parser.with_same_settings();
+        let mut previous = *previous;
+        Calendar::new(move || {
+            extent.resume(&mut planner, position, &parser, &previous, now);
+            let Ok(reader) = extent.lines_from(offset, &parser) else { return Days::default() };
+            find_days(reader, planner, position, &mut parser, &mut previous, now)
+        })
+    }
+}
+
+/// Parses all of the reader's lines, only to see their times of day.
+fn find_days<P: Copy>(
+    mut reader: Reader,
+    mut planner: Planner<P>,
+    position: P,
+    parser: &mut Parser,
+    previous: &mut Previous,
+    now: i64,
+) -> Days {
+    parser.days = Some(Days::default());
+    let mut ignore = |_: Parsed<'_>| ();
+    let mut output = parser.output(previous, now, &mut ignore);
+    while let Ok(Some(line)) = reader.read(|_| true) {
+        planner.push(line, position, reader.position.offset, &mut output);
+    }
+    planner.flush(Settled::ALL, &mut output);
+    parser.days.take().unwrap_or_default().finish(&parser.times, now)
+}
+
+/// The plan with which the file of the entry `at` starts: that of the last earlier file of its log that has one.
+pub(super) fn inherited(files: &[Entry], at: usize) -> Plan {
+    let mut earlier = std::iter::successors(files[at].predecessor, |at| files[*at].predecessor).map(|at| &files[at]);
+    let present = earlier.find(|entry| !entry.plan.is_empty()).map(|entry| (entry.stamp.modified, &entry.plan));
+    let remembered = files[at].heritage.as_ref().map(|heritage| (heritage.modified, &heritage.plan));
+    let latest = remembered.into_iter().chain(present).max_by_key(|(modified, _)| *modified);
+    latest.map(|(_, plan)| plan.clone()).unwrap_or_default()
 }

@@ -3,6 +3,7 @@ use super::Follower;
 use super::entry::{Entry, Role};
 use super::identify::Scope;
 use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// A record is complete once no line has continued it for this long. The same holds for a rotated file's last line.
@@ -17,7 +18,6 @@ const KEEP_OPEN: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Turn {
     pub entry: usize,
-    log: usize,
     /// Whether no more lines are expected beyond the file's current content.
     pub is_final: bool,
 }
@@ -28,23 +28,54 @@ impl Follower {
         let scope = Scope::new(&self.watched.logs);
         let mut turns = Vec::new();
         let mut active = Vec::new();
+        let mut read = Vec::new();
         for (at, entry) in self.tracked.files.iter_mut().enumerate() {
             let log = log_to_read(entry, &scope);
-            entry.input = log.map(|log| self.watched.reasons[log].input);
+            entry.input = log.map(|log| self.identities[log].input.unwrap_or(self.watched.reasons[log].input));
+            entry.predecessor = None;
             let Some(log) = log else { continue };
+            read.push((at, log));
             let idle = advance_clocks(entry, now);
             if self.options.follow && !entry.is_compressed && (entry.has_unread() || idle < KEEP_OPEN) {
                 active.push(at);
             }
             if let Some((_, problem)) = entry.failed.as_ref().filter(|(stamp, _)| *stamp == entry.stamp) {
                 self.problems.fail(problem.clone());
-            } else if entry.has_unread() && !entry.is_unsettled {
-                turns.push(Turn { entry: at, log, is_final: !self.options.follow || idle >= QUIET });
+            } else if (entry.has_unread() || (self.options.follow && lacks_description(entry))) && !entry.is_unsettled {
+                entry.has_had_turn = true;
+                turns.push(Turn { entry: at, is_final: !self.options.follow || idle >= QUIET });
             }
         }
-        turns.sort_by_key(|turn| (turn.log, self.tracked.files[turn.entry].place_in_log()));
+        if !turns.is_empty() {
+            let ranks = self.put_in_order(read);
+            turns.sort_by_key(|turn| ranks[turn.entry]);
+        }
         self.queue = turns.into();
         self.keep_open(active);
+    }
+
+    /// Orders the entries that are `read`, each given with the index of its watched log: by their series, and within a
+    /// series as they were written. Links each entry to its predecessor, and returns the rank of each entry.
+    fn put_in_order(&mut self, mut read: Vec<(usize, usize)>) -> Vec<usize> {
+        let mut first_logs = HashMap::new();
+        let mut series = Vec::new();
+        for (log, identity) in self.identities.iter().enumerate() {
+            series.push(*first_logs.entry(identity.series()).or_insert(log));
+        }
+        let files = &mut self.tracked.files;
+        read.sort_by_key(|(at, log)| {
+            let entry = &files[*at];
+            let is_live = entry.is_current && self.identities[*log].log == entry.log.name;
+            // Copies of rotations may all have one time. A higher number then means an older file.
+            (series[*log], is_live, entry.stamp.modified, Reverse(*log))
+        });
+        let mut ranks = vec![0; files.len()];
+        for (rank, (at, log)) in read.iter().enumerate() {
+            ranks[*at] = rank;
+            let before = read[..rank].last().filter(|(_, other)| series[*other] == series[*log]);
+            files[*at].predecessor = before.map(|(at, _)| *at);
+        }
+        ranks
     }
 
     /// Keeps the files of the `active` entries open, up to `open_max`, and closes all other files.
@@ -69,6 +100,12 @@ impl Follower {
             entry.file = entry.found.as_ref().and_then(|found| found.open().ok());
         }
     }
+}
+
+/// Whether an idle file needs one turn, because its position was stored without a description of its plan.
+fn lacks_description(entry: &Entry) -> bool {
+    let is_idle_log = entry.is_current && !entry.is_compressed && entry.position.offset > 0;
+    is_idle_log && entry.plan.description.is_empty() && !entry.has_had_turn
 }
 
 /// The index of the entry's log, if its file is to be read.

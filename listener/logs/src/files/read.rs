@@ -2,14 +2,15 @@
 use super::Follower;
 use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
-use super::planning;
+use super::planning::{self, Extent};
 use super::pods::{self, Treatment};
 use super::start;
 use super::text::require_text;
 use crate::lines::LINE_BYTES_MAX;
-use crate::parse::{Joiner, Parsed, Settled};
+use crate::parse::{Joiner, Parsed, Planner, Progress, Settled};
 use metlog_model::time::SECOND;
 use std::io;
+use std::sync::Arc;
 
 /// How much of a live file is read before the others get their turn.
 const TURN_BYTES: u64 = 32 << 20;
@@ -21,7 +22,7 @@ pub(super) struct Reading {
     entry: usize,
     input: usize,
     pub reader: Reader,
-    pub joiner: Joiner<Position>,
+    pub planner: Planner<Position>,
     /// Whether no more lines are expected beyond the file's current content.
     is_final: bool,
     /// The offset at which the file's turn ends.
@@ -50,7 +51,7 @@ impl Follower {
     pub fn step_over(&mut self, bytes: usize, now: &mut i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         if self.reading.is_none() {
             let Some(turn) = self.queue.pop_front() else { return false };
-            self.open(turn.entry, u64::MAX, turn.is_final);
+            self.open(turn.entry, u64::MAX, turn.is_final, *now);
         }
         let mut treatment = std::mem::take(&mut self.treatment);
         let mut treat = |parsed: Parsed<'_>| treatment.apply(parsed, each);
@@ -75,10 +76,10 @@ impl Follower {
         if self.tracked.files[at].active_at.is_none() {
             return false;
         }
-        self.open(at, end, true);
+        self.open(at, end, true, now);
         // The rebuilt datagrams must equal those that version 1 sent, whose messages carried no path.
         if let Some(reading) = &mut self.reading {
-            reading.joiner = Joiner::new(&self.tracked.files[at].log.name);
+            reading.planner = Planner::new(Joiner::new(&self.tracked.files[at].log.name));
         }
         while self.reading.is_some() {
             self.read(now, each);
@@ -88,8 +89,8 @@ impl Follower {
     }
 
     /// Starts reading the entry `at` from its position, up to the offset `end`.
-    pub(super) fn open(&mut self, at: usize, end: u64, is_final: bool) {
-        let entry = &mut self.tracked.files[at];
+    pub(super) fn open(&mut self, at: usize, end: u64, is_final: bool, now: i64) {
+        let entry = &self.tracked.files[at];
         let (Some(input), Some(file)) = (entry.input, entry.open()) else { return };
         if self.skips_binary_files
             && entry.position.offset == 0
@@ -98,6 +99,9 @@ impl Follower {
             return self.problems.note(format!("{}: skipped: {error}", entry.path().display()));
         }
         let mut joiner = Joiner::new(&entry.log.name);
+        if let Some(identity) = self.identity_of(entry) {
+            joiner.source.name.clone_from(&identity.name);
+        }
         joiner.add_path(&entry.log.name);
         joiner.source.add_docker(&mut self.docker, &entry.log.name);
         joiner.set_header(entry.header.as_deref());
@@ -116,45 +120,76 @@ impl Follower {
         }
         self.parsers[input].set_keys(keys);
         self.parsers[input].times.written_at = entry.stamp.modified.0.checked_mul(SECOND);
-        let opened = file.and_then(|file| {
-            let encoding = self.options.inputs[input].encoding;
-            let reader = Reader::open(&file, &entry.position, end, encoding, self.parsers[input].reads_json())?;
-            entry.is_compressed = reader.is_compressed();
-            planning::update(entry, &file, &self.parsers[input], encoding);
-            joiner.set_plan(&entry.plan);
-            joiner.source.list = reader.framing.list();
-            entry.file = (entry.stays_open && !entry.is_compressed).then_some(file);
-            Ok(reader)
-        });
-        let is_final = is_final || entry.is_compressed;
+        let encoding = self.options.inputs[input].encoding;
+        let reads_json = self.parsers[input].reads_json();
+        let opened = file.and_then(|file| Ok((Reader::open(&file, &entry.position, end, encoding, reads_json)?, file)));
+        let (reader, file) = match opened {
+            Ok(opened) => opened,
+            Err(error) => return self.fail(at, &error),
+        };
+        joiner.source.list = reader.framing.list();
+        let is_compressed = reader.is_compressed();
+        let size = if is_compressed { u64::MAX } else { entry.stamp.size };
+        let extent = Extent { file: Arc::clone(&file), encoding, end: size };
+        let planner = self.planner(at, input, joiner, &extent, now);
+        let entry = &mut self.tracked.files[at];
+        entry.is_compressed = is_compressed;
+        entry.file = (entry.stays_open && !is_compressed).then_some(file);
+        entry.seen.last_time = None;
+        let is_final = is_final || is_compressed;
         // Only live files take turns. Others are finite, and a compressed file would be decompressed again each turn.
-        let takes_turns = self.options.follow && entry.is_current && !entry.is_compressed;
+        let takes_turns = self.options.follow && entry.is_current && !is_compressed;
         let turn_end = if takes_turns { entry.position.offset + TURN_BYTES } else { u64::MAX };
-        match opened {
-            Ok(reader) => {
-                let last_start = reader.start;
-                self.reading = Some(Reading { entry: at, input, reader, joiner, is_final, turn_end, last_start });
-            }
-            Err(error) => self.fail(at, &error),
+        let last_start = reader.start;
+        self.reading = Some(Reading { entry: at, input, reader, planner, is_final, turn_end, last_start });
+    }
+
+    /// A planner for the lines from the position of the entry `at` on.
+    fn planner(
+        &mut self,
+        at: usize,
+        input: usize,
+        joiner: Joiner<Position>,
+        extent: &Extent,
+        now: i64,
+    ) -> Planner<Position> {
+        let parser = &self.parsers[input];
+        let Entry { position, previous, plan, progress, calendar, .. } = &self.tracked.files[at];
+        let mut planner = Planner::new(joiner);
+        // Until a line is passed on, the log's previous file may still extend the plan that this file starts with.
+        if plan.is_empty() || (position.offset == 0 && previous.is_at_start()) {
+            let inherited = planning::inherited(&self.tracked.files, at);
+            planner.activate(parser, position.offset, &inherited, &Progress::default());
+        } else {
+            planner.activate(parser, position.offset, plan, progress);
         }
+        let new = || (extent.calendar(position.offset, &planner, *position, parser, previous, now), extent.end);
+        // Without the calendar of the last turn, each turn of a backlog would read the whole rest of the file.
+        let is_backlog = |end: u64| self.options.follow && end != u64::MAX && end > position.offset + TURN_BYTES;
+        let (calendar, end) = calendar.clone().filter(|(_, end)| is_backlog(*end)).unwrap_or_else(new);
+        let kept = is_backlog(end).then(|| (calendar.clone(), end));
+        planner.joiner.source.calendar = Some(calendar);
+        extent.resume(&mut planner, *position, parser, previous, now);
+        self.tracked.files[at].calendar = kept;
+        planner
     }
 
     /// Reads a run of the open file's lines, of at most `bytes`. Returns false if no run is available.
     fn read_run(&mut self, bytes: usize, now: &mut i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
-        let Some(Reading { entry, input, reader, joiner, last_start, .. }) = &mut self.reading else { return false };
+        let Some(Reading { entry, input, reader, planner, last_start, .. }) = &mut self.reading else { return false };
         let entry = &mut self.tracked.files[*entry];
         let parser = &mut self.parsers[*input];
         let due = if entry.is_compressed { u64::MAX } else { entry.stamp.size.saturating_sub(reader.position.offset) };
         let run = reader.read_run(due.min(bytes as u64) as usize, |run, before| {
             let tally = parser.tally();
             std::mem::swap(&mut parser.seen, &mut entry.seen);
-            run.parse(joiner, Position::unmarked, parser, &mut entry.previous, now, each);
+            run.parse(planner, Position::unmarked, parser, &mut entry.previous, now, each);
             std::mem::swap(&mut parser.seen, &mut entry.seen);
             entry.tally.add_between(tally, parser.tally());
             entry.lines += run.lines_after(entry.counted_until);
             *last_start = run.last_start();
             // Only a line that is still held can become the file's position, and so needs checksums.
-            for start in joiner.starts_mut().filter(|start| start.offset >= run.start) {
+            for start in planner.starts_mut().filter(|start| start.offset >= run.start) {
                 *start = before.position_within(run, start.offset);
             }
         });
@@ -167,7 +202,7 @@ impl Follower {
 
     /// Reads one line of the open file. Closes the file if it has no more lines.
     fn read(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
-        let Some(Reading { entry: at, input, reader, joiner, is_final, last_start, .. }) = &mut self.reading else {
+        let Some(Reading { entry: at, input, reader, planner, is_final, last_start, .. }) = &mut self.reading else {
             return;
         };
         let at = *at;
@@ -189,10 +224,14 @@ impl Follower {
             waits_because = self.writers.reason_to_wait(entry).or(is_cut.then_some("it is cut off"));
             waits_because.is_none()
         };
-        let has_line = match if is_due { reader.read(takes) } else { Ok(None) } {
+        let next_line = if is_due { reader.read(takes) } else { Ok(None) };
+        if !matches!(next_line, Ok(Some(_))) {
+            planner.release(&mut parser.output(&mut files[at].previous, now, each));
+        }
+        let has_line = match next_line {
             Ok(Some(line)) => {
                 *last_start = start.offset;
-                joiner.push(
+                planner.push(
                     line,
                     start,
                     reader.position.offset,
@@ -202,7 +241,7 @@ impl Follower {
             }
             Ok(None) => {
                 // A rotation may have split a line's parts. Both files' positions are stored with the message.
-                for stream in joiner.unfinished() {
+                for stream in planner.joiner.unfinished() {
                     let Some(next) = successor(files, at).filter(|it| files[*it].previous.is_untouched(stream)) else {
                         continue;
                     };
@@ -213,7 +252,8 @@ impl Follower {
                     // Errors are ignored here, because the next file reports them in its own turn.
                     let Some(Ok(mut rest)) = files[next].open().map(|file| file.and_then(open)) else { continue };
                     let line = || Some((rest.read(|_| false).ok()??, rest.position.offset));
-                    let end = joiner.finish(stream, line, &mut parser.output(&mut files[at].previous, now, each));
+                    let mut output = parser.output(&mut files[at].previous, now, each);
+                    let end = planner.joiner.finish(stream, line, &mut output);
                     if let Some(end) = end {
                         files[next].previous.skip(stream, end);
                         if let Some(touched) = &mut self.touched {
@@ -224,21 +264,21 @@ impl Follower {
                 let entry = &mut files[at];
                 let may_go_on = self.options.follow && !entry.is_compressed && entry.found.is_some();
                 // A held stack trace waits as long as the unterminated line that may belong to it.
-                let is_in_trace = joiner.held_from().is_some_and(|held| held.offset < *last_start);
+                let is_in_trace = planner.held_from().is_some_and(|held| held.offset < *last_start);
                 let waited = if reader.has_left_a_line && is_in_trace { &entry.abandoned } else { &entry.settled };
                 let settled = Settled {
                     records: if *is_final { u64::MAX } else { waited.bytes },
                     partials: if *is_final && !may_go_on { u64::MAX } else { entry.abandoned.bytes },
                 };
-                joiner.flush(settled, &mut parser.output(&mut entry.previous, now, each));
+                planner.flush(settled, &mut parser.output(&mut entry.previous, now, each));
                 entry.is_complete = entry.is_compressed;
-                let is_blank = joiner.held_from().is_none() && reader.is_blank_until(entry.stamp.size);
+                let is_blank = planner.held_from().is_none() && reader.is_blank_until(entry.stamp.size);
                 entry.blank_rest = is_blank.then_some(entry.stamp);
                 Ok(false)
             }
             // The file is damaged, so no line will continue the last message.
             Err(error) if files[at].is_compressed && !self.options.follow => {
-                joiner.flush(Settled::ALL, &mut parser.output(&mut files[at].previous, now, each));
+                planner.flush(Settled::ALL, &mut parser.output(&mut files[at].previous, now, each));
                 Err(error)
             }
             Err(error) => Err(error),
@@ -249,6 +289,10 @@ impl Follower {
         if reader.position.offset > entry.counted_until.max(start.offset) {
             entry.counted_until = reader.position.offset;
             entry.lines += 1;
+        }
+        if matches!(has_line, Ok(false)) && self.options.follow {
+            let is_holding = planner.held_from().is_some();
+            self.check_zone(at, is_holding);
         }
         self.move_position();
         if let Some(reason) = waits_because {
@@ -264,12 +308,17 @@ impl Follower {
 
     /// Moves the open file's position past what has been passed on, and closes the file if its turn is over.
     fn move_position(&mut self) {
-        let Some(Reading { entry: at, reader, joiner, turn_end, .. }) = &mut self.reading else { return };
+        let Some(Reading { entry: at, reader, planner, turn_end, .. }) = &mut self.reading else { return };
         let entry = &mut self.tracked.files[*at];
-        if entry.header.as_deref() != joiner.header() {
-            entry.header = joiner.header().map(str::to_owned);
+        if entry.header.as_deref() != planner.joiner.header() {
+            entry.header = planner.joiner.header().map(str::to_owned);
         }
-        entry.position = joiner.held_from().unwrap_or(reader.position);
+        if entry.plan != *planner.plan() || entry.progress != planner.progress {
+            entry.plan.clone_from(planner.plan());
+            entry.progress.clone_from(&planner.progress);
+        }
+        entry.heritage.take_if(|_| !entry.previous.is_at_start());
+        entry.position = planner.held_from().unwrap_or(reader.position);
         // A jump by `start::shortcut` lands in the middle of a skipped line, which is not worth a notice.
         reader.has_split_a_line &= entry.previous.skipped.is_none_or(|skip| reader.start >= skip.until);
         if reader.has_split_a_line && entry.position.offset > reader.start {

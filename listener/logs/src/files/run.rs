@@ -1,5 +1,5 @@
 //! A *run* is a block of consecutive lines in one buffer. Parsing a run needs no allocation or checksum per line.
-use crate::parse::{Joiner, Parsed, Parser, Previous};
+use crate::parse::{Parsed, Parser, Planner, Previous};
 
 /// Whole lines of valid text, each with its newline.
 #[derive(Debug)]
@@ -21,11 +21,11 @@ impl Run {
         self.start + memchr::memrchr_iter(b'\n', self.text.as_bytes()).nth(1).map_or(0, |at| at as u64 + 1)
     }
 
-    /// Feeds the run's lines to a joiner. `position` converts each line's offset to the joiner's type of position.
+    /// Feeds the run's lines to a planner. `position` converts each line's offset to the planner's type of position.
     /// `now` advances by 1 µs for each line, so that lines without a time keep their order.
     pub fn parse<P: Copy>(
         &self,
-        joiner: &mut Joiner<P>,
+        planner: &mut Planner<P>,
         position: impl Fn(u64) -> P,
         parser: &mut Parser,
         previous: &mut Previous,
@@ -37,7 +37,7 @@ impl Run {
             let line = trimmed(&self.text[from..newline]);
             let start = position(self.start + from as u64);
             from = newline + 1;
-            joiner.push_str(line, start, self.start + from as u64, &mut parser.output(previous, *now, each));
+            planner.push_str(line, start, self.start + from as u64, &mut parser.output(previous, *now, each));
             *now += 1;
         }
     }

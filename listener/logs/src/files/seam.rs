@@ -3,75 +3,86 @@
 //! one.
 use super::content::read_at;
 use super::inputs::Input;
-use super::planning;
 use crate::lines::{Lines, is_compressed};
-use crate::parse::{Joiner, Keys, Parsed, Parser, Plan, Previous, Settled};
+use crate::parse::{Joiner, Keys, Parsed, Parser, Plan, Planner, Previous, Progress, Settled};
+use crate::record::Record;
 use metlog_model::time::{HOUR, SECOND};
 use std::fs::File;
 use std::io::{self, Cursor};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Arc;
 
-/// How many bytes are parsed on each side of the cut, and at the start of the file, which may have a header.
-const SAMPLE_BYTES: usize = 64 << 10;
+/// How many bytes are parsed on each side of the cut, and at the start of the file, which may have a header. This is
+/// as much as a sample for a plan can have.
+const SAMPLE_BYTES: usize = 128 << 10;
 
-/// Whether the file can be cut at the offset `cut`. It cannot if a line or a stack trace continues across the cut, if a
-/// later line takes its time from an earlier one, or if the later lines change the file's plan.
-pub(super) fn is_clean(file: &Arc<File>, path: &Path, cut: u64, input: &Input, keys: &Keys) -> io::Result<bool> {
-    let mut before = read_at(file, 0, cut.min(SAMPLE_BYTES as u64) as usize)?;
+/// Where a file ended when it was read before.
+#[derive(Clone, Copy)]
+pub(super) struct Cut {
+    pub offset: u64,
+    /// The file's modification time back then, in seconds since 1970.
+    pub modified: i64,
+}
+
+/// Lines that one run of the program reads, and the file's modification time during that run.
+struct Part {
+    bytes: Vec<u8>,
+    modified: i64,
+}
+
+/// Whether the file can be cut there. It cannot if a line or a stack trace continues across the cut, if a later line
+/// takes its time from an earlier one, or if the later lines change the plan or the dates of the earlier ones.
+pub(super) fn is_clean(file: &File, path: &Path, cut: Cut, input: &Input, keys: &Keys) -> io::Result<bool> {
+    let mut before = read_at(file, 0, cut.offset.min(SAMPLE_BYTES as u64) as usize)?;
     if is_compressed(&before)? {
         return Ok(false);
     }
     let mut parser = Parser::new(input.parse.clone());
     parser.set_keys(keys.clone());
-    let metadata = file.metadata()?;
-    parser.times.written_at = metadata.mtime().checked_mul(SECOND);
-    let plan_until =
-        |end: u64| planning::survey(file, path, end, &parser, input.encoding, &Plan::default()).map(|it| it.plan);
-    let plan = plan_until(metadata.len())?;
-    if cut > 0 && !plan.surely_reads_like(&plan_until(cut)?) {
-        return Ok(false);
-    }
-    let start = cut.saturating_sub(SAMPLE_BYTES as u64).max(before.len() as u64);
-    before.extend(read_at(file, start, (cut - start) as usize)?);
-    let after = read_at(file, cut, SAMPLE_BYTES)?;
+    let start = cut.offset.saturating_sub(SAMPLE_BYTES as u64).max(before.len() as u64);
+    before.extend(read_at(file, start, (cut.offset - start) as usize)?);
+    let after = read_at(file, cut.offset, SAMPLE_BYTES)?;
+    let modified = file.metadata()?.mtime();
     let now = chrono::Utc::now().timestamp_micros();
-    let at_once = messages(vec![[&before[..], &after].concat()], path, input, &mut parser, &plan, now)?;
-    Ok(at_once == messages(vec![before, after], path, input, &mut parser, &plan, now)?)
+    let whole = vec![Part { bytes: [&before[..], &after].concat(), modified }];
+    let parts = vec![Part { bytes: before, modified: cut.modified }, Part { bytes: after, modified }];
+    let is_same = messages(whole, path, input, &mut parser, now)? == messages(parts, path, input, &mut parser, now)?;
+    // The dates of lines that have only a time of day depend on all later lines.
+    Ok(is_same && parser.tally().more.clocks == 0)
 }
 
 /// Parses the `parts` as if each were read by a separate run of the program, and returns a description of each message.
 fn messages(
-    parts: Vec<Vec<u8>>,
+    parts: Vec<Part>,
     path: &Path,
     input: &Input,
     parser: &mut Parser,
-    plan: &Plan,
     mut now: i64,
 ) -> io::Result<Vec<String>> {
-    let whole = parts.concat();
+    let whole = Vec::from_iter(parts.iter().flat_map(|part| part.bytes.iter().copied()));
     let encoding = input.encoding.detect(&whole);
     let framing = encoding.framing(&whole, parser.reads_json());
     let mut previous = Previous::default();
-    let mut joiner = Joiner::new(path);
-    joiner.set_plan(plan);
+    let mut planner = Planner::new(Joiner::new(path));
+    planner.activate(parser, 0, &Plan::default(), &Progress::default());
     let mut offset = 0;
     let mut found = Vec::new();
-    for part in parts {
+    for Part { bytes, modified } in parts {
         let mut describe = |parsed: Parsed<'_>| match parsed {
             Parsed::Text(record) | Parsed::Json(record, _) => {
                 let stated_time = Some(record.timestamp).filter(|time| *time != now);
-                found.push(format!("{stated_time:?} {} {} {}", record.severity, record.logger, record.payload));
+                let Record { severity, logger, payload, fields, .. } = record;
+                found.push(format!("{stated_time:?} {severity} {logger} {payload} {}", fields.len()));
             }
             Parsed::Statistic(text) => found.push(text.to_owned()),
         };
+        parser.times.written_at = modified.checked_mul(SECOND);
         let mut output = parser.output(&mut previous, now, &mut describe);
-        let mut lines = Lines::new(Box::new(Cursor::new(part)), encoding, framing);
+        let mut lines = Lines::new(Box::new(Cursor::new(bytes)), encoding, framing);
         while let Some(line) = lines.read(|bytes| offset += bytes.len() as u64)? {
-            joiner.push(line, (), offset, &mut output);
+            planner.push(line, (), offset, &mut output);
         }
-        joiner.flush(Settled::ALL, &mut output);
+        planner.flush(Settled::ALL, &mut output);
         now += HOUR;
     }
     Ok(found)

@@ -46,21 +46,27 @@ impl Header {
         if bytes[12] & !KNOWN_FEATURES != 0 || bytes[13..16] != [0; 3] {
             return Err(io::Error::new(ErrorKind::Unsupported, "its format is newer than this release of metlog"));
         }
-        let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
-        let id = |at: usize| u128::from_be_bytes(std::array::from_fn(|index| bytes[at + index]));
         Ok(Some(Header {
-            id: number(24),
+            id: number_at(&bytes, 24),
             is_archived: bytes[16] == ARCHIVED,
-            last_boot: id(56),
-            sequence: id(72),
-            entries: number(152),
-            last_number: number(160),
-            first_number: number(168),
-            first_time: number(184),
-            last_time: number(192),
-            last_uptime: number(200),
+            last_boot: id_at(&bytes, 56),
+            sequence: id_at(&bytes, 72),
+            entries: number_at(&bytes, 152),
+            last_number: number_at(&bytes, 160),
+            first_number: number_at(&bytes, 168),
+            first_time: number_at(&bytes, 184),
+            last_time: number_at(&bytes, 192),
+            last_uptime: number_at(&bytes, 200),
         }))
     }
+}
+
+fn number_at(header: &[u8; HEADER_BYTES], offset: usize) -> u64 {
+    u64::from_le_bytes(std::array::from_fn(|index| header[offset + index]))
+}
+
+fn id_at(header: &[u8; HEADER_BYTES], offset: usize) -> u128 {
+    u128::from_be_bytes(std::array::from_fn(|index| header[offset + index]))
 }
 
 /// A file of the journal.
@@ -84,34 +90,62 @@ impl JournalFile {
 
 /// Lists the journal files in `directory`, or else in this host's journal. Also returns the paths that cannot be read.
 pub fn list(directory: Option<&Path>) -> (Vec<JournalFile>, Vec<(PathBuf, io::Error)>) {
-    let mut directories = directory.map_or_else(|| vec![VOLATILE.into(), PERSISTENT.into()], |it| vec![it.to_owned()]);
-    let roots = directories.len();
-    let mut files = Vec::new();
-    let mut errors = Vec::new();
-    let mut at = 0;
-    while let Some(parent) = directories.get(at).cloned() {
-        for path in children(&parent).unwrap_or_else(|error| {
-            errors.push((parent, error));
-            Vec::new()
-        }) {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if name.ends_with(".journal") || name.ends_with(".journal~") {
-                match File::open(&path).and_then(|file| JournalFile::from_file(path.clone(), file)) {
-                    Ok(found) => files.extend(found),
-                    Err(error) => errors.push((path, error)),
-                }
-            } else if at < roots && holds_journals(&name) && path.is_dir() {
-                directories.push(path);
-            }
-        }
-        at += 1;
+    let roots = match directory {
+        Some(directory) => vec![directory],
+        None => vec![Path::new(VOLATILE), Path::new(PERSISTENT)],
+    };
+    let mut listing = Listing::default();
+    let mut subdirectories = Vec::new();
+    for root in roots {
+        subdirectories.extend(listing.add_directory(root));
     }
+    for subdirectory in subdirectories {
+        listing.add_directory(&subdirectory);
+    }
+    let Listing { files, mut errors } = listing;
     // A host may have only one of its two directories, and files are deleted at any time.
     errors.retain(|(path, error)| error.kind() != ErrorKind::NotFound || Some(path.as_path()) == directory);
     if directory.is_none() && files.is_empty() && errors.is_empty() {
         errors.push((PERSISTENT.into(), io::Error::other(format!("no journal files are there, nor in {VOLATILE}"))));
     }
     (files, errors)
+}
+
+/// The journal files found so far, and the paths that cannot be read.
+#[derive(Default)]
+struct Listing {
+    files: Vec<JournalFile>,
+    errors: Vec<(PathBuf, io::Error)>,
+}
+
+impl Listing {
+    /// Adds the journal files that are directly in a directory. Returns the subdirectories that may hold more.
+    fn add_directory(&mut self, directory: &Path) -> Vec<PathBuf> {
+        let paths = match children(directory) {
+            Ok(paths) => paths,
+            Err(error) => {
+                self.errors.push((directory.to_owned(), error));
+                return Vec::new();
+            }
+        };
+        let mut subdirectories = Vec::new();
+        for path in paths {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if name.ends_with(".journal") || name.ends_with(".journal~") {
+                self.add_file(path);
+            } else if holds_journals(&name) && path.is_dir() {
+                subdirectories.push(path);
+            }
+        }
+        subdirectories
+    }
+
+    fn add_file(&mut self, path: PathBuf) {
+        match File::open(&path).and_then(|file| JournalFile::from_file(path.clone(), file)) {
+            Ok(found) => self.files.extend(found),
+            Err(error) => self.errors.push((path, error)),
+        }
+    }
 }
 
 fn children(directory: &Path) -> io::Result<Vec<PathBuf>> {

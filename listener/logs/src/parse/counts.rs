@@ -1,4 +1,5 @@
 //! Counts how lines were parsed, and turns the counts of problems into remarks for the user.
+use super::time::Stamp;
 use crate::lines::LINE_BYTES_MAX;
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -66,6 +67,12 @@ pub(crate) struct MoreCounts {
     pub titles: u64,
     /// Continuation lines that began a new message, because their own had reached the size limit.
     pub overflows: u64,
+    /// Messages with a time of day, whose date came from the file's last change.
+    pub clocks: u64,
+    /// Messages that state their level.
+    pub with_level: u64,
+    /// Messages that were given the default level, other than those in [`Counts::without_severity`].
+    pub without_level: u64,
 }
 
 /// All the counters of a parser.
@@ -81,6 +88,8 @@ pub(crate) struct Seen {
     /// The name of each format, and its number of messages.
     pub formats: Vec<(&'static str, u64)>,
     pub times: Option<RangeInclusive<i64>>,
+    /// The time that the last message states.
+    pub last_time: Option<Stamp>,
 }
 
 /// A sentence about a number of lines, such as "3 lines have an invalid time".
@@ -140,8 +149,20 @@ impl Tally {
             (undated, HAS, undated_text),
             (more.banners, HAS, "no date and time: the first in the file was used"),
             (more.inherited, HAS, "no date and time: that of the line before was used"),
+            (more.clocks, HAS, "a time of day only: the date was counted back from the file's last change"),
         ]);
-        [Counts { without_time: 0, without_severity: 0, ..counts }.remarks(), more.warnings(), with_advice].concat()
+        let mut all = Counts { without_time: 0, without_severity: 0, ..counts }.remarks();
+        all.extend(more.warnings());
+        all.extend(with_advice);
+        all.extend(self.missing_levels());
+        all
+    }
+
+    /// The remark about messages without a level, if other messages have one.
+    pub fn missing_levels(&self) -> Option<Remark> {
+        let rest = "no level, although others do: info was used: see --severity-key and --line-regex";
+        let MoreCounts { with_level, without_level, .. } = self.more;
+        (with_level > 0 && without_level > 0).then_some(Remark { lines: without_level, verb: HAS, rest })
     }
 
     /// Adds the difference between two tallies of one parser.
@@ -151,7 +172,7 @@ impl Tally {
         }
     }
 
-    fn numbers(&mut self) -> [&mut u64; 23] {
+    fn numbers(&mut self) -> [&mut u64; 26] {
         let Counts {
             json,
             texts,
@@ -178,6 +199,9 @@ impl Tally {
             misfits,
             titles,
             overflows,
+            clocks,
+            with_level,
+            without_level,
         } = &mut self.more;
         [
             json,
@@ -203,6 +227,9 @@ impl Tally {
             misfits,
             titles,
             overflows,
+            clocks,
+            with_level,
+            without_level,
         ]
     }
 }

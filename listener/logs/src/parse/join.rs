@@ -9,6 +9,7 @@
 //! Held lines are never persisted. After a restart, a reader resumes at the first line that was held. A container's
 //! stdout and stderr are joined separately, so some later lines may already have been passed on; [`Previous`] records
 //! which.
+mod pass;
 mod tables;
 
 use super::compose::{self, Evidence, Prefix};
@@ -16,18 +17,13 @@ use super::container::{self, Envelope};
 use super::head::{Head, Shown, is_usual_request};
 use super::options::{Format, Multiline};
 use super::trace::{self, Guess, Opening, Trace};
-use super::{Output, Parsed, Parser, Plan, Source, Text, otlp, table};
-use crate::framing::is_otlp;
+use super::{Output, Source, Text, table};
 use crate::lines::{Encoding, LINE_BYTES_MAX, Line};
-use crate::record::Record;
 use std::path::Path;
 
 /// A channel's held lines are passed on once the other channel has produced this many bytes. This bounds how much is
 /// read again after a restart.
 const OVERTAKEN_BYTES_MAX: usize = 2 * LINE_BYTES_MAX;
-/// How many line buffers are kept for reuse, and the largest capacity that is kept.
-const SPARE_BUFFERS_MAX: usize = 4;
-const SPARE_BYTES_MAX: usize = 64 << 10;
 
 /// The file offsets up to which the joiner stops waiting for more lines.
 #[derive(Debug, Clone, Copy)]
@@ -85,8 +81,11 @@ type Cut = (usize, Option<Envelope>);
 impl<P: Copy> Joiner<P> {
     /// Creates a joiner for the log at `path`.
     pub fn new(path: &Path) -> Joiner<P> {
-        let channels = [(); 2].map(|()| Channel { record: None, partial: None, overtaken: 0 });
-        Joiner { source: Source::new(path), channels, titles: Vec::new() }
+        Joiner::from_source(Source::new(path))
+    }
+
+    pub(super) fn from_source(source: Source) -> Joiner<P> {
+        Joiner { source, channels: [Channel::EMPTY; 2], titles: Vec::new() }
     }
 
     /// Makes each message carry this path.
@@ -94,16 +93,32 @@ impl<P: Copy> Joiner<P> {
         self.source.path = Some(path.to_string_lossy().into_owned());
     }
 
-    /// Reads the next lines with this plan.
-    pub fn set_plan(&mut self, plan: &Plan) {
-        self.source.plan.clone_from(plan);
-    }
-
     /// The position before the first held line, or `None` if no line is held.
     pub fn held_from(&self) -> Option<P> {
-        let records = self.channels.iter().filter_map(|channel| channel.record.as_ref().map(|(held, _)| held));
-        let partials = self.channels.iter().filter_map(|channel| channel.partial.as_ref().map(|(held, _)| held));
-        records.chain(partials).chain(self.titles.first()).min_by_key(|held| held.first_end).map(|held| held.start)
+        self.first_held().map(|held| held.start)
+    }
+
+    /// The offset at which the first held line ends.
+    pub(super) fn first_held_end(&self) -> Option<u64> {
+        self.first_held().map(|held| held.first_end)
+    }
+
+    fn first_held(&self) -> Option<&Held<P>> {
+        let mut first = self.titles.first();
+        for Channel { record, partial, .. } in &self.channels {
+            // A channel's record comes before its partial line.
+            let held = record.as_ref().map(|(held, _)| held).or(partial.as_ref().map(|(held, _)| held));
+            if held.is_some_and(|held| first.is_none_or(|first| held.first_end < first.first_end)) {
+                first = held;
+            }
+        }
+        first
+    }
+
+    /// Forgets the held lines, so that they can be pushed again.
+    pub(super) fn drop_held(&mut self) {
+        self.channels = [Channel::EMPTY; 2];
+        self.titles.clear();
     }
 
     /// Like [`Joiner::push`], for a complete line of valid UTF-8. The line is copied into a reused buffer.
@@ -200,7 +215,7 @@ impl<P: Copy> Joiner<P> {
             false if is_dated || self.source.table.is_some() || table::has_table_extension(&self.source.name) => {
                 return None;
             }
-            false if previous.passed == [0, 0] && held.is_none() => Evidence::Likely,
+            false if previous.is_at_start() && held.is_none() => Evidence::Likely,
             false if held.is_some_and(|(held, _)| compose::are_aligned(held.text.first_line(), line)) => {
                 Evidence::Likely
             }
@@ -271,6 +286,8 @@ impl<P: Copy> Joiner<P> {
 }
 
 impl<P> Channel<P> {
+    const EMPTY: Channel<P> = Channel { record: None, partial: None, overtaken: 0 };
+
     /// Appends a complete line to the held record, or else passes that record on and starts the next.
     fn push(&mut self, mut line: Held<P>, source: &Source, output: &mut Output<'_>) {
         let text = line.text.lines.as_str();
@@ -395,22 +412,6 @@ impl<P> Channel<P> {
     }
 }
 
-impl Output<'_> {
-    /// An empty buffer for a line, which reuses an earlier allocation if possible.
-    pub(crate) fn spare(&mut self) -> String {
-        self.parser.spare.pop().unwrap_or_default()
-    }
-}
-
-impl Parser {
-    fn reuse(&mut self, mut buffer: String) {
-        if self.spare.len() < SPARE_BUFFERS_MAX && buffer.capacity() <= SPARE_BYTES_MAX {
-            buffer.clear();
-            self.spare.push(buffer);
-        }
-    }
-}
-
 impl<P> Held<P> {
     #[inline(always)]
     fn new(text: Text, start: P, end: u64) -> Held<P> {
@@ -432,39 +433,6 @@ impl<P> Held<P> {
     fn finish(self, source: &Source, output: &mut Output<'_>) {
         self.pass(source, output);
         output.parser.reuse(self.text.lines);
-    }
-
-    fn pass(&self, source: &Source, output: &mut Output<'_>) {
-        output.previous.passed[self.text.envelope.as_ref().map_or(0, |envelope| envelope.stream)] = self.end;
-        if is_otlp(self.text.lines.as_bytes()) && output.parser.reads_json() && !source.is_single {
-            if let Some(records) = otlp::records(&self.text.lines, self.text.runtime_time().unwrap_or(output.now)) {
-                output.parser.counts.lossy += u64::from(self.text.is_lossy);
-                for record in records {
-                    self.pass_one(Some(record), source, output);
-                }
-                return;
-            }
-            output.parser.more.invalid_otlp += 1;
-        }
-        self.pass_one(None, source, output);
-    }
-
-    /// Passes on the held text as a message, or else `record`, one of the OTLP records in that text. Drops a message
-    /// that [`Previous::skipped`] covers.
-    #[inline]
-    fn pass_one(&self, record: Option<Record>, source: &Source, output: &mut Output<'_>) {
-        let Output { parser, previous, now, each } = output;
-        let skipped = previous.skipped.filter(|skip| self.first_end <= skip.until).map(|skip| (skip, parser.tally()));
-        let parsed = match record {
-            Some(record) => parser.adopt(record, &self.text, source, *now),
-            None => parser.parse(&self.text, source, previous, *now),
-        };
-        let Some((skip, before)) = skipped else { return each(parsed) };
-        match parsed {
-            Parsed::Text(record) | Parsed::Json(record, _) if record.timestamp < skip.before => parser.reset_to(before),
-            Parsed::Statistic(_) if *now < skip.before => parser.reset_to(before),
-            parsed => each(parsed),
-        }
     }
 }
 

@@ -4,8 +4,9 @@
 //! [2025-03-04 05:06:07] shop.ERROR: failed     Monolog: Time, "] ", NameBefore('.'), Capitals, ":"
 //! ```
 //!
-//! A file's plan cannot replace these rows: a line from the network has no plan, and a plan does not say which lines
+//! A log's plan cannot replace these rows: a line from the network has no plan, and a plan does not say which lines
 //! continue a message in a container's mixed output. A format that only occurs in files needs no row.
+use Continuation::{Certain, Never, Possible};
 use Part::*;
 use metlog_model::wire::Severity;
 
@@ -14,18 +15,24 @@ use metlog_model::wire::Severity;
 pub struct Layout {
     pub name: &'static str,
     pub parts: &'static [Part],
-    pub sequel: Sequel,
+    pub continuation: Continuation,
 }
 
-/// How to treat a following line that has no layout and is not part of a stack trace.
+impl Layout {
+    const fn new(name: &'static str, continuation: Continuation, parts: &'static [Part]) -> Layout {
+        Layout { name, parts, continuation }
+    }
+}
+
+/// Whether a message is continued by a following line that has no layout and is not part of a stack trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sequel {
+pub enum Continuation {
     /// The line may continue the message, or be another program's output.
-    Unknown,
+    Possible,
     /// The line continues the message, because the program starts every message with this layout.
-    Joined,
+    Certain,
     /// The line is a separate message.
-    Apart,
+    Never,
 }
 
 /// One element of a layout. Matching is greedy, and never backtracks.
@@ -78,11 +85,12 @@ const NOTICE: Severity = Severity::NOTICE;
 const INFO: Severity = Severity::INFORMATIONAL;
 const DEBUG: Severity = Severity::DEBUG;
 
-const LETTER: Part = OneOf(&[("D", DEBUG), ("I", INFO), ("W", WARNING), ("E", ERROR), ("F", CRITICAL), ("A", INFO)]);
+const LEVEL_LETTER: Part =
+    OneOf(&[("D", DEBUG), ("I", INFO), ("W", WARNING), ("E", ERROR), ("F", CRITICAL), ("A", INFO)]);
 /// Redis's level marks, with the severities that Redis itself uses for syslog.
-const REDIS: Part = OneOf(&[(". ", DEBUG), ("- ", INFO), ("* ", NOTICE), ("# ", WARNING)]);
-const MYSQL: Part = OneOf(&[("[Note]", INFO), ("[System]", INFO), ("[Warning]", WARNING), ("[ERROR]", ERROR)]);
-const PHP: Part = OneOf(&[
+const REDIS_LEVEL: Part = OneOf(&[(". ", DEBUG), ("- ", INFO), ("* ", NOTICE), ("# ", WARNING)]);
+const MYSQL_LEVEL: Part = OneOf(&[("[Note]", INFO), ("[System]", INFO), ("[Warning]", WARNING), ("[ERROR]", ERROR)]);
+const PHP_LEVEL: Part = OneOf(&[
     ("Fatal error:", ERROR),
     ("Parse error:", ERROR),
     ("Recoverable fatal error:", ERROR),
@@ -94,44 +102,39 @@ const PHP: Part = OneOf(&[
 /// The shape of Spark's times, in which a year of two digits comes first.
 pub const SPARK_TIME: &str = "99/99/99 99:99:99";
 
-const fn layout(name: &'static str, sequel: Sequel, parts: &'static [Part]) -> Layout {
-    Layout { name, parts, sequel }
-}
-
-/// The layout of a line whose time or level was found through its file's plan.
-pub static PLACED: Layout = layout("planned", Sequel::Unknown, &[]);
+/// The layout of a line whose time or level was found through its log's plan.
+pub static PLACED: Layout = Layout::new("planned", Possible, &[]);
 
 /// The known layouts. The first layout that matches a line is used.
-#[rustfmt::skip]
 pub static LAYOUTS: [Layout; 30] = [
-    layout("Spark",             Sequel::Unknown, &[TimeLike(SPARK_TIME), Space, Capitals, Space, ClassName]),
-    layout("Monolog",           Sequel::Joined,  &[Time, Text("] "), NameBefore('.'), Capitals, Text(":")]),
-    layout("Celery",            Sequel::Joined,  &[Time, Text(": "), Capitals, Text("/")]),
-    layout("PHP's log",         Sequel::Joined,  &[Time, Text("] PHP "), PHP]),
-    layout("MySQL",             Sequel::Joined,  &[Time, Space, Number, Space, MYSQL]),
-    layout("MongoDB before 4.4", Sequel::Joined, &[Time, Space, LETTER, Space, Word, Space, Text("[")]),
-    layout("java.util.logging", Sequel::Joined,  &[Time, Space, Word, Space, Word, Text("\n"), Capitals, Text(":")]),
-    layout("PostgreSQL's CSV",  Sequel::Joined,  &[Time, CsvLevel]),
-    layout("time and severity", Sequel::Unknown, &[Time, LevelAfterColumns(0)]),
-    layout("syslog",            Sequel::Unknown, &[Time, Space, Word, Space, NameBefore('['), Number, Text("]:")]),
-    layout("PostgreSQL",        Sequel::Joined,  &[Time, PostgresLevel]),
-    layout("time and severity as a word", Sequel::Unknown, &[Time, Gap, LevelAsWord]),
-    layout("time, names and severity", Sequel::Unknown, &[Time, LevelAfterColumns(3)]),
-    layout("time on its own line", Sequel::Joined, &[Time, End]),
-    layout("time",              Sequel::Unknown, &[Time]),
-    layout("MySQL's slow query", Sequel::Joined, &[Text(SLOW_QUERY_TIME), Time]),
-    layout("MySQL's next slow query", Sequel::Joined, &[Text(SLOW_QUERY_USER)]),
-    layout("MySQL's banner",    Sequel::Joined,  &[Text("/"), Word, Text(" Version: ")]),
-    layout("glog",              Sequel::Unknown, &[LETTER, Time]),
-    layout("Ruby",              Sequel::Joined,  &[LETTER, Text(", "), Time]),
-    layout("Redis",             Sequel::Joined,  &[Number, Text(":"), Word, Space, Time, Space, REDIS]),
-    layout("Redis on a signal", Sequel::Joined,  &[Number, Text(":signal-handler ("), TimeLike("9999999999")]),
-    layout("severity and time", Sequel::Unknown, &[Level, Gap, Time]),
-    layout("Python",            Sequel::Unknown, &[Capitals, Text(":"), NameBefore(':')]),
-    layout(".NET",              Sequel::Unknown, &[Level, Text(": "), NameBefore('['), Number, Text("]")]),
-    layout("PHP's console",     Sequel::Unknown, &[Text("PHP "), PHP]),
-    layout("severity",          Sequel::Unknown, &[Level]),
-    layout("Rails",             Sequel::Apart,   &[Gap, Text("Started "), Word, Space, Word, Text(" for "), Word, Text(" at "), Time]),
-    layout("source, time and severity", Sequel::Unknown, &[Word, Gap, Time, LevelAfterColumns(1)]),
-    layout("Redis with brackets", Sequel::Joined, &[Text("["), Number, Word, Space, Time, Space, REDIS]),
+    Layout::new("Spark", Possible, &[TimeLike(SPARK_TIME), Space, Capitals, Space, ClassName]),
+    Layout::new("Monolog", Certain, &[Time, Text("] "), NameBefore('.'), Capitals, Text(":")]),
+    Layout::new("Celery", Certain, &[Time, Text(": "), Capitals, Text("/")]),
+    Layout::new("PHP's log", Certain, &[Time, Text("] PHP "), PHP_LEVEL]),
+    Layout::new("MySQL", Certain, &[Time, Space, Number, Space, MYSQL_LEVEL]),
+    Layout::new("MongoDB before 4.4", Certain, &[Time, Space, LEVEL_LETTER, Space, Word, Space, Text("[")]),
+    Layout::new("java.util.logging", Certain, &[Time, Space, Word, Space, Word, Text("\n"), Capitals, Text(":")]),
+    Layout::new("PostgreSQL's CSV", Certain, &[Time, CsvLevel]),
+    Layout::new("time and severity", Possible, &[Time, LevelAfterColumns(0)]),
+    Layout::new("syslog", Possible, &[Time, Space, Word, Space, NameBefore('['), Number, Text("]:")]),
+    Layout::new("PostgreSQL", Certain, &[Time, PostgresLevel]),
+    Layout::new("time and severity as a word", Possible, &[Time, Gap, LevelAsWord]),
+    Layout::new("time, names and severity", Possible, &[Time, LevelAfterColumns(3)]),
+    Layout::new("time on its own line", Certain, &[Time, End]),
+    Layout::new("time", Possible, &[Time]),
+    Layout::new("MySQL's slow query", Certain, &[Text(SLOW_QUERY_TIME), Time]),
+    Layout::new("MySQL's next slow query", Certain, &[Text(SLOW_QUERY_USER)]),
+    Layout::new("MySQL's banner", Certain, &[Text("/"), Word, Text(" Version: ")]),
+    Layout::new("glog", Possible, &[LEVEL_LETTER, Time]),
+    Layout::new("Ruby", Certain, &[LEVEL_LETTER, Text(", "), Time]),
+    Layout::new("Redis", Certain, &[Number, Text(":"), Word, Space, Time, Space, REDIS_LEVEL]),
+    Layout::new("Redis on a signal", Certain, &[Number, Text(":signal-handler ("), TimeLike("9999999999")]),
+    Layout::new("severity and time", Possible, &[Level, Gap, Time]),
+    Layout::new("Python", Possible, &[Capitals, Text(":"), NameBefore(':')]),
+    Layout::new(".NET", Possible, &[Level, Text(": "), NameBefore('['), Number, Text("]")]),
+    Layout::new("PHP's console", Possible, &[Text("PHP "), PHP_LEVEL]),
+    Layout::new("severity", Possible, &[Level]),
+    Layout::new("Rails", Never, &[Gap, Text("Started "), Word, Space, Word, Text(" for "), Word, Text(" at "), Time]),
+    Layout::new("source, time and severity", Possible, &[Word, Gap, Time, LevelAfterColumns(1)]),
+    Layout::new("Redis with brackets", Certain, &[Text("["), Number, Word, Space, Time, Space, REDIS_LEVEL]),
 ];

@@ -2,7 +2,8 @@
 //!
 //! A [`Joiner`] decides which lines belong together. A [`Parser`] then reads the first line of each group: as Metlog
 //! JSON, by the user's pattern, as a row of a table, or in one of the [`Format`]s. No line is rejected; what cannot be
-//! read is counted. Facts that no single line shows, such as the order of day and month, come from the file's `plan`.
+//! read is counted. Facts that no single line shows, such as the order of day and month, come from the log's `plan`,
+//! which a [`Planner`] makes.
 mod access;
 pub(crate) mod columns;
 mod compose;
@@ -35,10 +36,12 @@ pub(crate) use head::without_colours;
 pub(crate) use join::{Joiner, Settled};
 pub use keys::Keys;
 pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
-pub(crate) use plan::Plan;
+pub(crate) use plan::{Plan, Progress};
 pub use read::unpacked;
 pub use severity::{Scale, UnknownScale};
-pub(crate) use survey::{Sample, Survey};
+pub use shared::PATH_FIELD;
+pub(crate) use survey::Planner;
+pub(crate) use time::{Calendar, Days};
 pub use time::{Time, TimeReader, UnknownZone, Zone, since_1970};
 
 use crate::docker;
@@ -54,6 +57,10 @@ use serde::{Deserialize, Serialize};
 use shared::Shared;
 use std::path::Path;
 use time::{Moment, Stamp};
+
+/// How many line buffers are kept for reuse, and the largest capacity that is kept.
+const SPARE_BUFFERS_MAX: usize = 8;
+const SPARE_BYTES_MAX: usize = 64 << 10;
 
 /// The state that a line inherits from the earlier lines of its file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +80,9 @@ pub struct Previous {
     /// Whether any line has had the prefix of `docker compose logs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_prefixes: bool,
+    /// The clue of the last message, if it had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    clue: Option<u32>,
 }
 
 /// The last timestamp found in a line, and when that line was read.
@@ -92,6 +102,11 @@ pub(crate) struct Skip {
 }
 
 impl Previous {
+    /// True if no line of the file has been passed on.
+    pub(crate) fn is_at_start(&self) -> bool {
+        self.passed == [0, 0]
+    }
+
     /// True if no line of this stream of a container has been passed on.
     pub(crate) fn is_untouched(&self, stream: usize) -> bool {
         self.passed[stream] == 0
@@ -120,12 +135,41 @@ pub(crate) struct Output<'o> {
     previous: &'o mut Previous,
     now: i64,
     each: &'o mut dyn FnMut(Parsed<'_>),
+    /// Set if a message whose clue calls for a survey is to stall.
+    progress: Option<&'o Progress>,
+    /// Once this is set, no more messages are passed on.
+    stall: Option<Box<Stall>>,
+}
+
+impl Output<'_> {
+    /// This output for a line that was read at `now`, such that messages may stall.
+    fn watched<'w>(&'w mut self, progress: &'w Progress, now: i64) -> Output<'w> {
+        let Output { parser, previous, each, .. } = self;
+        Output { parser, previous, now, each: &mut **each, progress: Some(progress), stall: None }
+    }
+
+    /// An empty buffer for a line, which reuses an earlier allocation if possible.
+    pub(crate) fn spare(&mut self) -> String {
+        self.parser.spare.pop().unwrap_or_default()
+    }
+}
+
+/// A message that has *stalled*: it was not passed on, because a survey may help to read it.
+struct Stall {
+    clue: u32,
+    /// The offsets at which the message's first line and last line end.
+    first_end: u64,
+    end: u64,
+    /// The state and the counts before the message was parsed.
+    previous: Previous,
+    tally: Tally,
 }
 
 /// What is known about the log that lines come from.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Source {
-    name: String,
+    /// The logger of messages that name none.
+    pub name: String,
     /// The log's path, if messages are to carry it as a field.
     path: Option<String>,
     /// The fields that describe the log's container.
@@ -135,6 +179,8 @@ pub(crate) struct Source {
     /// The table that the log's latest header describes.
     table: Option<table::Table>,
     plan: Plan,
+    /// The dates of the file's lines, for a log that has only times of day.
+    pub calendar: Option<Calendar>,
     /// The key of the JSON list whose items are the log's lines.
     pub list: Option<ListKey>,
     /// Whether each line arrives alone. It is then never a header, a guide to other lines, or a batch of messages.
@@ -159,6 +205,7 @@ impl Source {
             service: None,
             table: None,
             plan: Plan::default(),
+            calendar: None,
             list: None,
             is_single: false,
         }
@@ -247,6 +294,14 @@ pub struct Parser {
     pub(crate) record: Record,
     /// Whether the last line that was not Metlog JSON had a time without a zone.
     pub(crate) is_local: bool,
+    /// Whether the last message was a structured line or a row of a table.
+    is_keyed: bool,
+    /// Whether the last message's severity was inferred from a stack trace.
+    is_severity_inferred: bool,
+    /// The time of day in the last message's group `time`, if that has no date.
+    clock: Option<time::Clock>,
+    /// The days of the messages so far. Only set while a [`Calendar`] is made.
+    pub(crate) days: Option<Days>,
     shared: Shared,
     scratch: String,
     groups: access::patterns::Groups,
@@ -291,6 +346,10 @@ impl Parser {
             metlog: metlog::Reader::new(),
             record: Record::default(),
             is_local: false,
+            is_keyed: false,
+            is_severity_inferred: false,
+            clock: None,
+            days: None,
             shared: Shared::default(),
             scratch: String::new(),
             groups: Default::default(),
@@ -308,10 +367,17 @@ impl Parser {
     }
 
     /// Creates a parser that reads lines in the same way, and whose counts are zero.
-    fn with_same_settings(&self) -> Parser {
-        let multiline = Some(self.multiline.clone());
-        let options = Options { format: self.format, multiline, pattern: self.pattern.clone(), ..Options::default() };
-        Parser { keys: self.keys.clone(), times: self.times.clone(), ..Parser::new(options) }
+    pub(crate) fn with_same_settings(&self) -> Parser {
+        let options = Options {
+            format: self.format,
+            multiline: Some(self.multiline.clone()),
+            r#type: self.r#type.clone(),
+            logger: self.logger.clone(),
+            pattern: self.pattern.clone(),
+            ..Options::default()
+        };
+        let service = self.service.clone();
+        Parser { service, keys: self.keys.clone(), times: self.times.clone(), ..Parser::new(options) }
     }
 
     /// Adds the field `service.name` to messages, unless they have it or are Metlog JSON that names its logger.
@@ -372,6 +438,11 @@ impl Parser {
             && !matches!(self.multiline, Multiline::Start(_))
     }
 
+    /// The zone of times that are written without one.
+    pub(crate) fn zone(&self) -> Zone {
+        self.times.zone
+    }
+
     pub(crate) fn is_verbatim(&self) -> bool {
         self.format == Format::Lines && self.pattern.is_none()
     }
@@ -382,7 +453,15 @@ impl Parser {
         now: i64,
         each: &'o mut dyn FnMut(Parsed<'_>),
     ) -> Output<'o> {
-        Output { parser: self, previous, now, each }
+        Output { parser: self, previous, now, each, progress: None, stall: None }
+    }
+
+    /// Keeps the buffer of a line for [`Output::spare`].
+    fn reuse(&mut self, mut buffer: String) {
+        if self.spare.len() < SPARE_BUFFERS_MAX && buffer.capacity() <= SPARE_BYTES_MAX {
+            buffer.clear();
+            self.spare.push(buffer);
+        }
     }
 }
 

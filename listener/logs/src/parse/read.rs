@@ -1,10 +1,12 @@
 //! Fills a parser's record from text that is not Metlog JSON. Tries the user's pattern, then the current table, then
 //! the allowed formats, and finally keeps the text as it is.
+mod clues;
 mod inner;
 mod keyed;
 mod message;
 mod observed;
 mod repeated;
+mod times;
 pub mod unpacked;
 
 pub use inner::Inner;
@@ -16,21 +18,19 @@ use super::head::{Head, Shown, without_colours};
 use super::options::{Format, Multiline};
 use super::table::Table;
 use super::time::{Moment, Stamp};
-use super::{Context, Dated, Parser, Previous, Source, Stated, Text, has_names, short, split_first};
+use super::{Context, Parser, Previous, Source, Stated, Text, has_names, short, split_first};
 use super::{columns, container, json, logfmt, severity, syslog, trace};
+use clues::Found;
 use inner::Outer;
 use metlog_model::wire::Severity;
 use std::borrow::Cow;
 
 /// How many of the first lines are examined for [`Parser::suggestion`].
 const EXAMINED_LINES: u64 = 10;
-/// An undated line inherits the previous timestamp only if it is read within this time of the dated line. A line that
-/// is read later was written since, so the current time is closer.
-const NEIGHBOURS_MICROSECONDS: i64 = 60_000_000;
 
 impl Parser {
     /// Fills the record. `now` is the runtime's time if the text has one.
-    pub(super) fn read(&mut self, text: &Text, source: &Source, previous: &mut Previous, now: i64) {
+    fn read(&mut self, text: &Text, source: &Source, previous: &mut Previous, now: i64) -> Found {
         let is_in_container = text.runtime_time().is_some();
         let container = text.container(source).filter(|_| self.format != Format::Lines);
         let takes_logger = self.logger.is_none() && container.is_none();
@@ -54,6 +54,9 @@ impl Parser {
             hostname.clear();
         }
         self.number = None;
+        self.clock = None;
+        self.is_keyed = false;
+        self.is_severity_inferred = false;
         if let Some(observed) = &mut self.observed {
             observed.push(Observed::default());
         }
@@ -63,6 +66,7 @@ impl Parser {
         let format = if is_in_container { Format::Auto } else { self.format };
         let table = source.table.as_ref().filter(|_| self.reads_tables());
         let invalid_times = self.counts.without_time;
+        let unknown_severities = self.counts.without_severity;
         let matched = self.read_pattern(format, &text.lines, table, container, context);
         let stated = matched.or_else(|| self.read_row(table?, &text.lines, context)).or_else(|| {
             let (_, stated) = self.read_as(format, &text.lines, context, &mut previous.shown)?;
@@ -84,17 +88,23 @@ impl Parser {
             && !head.is_some_and(|head| head.has_time())
             && matches!(self.format_name, "text" | "syslog");
         let paired = if may_have_pairs { self.time_in_pairs(&text.lines, context) } else { None };
-        let time = time.or(paired);
+        let mut time = time.or(paired);
+        let clock = if time.is_none() && !is_dated { self.find_clock(head, &text.lines) } else { None };
+        if let Some(stamp) = clock.and_then(|clock| self.date_clock(clock, source, previous, context)) {
+            self.counts.without_time = invalid_times;
+            time = Some(stamp);
+        }
+        let is_own = stated.is_some() || head.is_some() || paired.is_some() || plan.has_json_after_header;
         self.record.hostname.take_if(|name| name.is_empty());
         self.count_guesses(time, context);
         if let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) {
-            let is_own = stated.is_some() || head.is_some() || paired.is_some() || plan.has_json_after_header;
             *observed = Observed {
                 line: text.first_line().to_owned(),
                 head,
                 format: self.format_name,
                 time: time.filter(|_| is_own),
                 severity: severity.filter(|_| is_own),
+                has_clock: clock.is_some(),
                 number: self.number,
                 is_in_container,
                 keyed: observed.keyed.take(),
@@ -105,23 +115,9 @@ impl Parser {
         if stated.is_some() {
             *previous = Previous { timestamp, severity, in_stack_trace: false, ..*previous };
         }
-        // A line without a time inherits the previous line's time or, in a banner, the first time in the file.
-        let is_near = |dated: &Dated| now.saturating_sub(dated.read_at) <= NEIGHBOURS_MICROSECONDS;
-        let inherited = previous.dated.filter(|dated| timestamp.is_none() && !is_dated && is_near(dated));
-        if inherited.is_some() {
-            let is_invalid = std::mem::replace(&mut self.counts.without_time, invalid_times) > invalid_times;
-            if is_invalid {
-                self.more.misdated += 1;
-            } else {
-                self.more.inherited += 1;
-            }
-        }
-        let is_banner = timestamp.is_none() && !is_dated && previous.dated.is_none();
-        let first_time = plan.first_time.filter(|_| is_banner && self.counts.without_time == invalid_times);
-        self.more.banners += u64::from(first_time.is_some());
-        previous.dated = timestamp.map(|time| Dated { time, read_at: now }).or(previous.dated);
         self.is_local = time.is_some_and(|time| time.is_local);
-        self.record.timestamp = timestamp.or(inherited.map(|dated| dated.time)).or(first_time).unwrap_or(now);
+        self.seen.last_time = time.filter(|_| is_own);
+        self.record.timestamp = self.timestamp(timestamp, invalid_times, previous, context);
         self.record.severity = severity.unwrap_or(Severity::default().number());
         // Colour codes would split the words that people search for.
         if self.needs_colours_removed {
@@ -130,6 +126,11 @@ impl Parser {
                 self.record.payload = payload;
             }
         }
+        let has_level = severity.is_some() && !self.is_severity_inferred;
+        let is_counted = self.counts.without_severity > unknown_severities;
+        self.more.with_level += u64::from(has_level);
+        self.more.without_level += u64::from(severity.is_none() && !is_counted && !text.lines.is_empty());
+        Found { head, time, lacks_time: time.is_none() && !is_dated, lacks_level: !has_level }
     }
 
     /// Counts the line if its order of date or its scale of levels had to be guessed.
@@ -262,6 +263,7 @@ impl Parser {
                     };
                     time = self.times.stamp(value, moment).or_else(by_layout).or(time);
                     self.counts.without_time = counts.without_time + u64::from(time.is_none());
+                    self.clock = if time.is_none() { self.times.clock(value) } else { None };
                 }
                 "severity" => {
                     let scaled = || self.keys.severity_scale?.read(value.trim().parse().ok()?);
@@ -417,6 +419,7 @@ impl Parser {
         let json = json.filter(|at| Some(*at) != after_time).map(|at| self.unpack(Outer::Header(at), context));
         let (inner_time, inner_severity) = json.unwrap_or_default();
         let is_message = head.is_some() || json.is_some();
+        self.is_severity_inferred = !is_message;
         let severity = head.and_then(|head| previous.shown.severity(&head));
         previous.in_stack_trace = !is_message && (previous.in_stack_trace || trace::is_part(first));
         let is_expected = context.is_in_container || matches!(self.format, Format::Auto | Format::Lines);
@@ -435,8 +438,9 @@ impl Parser {
             let rest = after_time.filter(|at| json.is_none() && (severity.is_none() || is_structured(at)));
             let inner = rest.and_then(|at| self.unpack(Outer::Text(at), context).1);
             let stated = inner.or(severity.map(Severity::number)).or(inner_severity);
-            previous.severity =
-                stated.or_else(|| severity::from_cisco_tag(first).or_else(implied).map(Severity::number));
+            let stated = stated.or_else(|| severity::from_cisco_tag(first).map(Severity::number));
+            previous.severity = stated.or_else(|| implied().map(Severity::number));
+            self.is_severity_inferred = stated.is_none();
         } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
             previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
             previous.in_stack_trace = true;

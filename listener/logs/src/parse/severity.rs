@@ -3,6 +3,7 @@ use metlog_model::colours::without_colours;
 use metlog_model::wire::Severity;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
+use std::sync::LazyLock;
 
 /// Names and abbreviations beyond [`Severity::NAMES`].
 const NAMES: [(Severity, &[&str]); 7] = [
@@ -72,6 +73,22 @@ pub fn from_word(text: &str) -> Option<Severity> {
         _ if text.len() <= "informational".len() && text.starts_with(char::is_alphabetic) => from_field(text),
         _ => None,
     }
+}
+
+/// Like [`from_word`], for text that is rarely a level: first checks whether any name has the same initial and length.
+/// Names that only [`from_field`] knows are missed.
+pub fn from_unlikely_word(text: &str) -> Option<Severity> {
+    /// For each initial, a bit for each length that a name with this initial has.
+    static LENGTHS: LazyLock<[u32; 26]> = LazyLock::new(|| {
+        let mut lengths = [0; 26];
+        for name in Severity::NAMES.iter().chain(&NAMES).flat_map(|(_, names)| *names) {
+            lengths[usize::from(name.as_bytes()[0] - b'a')] |= 1 << name.len();
+        }
+        lengths
+    });
+    let initial = text.bytes().next().filter(u8::is_ascii_alphabetic)?.to_ascii_lowercase();
+    let length = 1_u32.checked_shl(u32::try_from(text.len()).ok()?)?;
+    if LENGTHS[usize::from(initial - b'a')] & length == 0 { None } else { from_word(text) }
 }
 
 /// Reads the label that begins a message, as in `Error: no space`. A column such as `imap(ann): ` may come first.

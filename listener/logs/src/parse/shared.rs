@@ -5,7 +5,7 @@ use crate::record::Fields;
 use std::sync::Arc;
 
 /// The field for the path of a log, as OpenTelemetry and ECS name it. Access logs have a `path` of their own.
-const PATH_FIELD: &str = "log.file.path";
+pub const PATH_FIELD: &str = "log.file.path";
 /// The field that names a message's service.
 const SERVICE_FIELD: &str = "service.name";
 

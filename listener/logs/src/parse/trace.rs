@@ -10,7 +10,7 @@
 //! 05:06:08 INFO retrying                starts a new record
 //! ```
 use super::head::{Head, has_clock};
-use super::layout::Sequel;
+use super::layout::Continuation;
 use metlog_model::wire::Severity;
 
 /// The starts of lines that always continue the previous message.
@@ -95,8 +95,8 @@ impl Opening<'_> {
         self.head.is_some_and(Head::has_time)
     }
 
-    fn sequel(&self) -> Sequel {
-        self.head.map_or(Sequel::Unknown, |head| head.layout.sequel)
+    fn continuation(&self) -> Continuation {
+        self.head.map_or(Continuation::Possible, |head| head.layout.continuation)
     }
 
     /// The offset at which the line's first word ends.
@@ -165,14 +165,14 @@ impl Trace {
         let is_function = !line.contains(char::is_whitespace)
             && line.contains('.')
             && !line.starts_with(|c: char| c.is_ascii_digit());
-        let is_joined = first.sequel() == Sequel::Joined && guess != Guess::Never;
+        let is_joined = first.continuation() == Continuation::Certain && guess != Guess::Never;
         if first.head.is_some() && (is_in_trace || is_function || is_joined) {
             let is_dated = line.trim_start_matches('[').starts_with(|c: char| c.is_ascii_digit()) && has_clock(line);
             return if is_dated { None } else { to(self.state) };
         }
         let is_text = match guess {
             _ if matches!(self.state, State::Thrown | State::Named) => true,
-            _ if !first.has_time() || first.sequel() == Sequel::Apart => false,
+            _ if !first.has_time() || first.continuation() == Continuation::Never => false,
             Guess::Never => false,
             _ if first.is_at_least(Severity::ERROR) => true,
             Guess::Cautiously => false,
@@ -200,6 +200,7 @@ impl Trace {
             _ if self.state == State::Python => false,
             Some(_) if next.line.len() == text.len() + 1 => true,
             Some(head) if head.is_placed() => true,
+            Some(head) if first.head.is_some_and(|own| head.is_aligned_with(next.line, own, first.line)) => true,
             Some(head) if head.has_time() => is_indented(first.line),
             Some(_) => first.head.is_some() && next.word_end() == first.word_end() && !first.has_time(),
             None => self.state == State::None && is_indented(first.line) && first.head.is_none(),

@@ -37,16 +37,29 @@ fn column_of_label(key: &str, value: &str) -> Option<(Column, u8)> {
     is_readable.then_some((column, rank))
 }
 
-/// For each column, the rank and index of the best label. Among labels of equal rank, the first wins.
-type Best = [Option<(u8, usize, Column)>; COLUMNS];
+/// A label that can fill a column.
+#[derive(Debug, Clone, Copy)]
+struct Candidate {
+    column: Column,
+    rank: u8,
+    /// The label's index among the labels of its line or stream.
+    index: usize,
+}
 
-fn best<'l>(labels: impl Iterator<Item = (&'l str, &'l str)>) -> Best {
-    let mut best: Best = [None; COLUMNS];
-    for (at, (key, value)) in labels.enumerate() {
-        if let Some((column, rank)) = column_of_label(key, value)
-            && best[column as usize].is_none_or(|(lowest, ..)| rank < lowest)
-        {
-            best[column as usize] = Some((rank, at, column));
+impl Candidate {
+    fn outranks(self, other: Option<Candidate>) -> bool {
+        other.is_none_or(|other| self.rank < other.rank)
+    }
+}
+
+/// The best label for each column. Among labels of equal rank, the first wins.
+fn best_candidates<'l>(labels: impl Iterator<Item = (&'l str, &'l str)>) -> [Option<Candidate>; COLUMNS] {
+    let mut best = [None; COLUMNS];
+    for (index, (key, value)) in labels.enumerate() {
+        let Some((column, rank)) = column_of_label(key, value) else { continue };
+        let candidate = Candidate { column, rank, index };
+        if candidate.outranks(best[column as usize]) {
+            best[column as usize] = Some(candidate);
         }
     }
     best
@@ -67,7 +80,7 @@ fn stays_a_field(label: &str) -> bool {
 pub struct StreamLabels {
     /// The labels, with the keys that they have as fields.
     labels: Fields,
-    best: Best,
+    candidates: [Option<Candidate>; COLUMNS],
     /// The name of the container, which a label such as `service_name` may repeat.
     container: Option<String>,
     /// A cache that maps the indexes of omitted labels to the remaining labels as fields. Most streams need one entry.
@@ -84,35 +97,50 @@ impl StreamLabels {
             labels.push(field_name(key), value);
         }
         let container = given.get("container").or(given.get("container_name")).map(str::to_owned);
-        StreamLabels { labels, best: best(given.iter()), container, ..StreamLabels::default() }
+        StreamLabels { labels, candidates: best_candidates(given.iter()), container, ..StreamLabels::default() }
     }
 
-    /// If the label for the logger names a container, makes the container the logger. A line must not replace its
-    /// container's logger or host.
-    fn assign_container(&self, record: &mut Record, column: Column, key: &str, value: &str) {
+    /// Fills a column of the record from a label. Returns whether the column makes the label's field redundant.
+    fn fill_column(&self, record: &mut Record, column: Column, label: (&str, &str), keeps_severity: bool) -> bool {
+        let (key, value) = label;
+        // A line must not replace its container's logger or host.
         if column == Column::Logger && (stays_a_field(key) || self.container.as_deref() == Some(value)) {
             record.assign(short(value), None);
         }
+        fill(record, column, value, keeps_severity) && !stays_a_field(key)
     }
 
-    /// Adds the labels as shared fields, except those in `omitted` and those that duplicate the first `own` fields.
-    fn share(&mut self, fields: &mut Fields, own: usize) {
-        for field in fields.iter().take(own.min(SEARCHED_MAX)).filter(|(key, _)| self.labels.get(key).is_some()) {
-            self.omitted.extend(self.labels.iter().enumerate().filter(|(_, label)| *label == field).map(|(at, _)| at));
+    /// Adds the labels as shared fields, except those in `omitted` and those that duplicate one of the line's own
+    /// fields, which are the first `own_count`.
+    fn share(&mut self, fields: &mut Fields, own_count: usize) {
+        for field in fields.iter().take(own_count.min(SEARCHED_MAX)) {
+            if self.labels.get(field.0).is_none() {
+                continue;
+            }
+            for (index, label) in self.labels.iter().enumerate() {
+                if label == field {
+                    self.omitted.push(index);
+                }
+            }
         }
         self.omitted.sort_unstable();
-        let known = self.variants.iter().position(|(omitted, _)| omitted.iter().eq(&self.omitted));
-        let at = known.unwrap_or_else(|| {
-            let mut kept = Fields::default();
-            let labels = self.labels.iter().enumerate().filter(|(at, _)| self.omitted.binary_search(at).is_err());
-            for (_, (key, value)) in labels {
-                kept.push(key, value);
+        fields.share(self.remaining_labels());
+    }
+
+    /// The labels that are not `omitted`, from the cache if possible.
+    fn remaining_labels(&mut self) -> &Arc<Fields> {
+        if let Some(cached) = self.variants.iter().position(|(omitted, _)| omitted.iter().eq(&self.omitted)) {
+            return &self.variants[cached].1;
+        }
+        let mut remaining = Fields::default();
+        for (index, (key, value)) in self.labels.iter().enumerate() {
+            if self.omitted.binary_search(&index).is_err() {
+                remaining.push(key, value);
             }
-            self.variants.truncate(VARIANTS_MAX - 1);
-            self.variants.push((self.omitted.clone(), Arc::new(kept)));
-            self.variants.len() - 1
-        });
-        fields.share(&self.variants[at].1);
+        }
+        self.variants.truncate(VARIANTS_MAX - 1);
+        self.variants.push((self.omitted.clone(), Arc::new(remaining)));
+        &self.variants[self.variants.len() - 1].1
     }
 }
 
@@ -124,67 +152,75 @@ pub fn adopt<'l>(
     labels: impl Iterator<Item = (&'l str, &'l str)> + Clone,
     stream: &mut StreamLabels,
 ) {
-    let own = record.fields.len();
-    let mut taken = [None; COLUMNS];
+    let own_count = record.fields.len();
+    // For each column, the index of the line's label that the column has made redundant.
+    let mut redundant = [None; COLUMNS];
     stream.omitted.clear();
-    for ((line_label, stream_label), taken) in best(labels.clone()).into_iter().zip(stream.best).zip(&mut taken) {
-        let stream_label = stream_label.filter(|(rank, ..)| line_label.is_none_or(|(lowest, ..)| *rank < lowest));
-        if let Some((_, at, column)) = stream_label {
-            let (key, value) = stream.labels.at(at);
-            stream.assign_container(record, column, key, value);
-            if fill(record, column, value, keeps_severity) && !stays_a_field(key) {
-                stream.omitted.push(at);
+    for (from_line, from_stream) in best_candidates(labels.clone()).into_iter().zip(stream.candidates) {
+        if let Some(Candidate { column, index, .. }) = from_stream.filter(|candidate| candidate.outranks(from_line)) {
+            if stream.fill_column(record, column, stream.labels.at(index), keeps_severity) {
+                stream.omitted.push(index);
             }
-        } else if let Some((_, at, column)) = line_label
-            && let Some((key, value)) = labels.clone().nth(at)
+        } else if let Some(Candidate { column, index, .. }) = from_line
+            && let Some(label) = labels.clone().nth(index)
+            && stream.fill_column(record, column, label, keeps_severity)
         {
-            stream.assign_container(record, column, key, value);
-            *taken = (fill(record, column, value, keeps_severity) && !stays_a_field(key)).then_some(at);
+            redundant[column as usize] = Some(index);
         }
     }
-    for (_, (key, value)) in labels.enumerate().filter(|(at, _)| !taken.contains(&Some(*at))) {
-        add_field(record, own, field_name(key), value);
+    for (index, (key, value)) in labels.enumerate() {
+        if !redundant.contains(&Some(index)) {
+            add_field(record, own_count, field_name(key), value);
+        }
     }
     if !stream.labels.is_empty() {
-        stream.share(&mut record.fields, own);
+        stream.share(&mut record.fields, own_count);
     }
 }
 
 /// Sets a column to `value` if the column is still empty. The severity is replaced, unless `keeps_severity` is set.
 /// Returns whether the column now has that value.
 fn fill(record: &mut Record, column: Column, value: &str, keeps_severity: bool) -> bool {
-    let fill_name = |name: &mut String| {
-        if name.is_empty() {
-            name.push_str(short(value));
-        }
-        name == value
-    };
     match column {
         Column::Time | Column::Message => false,
-        Column::Severity => severity::from_field(value).is_some_and(|severity| {
-            record.severity = if keeps_severity { record.severity } else { severity.number() };
+        Column::Severity => {
+            let Some(severity) = severity::from_field(value) else { return false };
+            if !keeps_severity {
+                record.severity = severity.number();
+            }
             record.severity == severity.number()
-        }),
-        Column::Logger => fill_name(&mut record.logger),
-        Column::Hostname => fill_name(record.hostname.get_or_insert_default()),
+        }
+        Column::Logger => fill_name(&mut record.logger, value),
+        Column::Hostname => fill_name(record.hostname.get_or_insert_default(), value),
         Column::Pid => {
             record.pid = record.pid.filter(|pid| *pid != 0).or(value.parse().ok());
             record.pid == value.parse().ok()
         }
-        Column::TraceId | Column::SpanId => id(value).is_some_and(|id| {
-            let key = if column == Column::TraceId { "trace_id" } else { "span_id" };
-            let is_same = record.fields.get(key).map(|own| own == id);
-            if is_same.is_none() {
-                record.fields.push(key, &id);
-            }
-            is_same != Some(false)
-        }),
+        Column::TraceId => fill_id(&mut record.fields, "trace_id", value),
+        Column::SpanId => fill_id(&mut record.fields, "span_id", value),
     }
 }
 
-/// Adds a field, unless it duplicates one of the record's first `own` fields. Shippers copy a line's keys into labels.
-pub fn add_field(record: &mut Record, own: usize, key: &str, value: &str) {
-    if !record.fields.iter().take(own.min(SEARCHED_MAX)).any(|field| field == (key, value)) {
+fn fill_name(name: &mut String, value: &str) -> bool {
+    if name.is_empty() {
+        name.push_str(short(value));
+    }
+    name == value
+}
+
+fn fill_id(fields: &mut Fields, key: &str, value: &str) -> bool {
+    let Some(id) = id(value) else { return false };
+    if let Some(existing) = fields.get(key) {
+        return existing == id;
+    }
+    fields.push(key, &id);
+    true
+}
+
+/// Adds a field, unless it duplicates one of the record's first `own_count` fields. Shippers copy a line's keys into
+/// labels.
+pub fn add_field(record: &mut Record, own_count: usize, key: &str, value: &str) {
+    if !record.fields.iter().take(own_count.min(SEARCHED_MAX)).any(|field| field == (key, value)) {
         record.fields.push(key, value);
     }
 }

@@ -24,17 +24,8 @@ use std::path::Path;
 /// The magic bytes of gzip and zstd. Such bodies are refused, since the parsers would decompress them without a limit.
 const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd"];
 
-/// The parser's warnings name the options of `metlog replay`. These replacements, applied in order, adapt them to the
-/// parameters of this route.
-const REWORDINGS: [(&str, &str); 5] = [
-    // Advice about options that have no parameter.
-    (": see --encoding", ""),
-    (": see --time-format", ""),
-    // `--time-key` becomes `time_key`, and `--severity-scale` becomes `severity_scale`.
-    ("-key", "_key"),
-    ("-scale", "_scale"),
-    ("--", ""),
-];
+/// The parameters of this route that change how lines are read.
+const PARAMETERS: [&str; 6] = ["format", "time_zone", "time_key", "severity_key", "severity_scale", "message_key"];
 
 /// Reads the parser's settings from a URL's query; `None` if the query has no `format`.
 pub fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {
@@ -143,12 +134,19 @@ fn warnings(parser: &Parser) -> Vec<String> {
     parser.warnings().iter().map(reword).collect()
 }
 
+/// A remark ends with the options of `metlog replay` that may help. Keeps those that this route has as parameters.
 fn reword(remark: &Remark) -> String {
-    let mut text = remark.to_string();
-    for (option, replacement) in REWORDINGS {
-        text = text.replace(option, replacement);
+    let text = remark.to_string();
+    let (problem, advice) = text.split_once(": see ").unwrap_or((&text, ""));
+    let problem = problem.replace("--", "");
+    let options = advice.split([' ', ',']).filter_map(|word| word.strip_prefix("--"));
+    let mut parameters = Vec::from_iter(options.map(|option| option.replace('-', "_")));
+    parameters.retain(|name| PARAMETERS.contains(&name.as_str()));
+    match parameters.split_last() {
+        None => problem,
+        Some((only, [])) => format!("{problem}: see {only}"),
+        Some((last, others)) => format!("{problem}: see {} and {last}", others.join(", ")),
     }
-    text
 }
 
 /// Converts the other JSON layouts that log shippers send to one object per line. Those layouts are an array, and
@@ -185,4 +183,22 @@ fn concatenated(text: &[u8], items_max: usize) -> Option<Vec<&[u8]>> {
         start = end;
     }
     Some(items)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_name_only_parameters_that_exist() {
+        for (rest, expected) in [
+            ("a: see --time-zone", "a: see time_zone"),
+            ("a: see --encoding", "a"),
+            ("a: see --time-key and --line-regex", "a: see time_key"),
+            ("a: see --time-key, --severity-key and --message-key", "a: see time_key, severity_key and message_key"),
+            ("the given --format: b", "the given format: b"),
+        ] {
+            assert_eq!(reword(&Remark { lines: 1, verb: ("has", "have"), rest }), format!("1 line has {expected}"));
+        }
+    }
 }

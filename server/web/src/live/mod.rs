@@ -32,6 +32,11 @@ pub trait Live: Send + Sync {
     fn log_problems(&self) -> Vec<String> {
         Vec::new()
     }
+
+    /// The path of each followed log, with the lines that describe its plan.
+    fn log_plans(&self) -> Vec<(String, Vec<String>)> {
+        Vec::new()
+    }
 }
 
 /// An item in the live stream.

@@ -89,11 +89,10 @@ impl Batches {
         }
     }
 
-    /// Cuts the next block and adds it to `pending`. Returns `None` after the last block.
+    /// Cuts the next block and adds it to `pending`. Returns `None` if there is no block for now.
     fn cut(&mut self) -> Option<()> {
         let is_first = self.open.is_none();
-        let open_next = || self.unopened.find_map(|entry| Cutter::open(&self.files, entry));
-        let (mut cutter, mut latest) = self.open.take().or_else(open_next)?;
+        let (mut cutter, mut latest) = self.open.take().or_else(|| self.open_next())?;
         let bytes = if is_first { RUN_BYTES.min(self.block_bytes) } else { self.block_bytes };
         let mut block = cutter.cut(&self.files, bytes, &mut self.now);
         // If all earlier blocks are parsed, `latest` is exactly this block's start state, and no lead-in is needed.
@@ -119,6 +118,20 @@ impl Batches {
         }
         self.pending.push_back((block, progress));
         Some(())
+    }
+
+    /// Opens the next file. Returns `None` if there is none, or if its plan depends on blocks that are still pending.
+    fn open_next(&mut self) -> Option<(Cutter, State)> {
+        loop {
+            let entry = *self.unopened.as_slice().first()?;
+            if !self.pending.is_empty() && self.files.has_predecessor(entry) {
+                return None;
+            }
+            self.unopened.next();
+            if let Some(opened) = Cutter::open(&self.files, entry) {
+                return Some(opened);
+            }
+        }
     }
 
     /// Sends a block to the next worker in turn. If that worker's thread could not start, the receiver yields nothing.
@@ -178,7 +191,7 @@ impl Iterator for Batches {
         };
         let Outcome { rows, counted, end } = self.settle(&block, progress);
         self.counted.add(counted);
-        self.files.record(block.entry, &self.counted, block.is_last());
+        self.files.record(block.entry, &self.counted, end.planner.plan(), block.is_last());
         if block.is_last() {
             self.counted = Counted::default();
         }

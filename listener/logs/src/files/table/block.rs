@@ -4,7 +4,7 @@ use super::files::{Counted, Files};
 use crate::files::content::Position;
 use crate::files::run::Run;
 use crate::lines::Line;
-use crate::parse::{Joiner, Parsed, Parser, Previous, Settled};
+use crate::parse::{Parsed, Parser, Planner, Previous, Settled};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_model::rows::MessageRows;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// All the state that earlier lines pass to later ones.
 #[derive(Clone, PartialEq)]
 pub struct State {
-    pub joiner: Joiner<Position>,
+    pub planner: Planner<Position>,
     pub previous: Previous,
 }
 
@@ -43,14 +43,16 @@ impl Piece {
     }
 
     pub fn parse(&self, state: &mut State, parser: &mut Parser, each: &mut dyn FnMut(Parsed<'_>)) {
-        let State { joiner, previous } = state;
+        let State { planner, previous } = state;
         let mut now = self.now;
         // A scan is never resumed, so it needs no real positions.
         let start = Position::default();
         match &self.content {
-            Content::Run(run) => run.parse(joiner, |_| start, parser, previous, &mut now, each),
-            Content::Line(line, end) => joiner.push(line.clone(), start, *end, &mut parser.output(previous, now, each)),
-            Content::End => joiner.flush(Settled::ALL, &mut parser.output(previous, now, each)),
+            Content::Run(run) => run.parse(planner, |_| start, parser, previous, &mut now, each),
+            Content::Line(line, end) => {
+                planner.push(line.clone(), start, *end, &mut parser.output(previous, now, each))
+            }
+            Content::End => planner.flush(Settled::ALL, &mut parser.output(previous, now, each)),
         }
     }
 }
@@ -59,8 +61,6 @@ impl Piece {
 pub struct Block {
     /// The index of the follower's entry for the file.
     pub entry: usize,
-    /// When the file was last written.
-    pub written_at: Option<i64>,
     /// The last pieces of the previous block, which are parsed to guess this block's start state.
     pub lead_in: Vec<Arc<Piece>>,
     pub pieces: Vec<Arc<Piece>>,
@@ -82,7 +82,7 @@ impl Block {
     /// Guesses the block's start state by parsing the lead-in. `earlier` is the state at any earlier point in the file,
     /// and supplies facts such as a table's header.
     pub fn guess_start(&self, mut earlier: State, files: &Files) -> State {
-        let mut parser = files.parser(self.written_at);
+        let mut parser = files.parser(self.entry);
         for piece in &self.lead_in {
             piece.parse(&mut earlier, &mut parser, &mut |_| ());
         }
@@ -91,7 +91,7 @@ impl Block {
 
     /// Parses the block from `state`. `rows` only lends its buffers, and is empty before and after the call.
     pub fn parse(&self, mut state: State, files: &Files, selection: &Selection, rows: &mut MessageRows) -> Outcome {
-        let mut parser = files.parser(self.written_at);
+        let mut parser = files.parser(self.entry);
         let mut rejected = 0;
         for piece in &self.pieces {
             piece.parse(&mut state, &mut parser, &mut |parsed| rejected += u64::from(!selection.push(parsed, rows)));

@@ -3,6 +3,7 @@ use super::block::{Block, Content, Piece, State};
 use super::files::Files;
 use crate::files::content::{Changed, Reader, Sample};
 use crate::parse::Previous;
+use metlog_model::time::SECOND;
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -27,15 +28,15 @@ impl Cutter {
     /// failure and returns `None`.
     pub fn open(files: &Files, entry: usize) -> Option<(Cutter, State)> {
         let follower = &mut files.lock().follower;
-        follower.open(entry, u64::MAX, true);
+        follower.open(entry, u64::MAX, true, files.started_at);
         if std::mem::take(&mut follower.has_more) {
             follower.problems.fail(format!("{}: {Changed}", follower.tracked.files[entry].path().display()));
         }
         let reading = follower.reading.take()?;
         let size = follower.tracked.files[entry].stamp.size;
-        let written_at = follower.parsers[0].times.written_at;
+        let written_at = follower.tracked.files[entry].stamp.modified.0.checked_mul(SECOND);
         let cutter = Cutter { entry, reader: reading.reader, size, written_at, lead_in: Vec::new() };
-        Some((cutter, State { joiner: reading.joiner, previous: Previous::default() }))
+        Some((cutter, State { planner: reading.planner, previous: Previous::default() }))
     }
 
     /// How many bytes have been read from disk.
@@ -47,7 +48,7 @@ impl Cutter {
     /// for each line.
     pub fn cut(&mut self, files: &Files, bytes_min: usize, now: &mut i64) -> Block {
         let lead_in = std::mem::take(&mut self.lead_in);
-        let mut block = Block { entry: self.entry, written_at: self.written_at, lead_in, pieces: Vec::new(), lines: 0 };
+        let mut block = Block { entry: self.entry, lead_in, pieces: Vec::new(), lines: 0 };
         let run_bytes = RUN_BYTES.min(bytes_min);
         let mut bytes = 0;
         while bytes < bytes_min && block.lines < BLOCK_LINES && !block.is_last() {
@@ -90,11 +91,13 @@ impl Cutter {
     /// Jumps to the start of a line near the end of the file.
     fn skip_to_end(&mut self, files: &Files) -> Option<()> {
         let follower = &files.lock().follower;
-        let file = follower.tracked.files[self.entry].open()?.ok()?;
+        let entry = &follower.tracked.files[self.entry];
+        let file = entry.open()?.ok()?;
         let offset = self.size.saturating_sub(8 * RUN_BYTES as u64);
         if offset > self.reader.position.offset {
             let position = Sample::take(&file, offset).ok()?.position();
-            self.reader = Reader::open(&file, &position, u64::MAX, follower.options.inputs[0].encoding, false).ok()?;
+            self.reader =
+                Reader::open(&file, &position, u64::MAX, follower.options.inputs[entry.input?].encoding, false).ok()?;
             self.reader.read(|_| true).ok()?;
         }
         Some(())
@@ -129,7 +132,7 @@ pub fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64
     let (mut cutter, mut state) = Cutter::open(files, entry)?;
     let mut now = files.started_at;
     let mut times_of_next = |cutter: &mut Cutter, bytes: usize| {
-        let mut parser = files.parser(cutter.written_at);
+        let mut parser = files.parser(entry);
         for piece in cutter.cut(files, bytes, &mut now).pieces {
             piece.parse(&mut state, &mut parser, &mut |_| ());
         }

@@ -1,6 +1,6 @@
 //! The state that all scans of a table share: the table's files, and the counts and problems found in them.
 use crate::files::Follower;
-use crate::parse::{Keys, Options, Parser, Seen, Tally};
+use crate::parse::{Parser, Plan, Seen, Tally};
 use metlog_model::time::SECOND;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -15,14 +15,12 @@ pub struct Files {
     pub entries: Vec<usize>,
     /// The time of reading of the first line. Each further line is 1 µs later.
     pub started_at: i64,
-    options: Options,
-    keys: Keys,
     state: Mutex<ScanState>,
 }
 
 /// The part of [`Files`] that scans update.
 pub struct ScanState {
-    /// The follower only opens the files and keeps their counts. Its positions never move.
+    /// The follower only opens the files and keeps their counts and plans. Its positions never move.
     pub follower: Follower,
     pub bytes_read: u64,
     pub is_complete: bool,
@@ -56,13 +54,13 @@ impl Counted {
 
 impl Files {
     /// Takes the files that `follower` has queued.
-    pub fn new(follower: Follower, options: Options, keys: Keys, now: i64) -> Files {
+    pub fn new(follower: Follower, now: i64) -> Files {
         let entries = Vec::from_iter(follower.queue.iter().map(|turn| turn.entry));
         // Start the clock in the past, because lines without a time would otherwise fail `timestamp < now()`.
         let bytes: u64 = entries.iter().map(|at| follower.tracked.files[*at].stamp.size).sum();
         let started_at = now - ((bytes / SHORT_LINE_BYTES) as i64).min(60 * SECOND);
         let state = Mutex::new(ScanState { follower, bytes_read: 0, is_complete: false });
-        let files = Files { entries, started_at, options, keys, state };
+        let files = Files { entries, started_at, state };
         for at in files.oldest_first().into_iter().rev().take(OPEN_FILES) {
             let entry = &mut files.lock().follower.tracked.files[at];
             entry.stays_open = true;
@@ -83,21 +81,28 @@ impl Files {
         entries
     }
 
-    /// A new parser for a file that was last written at `written_at`.
-    pub fn parser(&self, written_at: Option<i64>) -> Parser {
-        let mut parser = Parser::new(self.options.clone());
-        parser.set_keys(self.keys.clone());
-        parser.times.written_at = written_at;
+    /// A new parser for a file that has been opened.
+    pub fn parser(&self, entry: usize) -> Parser {
+        let follower = &self.lock().follower;
+        let entry = &follower.tracked.files[entry];
+        let mut parser = follower.parsers[entry.input.unwrap_or_default()].with_same_settings();
+        parser.times.written_at = entry.stamp.modified.0.checked_mul(SECOND);
         parser
     }
 
-    /// Stores a scan's counts for a file, unless another scan has already read further.
-    pub fn record(&self, entry: usize, counted: &Counted, is_at_end: bool) {
+    /// Whether the file starts with the plan at the end of another file.
+    pub fn has_predecessor(&self, entry: usize) -> bool {
+        self.lock().follower.tracked.files[entry].predecessor.is_some()
+    }
+
+    /// Stores a scan's counts and plan for a file, unless another scan has already read further.
+    pub fn record(&self, entry: usize, counted: &Counted, plan: &Plan, is_at_end: bool) {
         let follower = &mut self.lock().follower;
         let entry = &mut follower.tracked.files[entry];
         if is_at_end || counted.lines > entry.lines {
             entry.lines = counted.lines;
             entry.tally = counted.tally;
+            entry.plan.clone_from(plan);
             entry.seen.clone_from(&counted.seen);
         }
         if is_at_end && counted.rejected > 0 {

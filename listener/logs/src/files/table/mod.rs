@@ -37,7 +37,7 @@ const SAMPLED_FILES: usize = 50;
 pub struct FileTable {
     files: Arc<Files>,
     hostname: String,
-    block_bytes: usize,
+    pub(super) block_bytes: usize,
 }
 
 /// What the scans of a [`FileTable`] have found.
@@ -60,11 +60,19 @@ impl FileTable {
     /// # Errors
     /// If a directory cannot be read.
     pub fn new(input: Input, keys: Keys, hostname: &str, now: i64) -> io::Result<FileTable> {
-        let options = input.parse.clone();
         let mut follower = Follower::new(Options { inputs: vec![input], ..Options::default() }, Tracked::default());
-        follower.set_keys([keys.clone()]);
+        follower.set_keys([keys]);
+        FileTable::from_follower(follower, hostname, now)
+    }
+
+    /// Like [`FileTable::new`], for the files and settings of a follower that has not read anything.
+    ///
+    /// # Errors
+    /// If a directory cannot be read.
+    pub fn from_follower(mut follower: Follower, hostname: &str, now: i64) -> io::Result<FileTable> {
+        follower.set_follow(false);
         follower.scan(Instant::now())?;
-        let files = Arc::new(Files::new(follower, options, keys, now));
+        let files = Arc::new(Files::new(follower, now));
         Ok(FileTable { files, hostname: hostname.to_owned(), block_bytes: BLOCK_BYTES })
     }
 

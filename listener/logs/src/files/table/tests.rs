@@ -125,13 +125,14 @@ fn rows_do_not_depend_on_the_cuts() {
 fn guesses_are_right_in_ordinary_files() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for (start, events) in KINDS {
-        fs::write(&file, start.to_owned() + &events[..events.len().min(2)].concat().replace('@', "10").repeat(200))
+        fs::write(&file, start.to_owned() + &events[..events.len().min(2)].concat().replace('@', "10").repeat(1_000))
             .unwrap();
         let files = table(file.path(), 1).files;
         let selection = Selection::new(&[], None, "");
         let (mut cutter, first) = cutter::Cutter::open(&files, 0).unwrap();
         let mut now = NOW;
-        let [one, two, three, four] = [(); 4].map(|()| cutter.cut(&files, 1_000, &mut now));
+        // The first block is long enough for the samples of the plan.
+        let [one, two, three, four] = [20_000, 1_000, 1_000, 1_000].map(|bytes| cutter.cut(&files, bytes, &mut now));
         let after =
             |block: block::Block, state| block.parse(state, &files, &selection, &mut MessageRows::default()).end;
         let early = after(one, first);

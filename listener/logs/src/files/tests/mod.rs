@@ -2,6 +2,8 @@
 mod plans;
 mod starts;
 mod tables;
+mod times;
+mod ways;
 
 use super::queue::ABANDONED_AFTER;
 use super::*;
@@ -74,7 +76,7 @@ impl Journal {
     fn read(&mut self, steps: usize) -> &mut Follower {
         let (follower, changes) = self.running.as_mut().unwrap();
         for _ in 0..steps {
-            let has_more = follower.step(1, &mut |parsed| {
+            let has_more = follower.step(parse::tests::NOW, &mut |parsed| {
                 let Parsed::Text(record) = parsed else { panic!("{parsed:?}") };
                 self.payloads.push(record.payload.clone());
                 self.records.push(record.clone());
@@ -240,7 +242,7 @@ fn any_split_of_a_file_with_any_restarts_gives_the_same_rows() {
             let Parsed::Text(record) = parsed else { panic!("{parsed:?}") };
             whole.push(record.clone());
         };
-        while stream.step(&mut parser, 1, &mut each).unwrap() {}
+        while stream.step(&mut parser, parse::tests::NOW, &mut each).unwrap() {}
         assert!(whole.len() > 50 && whole.iter().all(|it| it.fields.get("log.file.path") == path.to_str()));
         assert_eq!(journal.records, whole, "seed {seed}");
     }

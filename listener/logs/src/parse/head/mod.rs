@@ -7,11 +7,12 @@
 //!
 //! A line is first matched against the known layouts in `layout`, and then against the positions in its file's plan.
 mod levels;
+mod pairs;
 pub mod places;
 
 pub use places::Places;
 
-use super::layout::{LAYOUTS, Layout, PLACED, Part, SLOW_QUERY_TIME, SLOW_QUERY_USER, SPARK_TIME};
+use super::layout::{LAYOUTS, Layout, PLACED, Part, SPARK_TIME};
 use super::severity;
 use super::time::{OFFSET_HOURS_MAX, Order, Span, TimeReader};
 use levels::{COMMON, USUAL, bare_level, common_in_any_case, csv_level, in_brackets, in_capitals};
@@ -45,7 +46,7 @@ const SENTENCE_WORDS: [&str; 16] = [
     "was",
 ];
 /// The labels of PostgreSQL's continuation lines.
-const POSTGRES_SEQUELS: [&str; 7] = ["DETAIL", "HINT", "QUERY", "CONTEXT", "LOCATION", "STATEMENT", "BACKTRACE"];
+const POSTGRES_DETAILS: [&str; 7] = ["DETAIL", "HINT", "QUERY", "CONTEXT", "LOCATION", "STATEMENT", "BACKTRACE"];
 
 /// The time and severity found at the start of a line.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -132,26 +133,26 @@ impl Head {
     #[inline]
     pub fn with_places(lines: &str, times: &TimeReader, places: &Places) -> Option<Head> {
         let known = Head::from_layouts(lines, times);
-        if (places.times.is_empty() && places.level.is_none()) || lines.starts_with("{\"") || is_usual_request(lines) {
+        if places.is_empty() || lines.starts_with("{\"") || is_usual_request(lines) {
             return known;
         }
         let text = examined(lines);
         // A leading number or bracket may be padded. Any other indented line continues the previous message.
         let is_padded = text.starts_with(|c: char| c.is_ascii_digit()) || lines.starts_with(" [");
-        let is_sequel = lines.starts_with([' ', '\t']) && !is_padded;
-        let is_open = !places.times.is_empty() && !is_sequel && !known.is_some_and(|head| head.has_time());
+        let is_continuation = lines.starts_with([' ', '\t']) && !is_padded;
+        let is_open = !places.times.is_empty() && !is_continuation && !known.is_some_and(|head| head.has_time());
         let found = is_open.then(|| places::times(&text, times).find(|(place, _)| places.times.contains(place)));
         let mut head = match found.flatten() {
             Some((_, time)) => Head::from_place(&text, with_offset_in_hours(&text, time), known),
-            None if places.is_undated && known.is_none() && !is_sequel => {
-                let severity = places.level?.read(&text, places::NO_TIME)?;
+            None if known.is_none() && !is_continuation => {
+                let (_, severity) = places.find_level(&text, None)?;
                 return Some(Head { severity: Some(severity), ..Head::new(&PLACED) });
             }
             None => known?,
         };
-        if let Some((place, time)) = places.level.zip(head.time)
+        if head.has_time()
+            && let Some((place, severity)) = places.find_level(&text, head.time)
             && (head.severity.is_none() || head.words > 0 || head.is_placed() || place.is_letter)
-            && let Some(severity) = place.read(&text, time)
         {
             head = Head { severity: Some(severity), words: 0, is_word: false, ..head };
         }
@@ -214,6 +215,15 @@ impl Head {
         examined(lines).get(start..end).map(read)
     }
 
+    /// Applies `read` to the text of a time of day that has no date. A number before the time may be a date in an
+    /// unknown format, so the result is then `None`.
+    pub fn read_clock<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
+        let Span { start, end, .. } = self.time.filter(|time| !time.has_date)?;
+        let text = examined(lines);
+        let word_before = text.get(..start)?.split_whitespace().next_back().unwrap_or_default();
+        text.get(start..end).filter(|_| !word_before.starts_with(|c: char| c.is_ascii_digit())).map(read)
+    }
+
     /// The time together with a following number that may be its offset, as in `05:06:07 +07 app started`. The number
     /// could also begin the message, as in `05:06:07 +07 degrees`.
     pub fn time_with_doubtful_offset(&self, lines: &str) -> Option<String> {
@@ -223,27 +233,6 @@ impl Head {
         let is_word = rest[4..].chars().next().is_none_or(char::is_whitespace);
         let is_offset = is_word && rest[2..4].parse().is_ok_and(|hours: u8| hours <= OFFSET_HOURS_MAX);
         is_offset.then(|| text[start..end + 4].to_owned())
-    }
-
-    /// Whether `line` continues the message that starts with `first`, although `line` has a head of its own. Examples
-    /// are PostgreSQL's details, which repeat the prefix, and the stack traces of PHP's Xdebug. `is_continued` says
-    /// that the message already has more than one line.
-    pub fn continues(&self, line: &str, first_head: &Head, first: &str, is_continued: bool) -> bool {
-        // MySQL omits the `# Time:` line of a slow query whose time equals that of the previous query.
-        if line.starts_with(SLOW_QUERY_USER) {
-            return first.starts_with(SLOW_QUERY_TIME) && !is_continued;
-        }
-        let after_time = |head: &Head, line| head.time.and_then(|time| str::get(line, time.end..));
-        let (Some(line), Some(first)) = (after_time(self, line), after_time(first_head, first)) else { return false };
-        if let Some(text) = line.strip_prefix("] PHP ") {
-            return text.starts_with(' ') || text.starts_with("Stack trace:");
-        }
-        let is_postgres = matches!(self.layout.parts, [.., Part::PostgresLevel]);
-        if !is_postgres {
-            return false;
-        }
-        let label = postgres_label(line).filter(|(_, label, _)| POSTGRES_SEQUELS.contains(label));
-        label.is_some_and(|(prefix, ..)| postgres_label(first).is_some_and(|(same, ..)| same == prefix))
     }
 
     /// Records `time`, a span within `text`, and returns the text after it. `text` begins at offset `at` of the line.
@@ -289,8 +278,8 @@ impl Head {
             Part::CsvLevel => (csv_level(text)?, ""),
             Part::PostgresLevel => {
                 let (_, label, rest) = postgres_label(text)?;
-                let sequel = POSTGRES_SEQUELS.contains(&label).then_some(Severity::INFORMATIONAL);
-                (sequel.or_else(|| severity::from_field(label))?, rest)
+                let continuation = POSTGRES_DETAILS.contains(&label).then_some(Severity::INFORMATIONAL);
+                (continuation.or_else(|| severity::from_field(label))?, rest)
             }
         };
         self.severity = Some(severity);

@@ -19,17 +19,50 @@ const COLUMNS_MAX: u8 = 10;
 /// An empty span at the start of the line, used in place of the time for lines that have none.
 pub const NO_TIME: Span = Span { start: 0, end: 0, has_date: false };
 
-/// Where the lines of a file have their time and level, if no known layout finds them.
+/// Where the lines of a log have their time and level, if no known layout finds them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "StoredPlaces")]
 pub struct Places {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<TimePlace>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub level: Option<LevelPlace>,
-    /// Whether no line has a time. The level's column is then counted from the start of the line ([`NO_TIME`]).
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_undated: bool,
+    /// The places of the level in lines that have a time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub levels: Vec<LevelPlace>,
+    /// The places of the level in other lines, whose columns are counted from the start ([`NO_TIME`]).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undated_levels: Vec<LevelPlace>,
+}
+
+/// [`Places`] in any stored form. Plans used to have a single `level`, and to say whether it `is_undated`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StoredPlaces {
+    times: Vec<TimePlace>,
+    levels: Vec<LevelPlace>,
+    undated_levels: Vec<LevelPlace>,
+    level: Option<LevelPlace>,
+    is_undated: bool,
+}
+
+impl From<StoredPlaces> for Places {
+    fn from(stored: StoredPlaces) -> Places {
+        let mut places = Places { times: stored.times, levels: stored.levels, undated_levels: stored.undated_levels };
+        let levels = if stored.is_undated { &mut places.undated_levels } else { &mut places.levels };
+        levels.extend(stored.level);
+        places
+    }
+}
+
+impl Places {
+    pub fn is_empty(&self) -> bool {
+        self.times.is_empty() && self.levels.is_empty() && self.undated_levels.is_empty()
+    }
+
+    /// The first place at which a line with this `time` has a level, and that level.
+    pub fn find_level(&self, text: &str, time: Option<Span>) -> Option<(LevelPlace, Severity)> {
+        let places = if time.is_some() { &self.levels } else { &self.undated_levels };
+        places.iter().find_map(|place| Some((*place, place.read(text, time.unwrap_or(NO_TIME))?)))
+    }
 }
 
 /// The position of a time, described by the text that precedes it.
@@ -120,14 +153,27 @@ fn whole_number(text: &str, start: usize) -> Option<Span> {
 
 /// Each column around the time that could be a level.
 pub fn levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
+    levels_among(text, time, |_| true)
+}
+
+/// Like [`levels`], without the columns that look like a word of a sentence, such as the `error` of `no error found`.
+pub fn marked_levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
+    levels_among(text, time, |column| {
+        let is_plain_word = column.text.bytes().all(|byte| byte.is_ascii_lowercase());
+        column.is_enclosed || column.is_label || !is_plain_word || matches!(column.text, "i" | "info")
+    })
+}
+
+fn levels_among(text: &str, time: Span, is_wanted: fn(&Column<'_>) -> bool) -> impl Iterator<Item = Level<'_>> {
     [true, false].into_iter().flat_map(move |is_before_time| {
-        let side = side(text, time, is_before_time);
-        columns(side).zip(0..COLUMNS_MAX).filter_map(move |(found, column)| level(found, is_before_time, column))
+        let numbered = columns(side(text, time, is_before_time)).zip(0..COLUMNS_MAX);
+        let wanted = numbered.filter(move |(found, _)| is_wanted(found));
+        wanted.filter_map(move |(found, column)| level(found, is_before_time, column))
     })
 }
 
 impl LevelPlace {
-    pub fn read(self, text: &str, time: Span) -> Option<Severity> {
+    fn read(self, text: &str, time: Span) -> Option<Severity> {
         let found = columns(side(text, time, self.is_before_time)).nth(usize::from(self.column))?;
         level(found, self.is_before_time, self.column).filter(|it| it.place == self).map(|it| it.severity)
     }

@@ -28,14 +28,18 @@ impl<P: Copy> Joiner<P> {
     pub(super) fn push_tabular(&mut self, line: Held<P>, output: &mut Output<'_>) {
         let Some(line) = self.continue_row(line, output) else { return };
         let text = line.text.lines.as_str();
-        let is_first = output.previous.passed == [0, 0] && self.channels[0].record.is_none();
+        let is_first = output.previous.is_at_start() && self.channels[0].record.is_none();
         if let Some(table) = self.table_of(text, is_first, output) {
             let is_text = |line: &str| !(line.starts_with(SEPARATOR_HINT) || table.ignores(line));
             output.parser.more.titles += self.titles.drain(..).filter(|it| is_text(&it.text.lines)).count() as u64;
+            self.flush(Settled::ALL, output);
+            // The message before the header is read again, and so is the header.
+            if output.stall.is_some() {
+                return;
+            }
             // A previous header that was accepted only because it came first was really a title.
             let was_title = self.source.table.as_ref().is_some_and(|it| !it.is_certain(&output.parser.keys));
             output.parser.more.titles += u64::from(was_title);
-            self.flush(Settled::ALL, output);
             self.source.table = Some(table);
             output.previous.passed[0] = line.end;
         } else if let Some(table) = &self.source.table {

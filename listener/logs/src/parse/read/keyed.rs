@@ -1,5 +1,5 @@
 //! Extracts the columns of a structured line. The keys that the user has named come first, then the usual keys, and
-//! then the keys in the file's plan.
+//! then the keys in the log's plan.
 use super::inner::Outer;
 use super::observed::Keyed;
 use crate::parse::columns::{self, Column, ColumnValues};
@@ -74,10 +74,15 @@ impl Parser {
                 time_key = Some(&key.value);
             }
         }
-        let severity_key = plan.severity_key.as_ref().filter(|_| found.severity.is_none());
-        if let Some(value) = severity_key.and_then(|key| record.fields.get(key)) {
-            found.severity = severity::from_word(value.trim()).map(Severity::number);
-            counts.without_severity = unknown_severities + u64::from(found.severity.is_none());
+        let mut severity_key = None;
+        for key in &plan.severity_keys {
+            if found.severity.is_none()
+                && let Some(value) = record.fields.get(key)
+            {
+                found.severity = severity::from_word(value.trim()).map(Severity::number);
+                counts.without_severity = unknown_severities + u64::from(found.severity.is_none());
+                severity_key = Some(key);
+            }
         }
 
         if let Some((observed, fields)) = observed {
@@ -91,6 +96,7 @@ impl Parser {
             });
         }
         self.number = found.number;
+        self.is_keyed = true;
         if found.has_message && found.severity.is_none() && (table.is_some() || plan.has_inner_lines) {
             let needs_time = found.time.is_none() && !context.is_dated && self.counts.without_time == invalid_times;
             let (time, severity) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);

@@ -5,19 +5,24 @@ use crate::lines::LINE_BYTES_MAX;
 use crate::parse::compose::Prefix;
 use crate::parse::metlog::Kind;
 use crate::parse::shared::Given;
-use crate::parse::{Format, Parsed, Parser, Previous, Source, Text, short};
+use crate::parse::{Format, Parsed, Parser, Previous, Progress, Source, Text, short};
 use crate::record::{RECORD_BYTES_MAX, Record};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 
 impl Parser {
-    /// Parses joined lines as Metlog JSON, or else as any other text.
+    /// Parses joined lines as Metlog JSON, or else as any other text. `watch` has the progress of the file's planning,
+    /// and the offset at which the lines end.
+    ///
+    /// # Errors
+    /// The message's clue, if the progress says that it calls for a survey.
     pub(in crate::parse) fn parse<'p>(
         &'p mut self,
         text: &'p Text,
         source: &Source,
         previous: &mut Previous,
         now: i64,
-    ) -> Parsed<'p> {
+        watch: Option<(&Progress, u64)>,
+    ) -> Result<Parsed<'p>, u32> {
         self.counts.lossy += u64::from(text.is_lossy);
         self.counts.truncated += u64::from(text.is_truncated);
         self.counts.carriage_returns += u64::from(memchr::memchr(b'\r', text.lines.as_bytes()).is_some());
@@ -33,13 +38,22 @@ impl Parser {
             Some(Kind::Invalid) | None => {
                 self.counts.invalid_json += u64::from(kind.is_some());
                 self.counts.texts += 1;
-                self.read(text, source, previous, written_at);
+                let found = self.read(text, source, previous, written_at);
+                if let Some((progress, end)) = watch {
+                    let clue = self.clue(&text.lines, &found, &source.plan, end <= progress.surveyed_until);
+                    // A run of like lines has a clue of its own, which earlier stray lines cannot have used up.
+                    let is_repeated = std::mem::replace(&mut previous.clue, clue) == clue;
+                    let clue = clue.map(|clue| clue ^ u32::from(is_repeated));
+                    if let Some(clue) = clue.filter(|clue| progress.is_due(*clue, end)) {
+                        return Err(clue);
+                    }
+                }
             }
         }
         if let Some(list) = source.list {
             self.name_item(list, text, source);
         }
-        self.complete(kind, text, source, now)
+        Ok(self.complete(kind, text, source, now))
     }
 
     /// Completes one of the records that were decoded from a line of OTLP.

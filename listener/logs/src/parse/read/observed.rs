@@ -1,4 +1,4 @@
-//! Records how each message of a sample was parsed. `survey` makes a file's plan from these records.
+//! Records how each message of a sample was parsed. `survey` makes a log's plan from these records.
 use crate::parse::columns::Numbered;
 use crate::parse::head::Head;
 use crate::parse::time::Stamp;
@@ -15,6 +15,8 @@ pub struct Observed {
     /// The time in the message itself, never an inherited one. The same holds for `severity`.
     pub time: Option<Stamp>,
     pub severity: Option<u8>,
+    /// Whether the message has a time of day without a date, even if the plan does not use such times.
+    pub has_clock: bool,
     pub number: Option<Numbered>,
     pub is_in_container: bool,
     /// `None` unless the message is a structured line or a row of a table.

@@ -2,12 +2,15 @@
 //!
 //! The sample is read in all three orders, and the orders that fit worse are dropped. For example, `03/04/25 23:59`
 //! followed by `04/04/25 00:01` is two minutes if the day comes first, but a month or a year otherwise.
-use crate::parse::plan::Choice;
+use crate::parse::plan::{Choice, Plan};
 use crate::parse::read::Observed;
 use crate::parse::time::{Order, Unordered, local_time};
 use metlog_model::time::{DAY, HOUR};
+use std::cmp::Reverse;
 
 const YEAR: i64 = 365 * DAY;
+/// No two readings of one date are closer to each other.
+const READINGS_APART: i64 = 27 * DAY;
 
 /// The times of a sample when its dates are read in one order. All times are treated as UTC.
 struct Reading {
@@ -26,10 +29,29 @@ impl Reading {
     }
 }
 
-/// Chooses the order of dates for a file that was last written at `written_at`. Returns `None` if the messages have no
-/// ambiguous dates.
-pub fn order(messages: &[Observed], written_at: i64) -> Option<Choice<Order>> {
-    let dates: Vec<(Unordered, i64)> = messages.iter().filter_map(|it| it.time?.unordered).collect();
+/// Chooses the order of dates for a file that was last written at `written_at`. An order that earlier lines have proved
+/// stays, unless these messages prove another, or have a date that does not exist in that order.
+pub fn decide(plan: &mut Plan, messages: &[Observed], written_at: i64) {
+    let mut dates = Vec::from_iter(messages.iter().filter_map(|it| it.time?.unordered));
+    let Some(&(last_date, _)) = dates.last() else { return };
+    let earlier = plan.order.filter(|order| dates.iter().all(|(date, _)| date.read(order.value).is_some()));
+    if let Some(date) = plan.last_date {
+        dates.insert(0, (date, 0));
+    }
+    let found = likeliest(&dates, messages, earlier.map(|order| order.value), written_at);
+    let is_proved = |order: &Choice<Order>| !order.is_guess;
+    plan.order = found.filter(is_proved).or(earlier.filter(is_proved)).or(found);
+    plan.last_date = plan.order.filter(|order| order.is_guess).map(|_| last_date);
+}
+
+/// The order that fits best for the `dates` of the messages, each with its time of day. Of equally good orders, the
+/// `earlier` one wins.
+fn likeliest(
+    dates: &[(Unordered, i64)],
+    messages: &[Observed],
+    earlier: Option<Order>,
+    written_at: i64,
+) -> Option<Choice<Order>> {
     let (first, _) = *dates.first()?;
     let read = |order| {
         let times = dates.iter().filter_map(|(date, clock)| local_time(date.read(order)?, *clock, written_at + DAY));
@@ -59,7 +81,9 @@ pub fn order(messages: &[Observed], written_at: i64) -> Option<Choice<Order>> {
         let fits_layout = Some(it.order) == layout_order && age < 10 * YEAR;
         let year = first.read(it.order).and_then(|(year, ..)| year);
         let gaps = it.steps().fold(0, i64::saturating_add) / DAY;
-        (gaps, !fits_layout, std::cmp::Reverse(year), it.order != first.usual_order())
+        let is_recent = (0..READINGS_APART).contains(&age);
+        let is_usual = it.order == first.usual_order();
+        (gaps, Reverse((Some(it.order) == earlier, fits_layout, is_recent, year, is_usual)))
     })?;
     Some(Choice { value: best.order, is_guess: readings.len() > 1 || most < dates.len() })
 }

@@ -1,48 +1,67 @@
 //! Describes a plan to the user: where the time, the level and the text are, and then each assumption together with the
 //! option that overrides it.
 use super::grouped;
+use crate::parse::head::examined;
 use crate::parse::plan::Plan;
-use crate::parse::read::Observed;
+use crate::parse::read::{Keyed, Observed};
 use crate::parse::time::{TimeReader, Zone};
 use metlog_model::time::Hour;
+use std::cmp::Reverse;
 
-/// The most positions that the description lists for one column.
+/// The most places that the description lists for one column.
 const PLACES_MAX: usize = 3;
 
-/// The lines of the description, given how the sample's `messages` were parsed with the plan.
-pub fn lines(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -> Vec<String> {
-    if messages.is_empty() {
-        return Vec::new();
-    }
-    let places = |place: &dyn Fn(&Observed) -> Option<String>| {
-        let mut all = grouped(messages.iter().filter_map(|it| Some((place(it)?, ()))));
-        all.sort_by_key(|(_, messages)| std::cmp::Reverse(messages.len()));
-        all.into_iter().take(PLACES_MAX).map(|(place, _)| place).reduce(|all, next| format!("{all} or {next}"))
-    };
-    let option = if messages.iter().any(|it| it.keyed.is_some()) { "--severity-key" } else { "--line-regex" };
-    let time = places(&time_place).unwrap_or_else(|| "not found".to_owned());
-    let level = places(&|it| level_place(plan, it)).unwrap_or_else(|| format!("not found, so info ({option})"));
-    let text = places(&|it| Some(text_place(plan, it))).unwrap_or_default();
-    let mut lines = vec![format!("plan: time {time}; level {level}; text {text}")];
+/// Says where the sample's `messages` have their time, level and text when they are parsed with the plan.
+pub fn columns(plan: &Plan, messages: &[Observed]) -> String {
+    let time = most_frequent(messages.iter().filter_map(time_place));
+    let level = most_frequent(messages.iter().filter_map(|message| level_place(plan, message)));
+    let text = most_frequent(messages.iter().map(|message| text_place(plan, message)));
+    let is_structured = messages.iter().any(|message| message.keyed.is_some());
+    let level_option = if is_structured { "--severity-key" } else { "--line-regex" };
+    format!(
+        "time {}; level {}; text {}",
+        time.as_deref().unwrap_or("not found"),
+        level.unwrap_or_else(|| format!("not found, so info ({level_option})")),
+        text.unwrap_or_default()
+    )
+}
 
-    let stamps = || messages.iter().filter_map(|it| it.time);
-    let verb = |is_guess: bool| if is_guess { "guessed" } else { "found" };
-    if stamps().any(|it| it.is_local) && times.zone == Zone::default() {
+/// One line for each assumption that was needed to parse the sample's `messages`.
+pub fn assumptions(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -> Vec<String> {
+    let stamps = Vec::from_iter(messages.iter().filter_map(|message| message.time));
+    let mut lines = Vec::new();
+    if stamps.iter().any(|stamp| stamp.is_local) && times.zone == Zone::default() {
         lines.push("assumed: times without a zone are in UTC (--time-zone)".to_owned());
     }
-    if stamps().any(|it| it.lacks_year) {
+    if stamps.iter().any(|stamp| stamp.lacks_year) {
         let day = Hour::of(times.last_written(now)).date();
         lines.push(format!("assumed: dates without a year are in the year up to the file's last change, on {day}"));
     }
-    if let Some(order) = plan.order {
+    if stamps.iter().any(|stamp| stamp.lacks_date) {
+        lines.push("assumed: times without a date are on the days up to the file's last change".to_owned());
+    }
+    if let Some(order) = plan.order.filter(|_| stamps.iter().any(|stamp| stamp.unordered.is_some())) {
         lines.push(format!("{}: dates are {} (--time-format)", verb(order.is_guess), order.value.name()));
     }
-    let scales = messages.iter().filter_map(|it| it.number).filter_map(|it| Some((it.scale?, it.scale_is_undecided)));
-    for (scale, are_open) in grouped(scales) {
-        let is_guess = are_open.contains(&true) && plan.scale.is_some_and(|it| it.is_guess);
+    let numbers = messages.iter().filter_map(|message| message.number);
+    let scales = numbers.filter_map(|number| Some((number.scale?, number.scale_is_undecided)));
+    for (scale, are_undecided) in grouped(scales) {
+        let is_guess = are_undecided.contains(&true) && plan.scale.is_some_and(|planned| planned.is_guess);
         lines.push(format!("{}: levels are on the scale of {} (--severity-scale)", verb(is_guess), scale.describe()));
     }
     lines
+}
+
+fn verb(is_guess: bool) -> &'static str {
+    if is_guess { "guessed" } else { "found" }
+}
+
+/// Joins the most frequent of the places with "or". Returns `None` if there are no places.
+fn most_frequent(places: impl Iterator<Item = String>) -> Option<String> {
+    let mut groups = grouped(places.map(|place| (place, ())));
+    groups.sort_by_key(|(_, occurrences)| Reverse(occurrences.len()));
+    let listed = Vec::from_iter(groups.into_iter().take(PLACES_MAX).map(|(place, _)| place));
+    (!listed.is_empty()).then(|| listed.join(" or "))
 }
 
 /// Quotes and escapes a key, because text from a file must not reach a terminal unescaped.
@@ -54,43 +73,58 @@ fn time_place(message: &Observed) -> Option<String> {
     if message.time.is_none() {
         return message.is_in_container.then(|| "from the container's runtime".to_owned());
     }
-    let key = message.keyed.as_ref().or(message.pairs.as_ref()).and_then(|it| it.time_key.as_deref());
-    Some(match (key, message.head.and_then(|head| head.columns_before_time(&message.line))) {
-        (Some(key), _) => in_key(key),
-        _ if message.format == "--line-regex" => "in its group".to_owned(),
-        (_, Some(0)) => "at the start".to_owned(),
-        (_, Some(columns)) => format!("after column {columns}"),
-        _ if message.keyed.is_some() || message.format == "text" => "in the text".to_owned(),
-        _ => format!("as in the format {}", message.format),
+    let fields = message.keyed.as_ref().or(message.pairs.as_ref());
+    if let Some(key) = fields.and_then(|fields| fields.time_key.as_deref()) {
+        return Some(in_key(key));
+    }
+    if message.format == "--line-regex" {
+        return Some("in its group".to_owned());
+    }
+    Some(match message.head.and_then(|head| head.columns_before_time(&message.line)) {
+        Some(0) => "at the start".to_owned(),
+        Some(columns) => format!("after column {columns}"),
+        None if message.keyed.is_some() || message.format == "text" => "in the text".to_owned(),
+        None => format!("as in the format {}", message.format),
     })
 }
 
 fn level_place(plan: &Plan, message: &Observed) -> Option<String> {
     message.severity?;
-    Some(match (message.keyed.as_ref().map(|it| it.severity_key.as_deref()), plan.places.level) {
-        (Some(Some(key)), _) => in_key(key),
-        (Some(None), _) => "from the text or other fields".to_owned(),
-        _ if message.format != "text" || plan.has_json_after_header => "in the header or after it".to_owned(),
-        (_, Some(place)) if place.is_before_time || plan.places.is_undated => format!("in column {}", place.column + 1),
-        (_, Some(place)) => format!("in column {} after the time", place.column + 1),
-        (_, None) => "near the start".to_owned(),
-    })
+    if let Some(keyed) = &message.keyed {
+        return Some(keyed.severity_key.as_deref().map_or_else(|| "from the text or other fields".to_owned(), in_key));
+    }
+    if message.format != "text" || plan.has_json_after_header {
+        return Some("in the header or after it".to_owned());
+    }
+    let time = message.head.and_then(|head| head.time);
+    let Some((place, _)) = plan.places.find_level(&examined(&message.line), time) else {
+        return Some("near the start".to_owned());
+    };
+    let side = if place.is_before_time || time.is_none() { "" } else { " after the time" };
+    Some(format!("in column {}{side}", place.column + 1))
 }
 
 fn text_place(plan: &Plan, message: &Observed) -> String {
-    let place = match (&message.keyed, message.format) {
-        (Some(keyed), _) => match &keyed.message_key {
-            Some(key) => return in_key(key),
-            None if keyed.has_message => "from its template",
-            None => match &plan.message_key {
-                Some(key) => return format!("perhaps {} (--message-key)", in_key(key)),
-                None => "not found (--message-key)",
-            },
-        },
-        (_, "combined") => "is the request",
-        (_, "syslog") => "after the header",
-        (_, "--line-regex") => "as the pattern says",
+    if let Some(keyed) = &message.keyed {
+        return text_key(plan, keyed);
+    }
+    let place = match message.format {
+        "combined" => "is the request",
+        "syslog" => "after the header",
+        "--line-regex" => "as the pattern says",
         _ => "is the line",
     };
     place.to_owned()
+}
+
+fn text_key(plan: &Plan, line: &Keyed) -> String {
+    if let Some(key) = &line.message_key {
+        in_key(key)
+    } else if line.has_message {
+        "from its template".to_owned()
+    } else if let Some(key) = plan.message_key.as_ref().filter(|key| line.fields.get(key).is_some()) {
+        format!("perhaps {} (--message-key)", in_key(key))
+    } else {
+        "not found (--message-key)".to_owned()
+    }
 }

@@ -1,7 +1,7 @@
 //! Chooses the keys of the time, severity and text for structured lines that lack the usual keys. The choice depends on
 //! both the names of the keys and their values.
 use super::names::{self, Fit};
-use super::{Clock, are_in_order, grouped};
+use super::{Timekeeper, add_choices, are_in_order, grouped};
 use crate::parse::head::Head;
 use crate::parse::keys::Keys;
 use crate::parse::plan::{Choice, Plan};
@@ -11,44 +11,65 @@ use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
 use std::cmp::Reverse;
 
-/// The most time keys in a plan. A file may mix the lines of several programs, each with its own key.
+/// The most time keys that one sample yields. A file may mix the lines of several programs, each with its own key.
 const TIME_KEYS_MAX: usize = 4;
 
-/// Stores the chosen keys in the plan. Skips any column whose key the user has named.
-pub(super) fn decide(plan: &mut Plan, messages: &[Observed], named: &Keys, clock: Clock<'_>) {
-    // pino's lines are left out: any key that pino does not write itself is the application's data.
-    let lines = |lacks: fn(&Observed) -> bool| {
-        let keyed = messages.iter().filter(|it| lacks(it)).filter_map(|it| it.keyed.as_ref());
-        Vec::from_iter(keyed.filter(|it| !columns::is_pino(&it.fields)))
-    };
-    let all = lines(|_| true);
+/// A key that may hold the time of a line.
+struct TimeCandidate<'k> {
+    key: &'k str,
+    fit: Fit,
+    /// How many lines have a time under the key.
+    lines: usize,
+}
+
+/// Adds the chosen keys to the plan. Skips any column whose key the user has named. A key must be common among at least
+/// `lines_min` lines, unless its name is beyond doubt.
+pub(super) fn decide(plan: &mut Plan, messages: &[Observed], lines_min: usize, named: &Keys, keeper: Timekeeper<'_>) {
+    let mut all = Vec::new();
+    let mut without_time = Vec::new();
+    let mut without_level = Vec::new();
+    for message in messages {
+        // pino's lines are left out: any key that pino does not write itself is the application's data.
+        let Some(line) = message.keyed.as_ref().filter(|line| !columns::is_pino(&line.fields)) else { continue };
+        all.push(line);
+        if message.time.is_none() && !message.is_in_container {
+            without_time.push(line);
+        }
+        if message.severity.is_none() {
+            without_level.push(line);
+        }
+    }
+    let total = all.len().max(lines_min);
     if named.time.is_none() {
-        plan.time_keys = for_time(lines(|it| it.time.is_none() && !it.is_in_container), all.len(), clock);
+        add_choices(&mut plan.time_keys, choose_time_keys(without_time, total, keeper));
     }
     if named.severity.is_none() {
-        plan.severity_key = for_severity(&lines(|it| it.severity.is_none()), all.len());
+        add_choices(&mut plan.severity_keys, choose_severity_key(&without_level, total));
     }
-    if named.message.is_none() {
-        plan.message_key = for_text(&all);
+    if named.message.is_none() && plan.message_key.is_none() {
+        plan.message_key = choose_text_key(&all);
     }
-    let has_inner_line = |line: &&Keyed| {
-        let text = line.message_key.as_ref().and_then(|key| line.fields.get(key));
-        text.is_some_and(|text| {
-            text.starts_with("{\"") || Head::from_layouts(text, clock.times).is_some_and(|it| it.has_time())
-        })
-    };
-    plan.has_inner_lines = lines(|it| it.severity.is_none()).into_iter().filter(has_inner_line).count() * 2 > all.len();
+    let inner_lines = without_level.iter().filter(|line| has_inner_line(line, keeper)).count();
+    plan.has_inner_lines |= inner_lines * 2 > total;
+}
+
+/// Whether the text of a structured line is JSON, or begins with a time.
+fn has_inner_line(line: &Keyed, keeper: Timekeeper<'_>) -> bool {
+    let Some(text) = line.message_key.as_ref().and_then(|key| line.fields.get(key)) else { return false };
+    text.starts_with("{\"") || Head::from_layouts(text, keeper.times).is_some_and(|head| head.has_time())
 }
 
 /// Chooses the time keys for text lines whose only times are `key=TIME` pairs. A sentence may quote such a pair, so the
 /// key's name must suggest a time, and most lines must have the key unless its name is beyond doubt.
-pub(super) fn for_pairs(messages: &[Observed], clock: Clock<'_>) -> Vec<Choice<String>> {
-    let undated = Vec::from_iter(messages.iter().filter_map(|it| it.pairs.as_ref()));
-    let mut keys = for_time(undated.clone(), undated.len(), clock);
+pub(super) fn choose_pair_keys(messages: &[Observed], keeper: Timekeeper<'_>) -> Vec<Choice<String>> {
+    let undated = messages.iter().filter(|message| message.time.is_none());
+    let undated = Vec::from_iter(undated.filter_map(|message| message.pairs.as_ref()));
+    let mut keys = choose_time_keys(undated.clone(), undated.len(), keeper);
     keys.retain(|key| names::fit_for_time(&key.value) != Some(Fit::Unknown));
     let dated = undated.iter().filter(|line| keys.iter().any(|key| line.fields.get(&key.value).is_some())).count();
     let is_evident = dated >= 2 && keys.iter().all(|key| !key.is_guess);
-    if (is_evident || dated * 2 > undated.len()) && dated * 10 >= messages.len() { keys } else { Vec::new() }
+    let is_usual = dated * 2 > undated.len();
+    if (is_evident || is_usual) && dated * 10 >= messages.len() { keys } else { Vec::new() }
 }
 
 /// The keys and values of these lines, except the items of lists.
@@ -56,60 +77,86 @@ fn members<'l>(lines: &[&'l Keyed]) -> impl Iterator<Item = (&'l str, &'l str)> 
     lines.iter().flat_map(|line| line.fields.iter()).filter(|(key, _)| !key.contains('['))
 }
 
-/// Repeatedly chooses the best time key for the lines that are still `undated`. `all` is the number of structured
+fn count_with_key(lines: &[&Keyed], key: &str) -> usize {
+    lines.iter().filter(|line| line.fields.get(key).is_some()).count()
+}
+
+/// Repeatedly chooses the best time key for the lines that are still `undated`. `total` is the number of structured
 /// lines.
-fn for_time(mut undated: Vec<&Keyed>, all: usize, clock: Clock<'_>) -> Vec<Choice<String>> {
+fn choose_time_keys(mut undated: Vec<&Keyed>, total: usize, keeper: Timekeeper<'_>) -> Vec<Choice<String>> {
     let mut chosen = Vec::new();
     while chosen.len() < TIME_KEYS_MAX {
-        let times = grouped(members(&undated).filter_map(|(key, value)| Some((key, read_time(key, value, clock)?))));
-        let candidates = Vec::from_iter(times.iter().filter_map(|(key, times)| {
-            let fit = names::fit_for_time(key)?;
-            let present = undated.iter().filter(|line| line.fields.get(key).is_some()).count();
-            let is_common = times.len() * if fit == Fit::Unknown { 2 } else { 5 } >= all;
-            let is_likely = fit == Fit::Own || (is_common && are_in_order(times));
-            (is_likely && times.len() * 10 >= present * 9).then_some((*key, fit, times.len()))
-        }));
-        let best = candidates.iter().min_by_key(|(key, fit, lines)| (*fit, Reverse(*lines), key.matches('.').count()));
-        let Some(&(key, fit, _)) = best else { break };
-        let disagrees = |other: &str| {
-            let read = |line: &Keyed, key: &str| clock.read(line.fields.get(key)?);
-            undated
-                .iter()
-                .any(|line| read(line, key).zip(read(line, other)).is_some_and(|(a, b)| (a - b).abs() >= SECOND))
-        };
-        let has_rival = candidates.iter().any(|(other, fit, _)| *fit <= Fit::Likely && disagrees(other));
-        chosen.push(Choice { value: key.to_owned(), is_guess: fit != Fit::Own || has_rival });
-        undated.retain(|line| line.fields.get(key).is_none());
+        let candidates = time_candidates(&undated, total, keeper);
+        let best = candidates.iter().min_by_key(|it| (it.fit, Reverse(it.lines), it.key.matches('.').count()));
+        let Some(best) = best else { break };
+        let mut rivals = candidates.iter().filter(|other| other.fit <= Fit::Likely);
+        let has_rival = rivals.any(|rival| undated.iter().any(|line| times_differ(line, best.key, rival.key, keeper)));
+        chosen.push(Choice { value: best.key.to_owned(), is_guess: best.fit != Fit::Own || has_rival });
+        undated.retain(|line| line.fields.get(best.key).is_none());
     }
     chosen
 }
 
+/// The keys whose values are nearly all times. Unless a key's name is beyond doubt, the key must also be common, and
+/// its times in order.
+fn time_candidates<'l>(undated: &[&'l Keyed], total: usize, keeper: Timekeeper<'_>) -> Vec<TimeCandidate<'l>> {
+    let times = members(undated).filter_map(|(key, value)| Some((key, read_time(key, value, keeper)?)));
+    let mut candidates = Vec::new();
+    for (key, times) in grouped(times) {
+        let Some(fit) = names::fit_for_time(key) else { continue };
+        let is_common = if fit == Fit::Unknown { times.len() * 2 >= total } else { times.len() * 5 >= total };
+        let is_likely = fit == Fit::Own || (is_common && are_in_order(&times));
+        if is_likely && times.len() * 10 >= count_with_key(undated, key) * 9 {
+            candidates.push(TimeCandidate { key, fit, lines: times.len() });
+        }
+    }
+    candidates
+}
+
+/// Whether a line has times under both keys, and these are a second or more apart.
+fn times_differ(line: &Keyed, key: &str, other_key: &str, keeper: Timekeeper<'_>) -> bool {
+    let read = |key: &str| keeper.read(line.fields.get(key)?);
+    read(key).zip(read(other_key)).is_some_and(|(time, other)| (time - other).abs() >= SECOND)
+}
+
 /// Reads a value as a time. A number counts only if its key suggests a time, and it is too large for a duration.
-fn read_time(key: &str, value: &str, clock: Clock<'_>) -> Option<i64> {
+fn read_time(key: &str, value: &str, keeper: Timekeeper<'_>) -> Option<i64> {
     const YEAR_2005: i64 = 1_104_537_600 * SECOND;
-    let is_time = |time: i64| time >= YEAR_2005 && names::fit_for_time(key).is_some_and(|fit| fit != Fit::Unknown);
-    clock.read(value).filter(|time| value.parse::<f64>().is_err() || is_time(*time))
+    let time = keeper.read(value)?;
+    if value.parse::<f64>().is_err() {
+        return Some(time);
+    }
+    let suggests_time = names::fit_for_time(key).is_some_and(|fit| fit != Fit::Unknown);
+    (suggests_time && time >= YEAR_2005).then_some(time)
 }
 
 /// Chooses the key whose values are levels. Unless the key's name suggests a level, nearly all values must be levels,
 /// and one must be `info` or `warning`, because `error` is also an outcome.
-fn for_severity(lines: &[&Keyed], all: usize) -> Option<String> {
-    let levels = members(lines).filter_map(|(key, value)| Some((key, (value, severity::from_word(value.trim())?))));
-    let candidates = grouped(levels).into_iter().filter_map(|(key, levels)| {
-        let present = lines.iter().filter(|line| line.fields.get(key).is_some()).count();
-        let mut named = levels.iter().filter_map(|(name, _)| Severity::find(name.trim()));
-        let is_telling = named.any(|it| [Severity::INFORMATIONAL, Severity::WARNING].contains(&it));
+fn choose_severity_key(lines: &[&Keyed], total: usize) -> Option<String> {
+    let levels = members(lines).filter(|(_, value)| severity::from_word(value.trim()).is_some());
+    let mut candidates = Vec::new();
+    for (key, levels) in grouped(levels) {
+        let present = count_with_key(lines, key);
+        let mut severities = levels.iter().filter_map(|name| Severity::find(name.trim()));
+        let is_telling = severities.any(|severity| [Severity::INFORMATIONAL, Severity::WARNING].contains(&severity));
         let is_named = names::is_for_level(key) && levels.len() * 2 > present;
-        let is_evident = is_telling && levels.len() * 10 >= present * 9 && levels.len() * 2 > all;
-        (is_named || is_evident).then_some((key, Reverse((is_named, levels.len()))))
-    });
-    candidates.min_by_key(|(_, rank)| *rank).map(|(key, _)| key.to_owned())
+        let is_evident = is_telling && levels.len() * 10 >= present * 9 && levels.len() * 2 > total;
+        if is_named || is_evident {
+            candidates.push((key, is_named, levels.len()));
+        }
+    }
+    let best = candidates.into_iter().min_by_key(|(_, is_named, lines)| Reverse((*is_named, *lines)));
+    best.map(|(key, ..)| key.to_owned())
 }
 
 /// Chooses a key whose name suggests a text, and which most lines have instead of a usual message key.
-fn for_text(all: &[&Keyed]) -> Option<String> {
+fn choose_text_key(all: &[&Keyed]) -> Option<String> {
     let lines = Vec::from_iter(all.iter().copied().filter(|line| !line.has_message));
-    let texts = grouped(members(&lines).filter(|(_, value)| value.contains(char::is_alphabetic)));
-    let found = texts.into_iter().find(|(key, texts)| texts.len() * 5 >= all.len() * 4 && names::is_for_text(key));
-    found.map(|(key, _)| key.to_owned())
+    let texts = members(&lines).filter(|(_, value)| value.contains(char::is_alphabetic));
+    for (key, texts) in grouped(texts) {
+        if texts.len() * 5 >= all.len() * 4 && names::is_for_text(key) {
+            return Some(key.to_owned());
+        }
+    }
+    None
 }

@@ -1,62 +1,56 @@
-//! Makes the [`Plan`] of a file. A *survey* parses a sample of the file's lines, and looks at what was not recognised.
-//! It then chooses the places, keys, order of dates and scale of levels on which the lines agree.
+//! Makes the [`Plan`] of a log. A *survey* parses a sample of lines with the plan so far, and looks at what was not
+//! recognised. It then adds the places, keys, order of dates and scale of levels on which the lines agree. The
+//! `planner` decides which lines are sampled.
 mod dates;
 mod describe;
 mod keys;
 mod names;
 mod places;
+mod planner;
 mod scale;
+
+pub use planner::Planner;
 
 use super::join::{Joiner, Settled};
 use super::plan::{Choice, Plan};
 use super::read::Observed;
 use super::time::{Moment, Order, TimeReader};
-use super::{Parsed, Parser, Previous};
+use super::{Parsed, Parser, Previous, Source};
 use metlog_model::time::HOUR;
-use std::path::Path;
 
-const LINES_MAX: usize = 256;
-const BYTES_MAX: usize = 128 << 10;
 /// The longest banner, in messages. A file with more messages before its first time counts as a log without times.
 const BANNER_MESSAGES_MAX: usize = 100;
+/// A sample from the middle of a file needs this many messages to show a new format. Fewer may be mere exceptions, so
+/// they only show keys whose names are beyond doubt.
+const NEW_FORMAT_MESSAGES_MIN: usize = 4;
+/// With fewer messages than this, such a sample may be a run of sentences that happen to have words like `error`.
+const NEW_LEVEL_MESSAGES_MIN: usize = 32;
+/// The most keys or places that a plan keeps for one purpose.
+const CHOICES_MAX: usize = 8;
+/// The most lines in the description of a plan.
+const DESCRIPTION_LINES_MAX: usize = 12;
 
-/// The first lines of a file, and possibly its last lines.
-#[derive(Debug, Default)]
-pub struct Sample {
-    lines: Vec<String>,
-    bytes: usize,
-}
-
-impl Sample {
-    pub fn push(&mut self, line: &str) {
-        self.bytes += line.len();
-        if line.len() <= BYTES_MAX {
-            self.lines.push(line.to_owned());
-        }
-    }
-
-    /// Whether the sample has enough of the file's first lines.
-    pub fn is_full(&self) -> bool {
-        self.lines.len() >= LINES_MAX || self.bytes >= BYTES_MAX
-    }
-}
-
-/// The result of surveying a sample.
-#[derive(Debug, Default)]
-pub struct Survey {
-    pub plan: Plan,
-    /// The plan and its assumptions, described for the user.
-    pub description: Vec<String>,
+/// Consecutive lines of a file.
+struct Sample<'s> {
+    /// The lines, each with the offset of its end.
+    lines: Vec<(&'s str, u64)>,
+    /// The offset of the first line.
+    start: u64,
+    /// The file, with the plan so far.
+    source: &'s Source,
+    /// What the file's earlier lines have shown.
+    previous: &'s Previous,
+    now: i64,
 }
 
 /// Reads the times of a sample while the order of day, month and year is still unknown.
 #[derive(Clone, Copy)]
-struct Clock<'t> {
+struct Timekeeper<'t> {
     times: &'t TimeReader,
     now: i64,
 }
 
-impl Clock<'_> {
+impl Timekeeper<'_> {
     /// Reads a time in the first order of dates that does not put it more than a day after the file was last written.
     fn read(self, text: &str) -> Option<i64> {
         let read = |order| self.times.stamp(text, Moment { order: Some(order), ..Moment::new(self.now) });
@@ -65,77 +59,142 @@ impl Clock<'_> {
     }
 }
 
-impl Parser {
-    /// Surveys the file at `path` with this parser's settings, without changing the parser's counts. The file's earlier
-    /// plan, `kept`, is reused if it is final and was made with the same settings.
-    pub(crate) fn survey(&self, sample: &Sample, path: &Path, kept: &Plan, now: i64) -> Survey {
-        if self.is_verbatim() {
-            return Survey::default();
+/// A plan in the making, and how it parses the sample.
+struct Draft<'s> {
+    sample: &'s Sample<'s>,
+    parser: Parser,
+    plan: Plan,
+    messages: Vec<Observed>,
+}
+
+impl Draft<'_> {
+    /// Applies one decision, and parses the sample again if the plan has changed.
+    fn decide(&mut self, decision: impl FnOnce(&mut Plan, &[Observed])) {
+        let before = self.plan.clone();
+        decision(&mut self.plan, &self.messages);
+        if self.plan != before {
+            self.observe();
         }
-        let (plan, messages) = match kept.settled_with == Some(self.checksum()) {
-            true => (kept.clone(), self.with_same_settings().observe(sample, path, kept, now)),
-            false => self.plan(sample, path, now),
-        };
-        Survey { description: describe::lines(&plan, &messages, &self.times, now), plan }
     }
 
-    /// A checksum of the settings on which a plan depends. If a release computes it differently, files are planned
-    /// anew.
+    /// Parses the sample with the plan, and records how each message was read.
+    fn observe(&mut self) {
+        let Sample { lines, start, source, previous, now } = self.sample;
+        let mut source = Source { plan: self.plan.clone(), ..(*source).clone() };
+        let previous = if *start == 0 {
+            source.table = None;
+            &mut Previous::default()
+        } else {
+            let Previous { shown, has_prefixes, .. } = **previous;
+            &mut Previous { passed: [*start; 2], shown, has_prefixes, ..Previous::default() }
+        };
+        let mut joiner = Joiner::from_source(source);
+        self.parser.observed = Some(Vec::new());
+        let mut ignore = |_: Parsed<'_>| ();
+        let mut output = self.parser.output(previous, *now, &mut ignore);
+        for (line, end) in lines {
+            joiner.push_str(line, (), *end, &mut output);
+        }
+        joiner.flush(Settled::ALL, &mut output);
+        self.messages = self.parser.observed.take().unwrap_or_default();
+    }
+}
+
+impl Parser {
+    /// A checksum of the settings on which a plan depends. If a release computes it differently, logs are planned anew.
     fn checksum(&self) -> u32 {
         let Parser { format, multiline, pattern, keys, times, .. } = self;
         crc32c::crc32c(format!("{:?}", (format, multiline, pattern, keys, &times.format, times.zone)).as_bytes())
     }
 
-    /// Makes a new plan. Also returns how the sample's messages are parsed with that plan.
-    fn plan(&self, sample: &Sample, path: &Path, now: i64) -> (Plan, Vec<Observed>) {
-        let mut parser = self.with_same_settings();
-        let clock = Clock { times: &self.times, now };
-        // Start with an arbitrary order, which is enough to find the dates.
-        let mut plan = Plan { order: Some(Choice { value: Order::Month, is_guess: true }), ..Plan::default() };
-        let mut messages = parser.observe(sample, path, &plan, now);
-        // Applies one decision, and parses the sample again if the plan has changed.
-        let mut observe_after = |plan: &mut Plan, decide: &dyn Fn(&mut Plan, &[Observed])| {
-            let before = plan.clone();
-            decide(plan, &messages);
-            if *plan != before {
-                messages = parser.observe(sample, path, plan, now);
-            }
-        };
-        // A user's pattern already says where the time and the level are.
-        if self.pattern.is_none() {
-            observe_after(&mut plan, &|plan, messages| keys::decide(plan, messages, &self.keys, clock));
-            observe_after(&mut plan, &|plan, messages| {
-                plan.has_json_after_header = places::have_json_after_header(messages)
-            });
-            observe_after(&mut plan, &|plan, messages| plan.places.times = places::for_times(messages, clock));
-            observe_after(&mut plan, &|plan, messages| plan.pair_keys = keys::for_pairs(messages, clock));
-            observe_after(&mut plan, &|plan, messages| places::decide_level(&mut plan.places, messages));
+    /// Returns the plan so far, extended by what the sample shows. The parser's counts stay as they are.
+    fn survey(&self, sample: &Sample<'_>) -> Plan {
+        let before = &sample.source.plan;
+        let mut draft = Draft { sample, parser: self.with_same_settings(), plan: before.clone(), messages: Vec::new() };
+        // Any order is enough to find the dates.
+        draft.plan.order.get_or_insert(Choice { value: Order::Month, is_guess: true });
+        draft.observe();
+        self.find_columns(&mut draft);
+        draft.plan.order = before.order;
+        dates::decide(&mut draft.plan, &draft.messages, self.times.last_written(sample.now));
+        draft.plan.scale = scale::decide(before.scale, &draft.messages);
+        if draft.plan.order.is_some() || draft.plan.scale.is_some() {
+            draft.observe();
         }
-        plan.order = dates::order(&messages, self.times.last_written(now));
-        plan.scale = scale::decide(&messages);
-        if plan.order.is_some() || plan.scale.is_some() {
-            messages = parser.observe(sample, path, &plan, now);
+        let Draft { mut plan, messages, .. } = draft;
+        if sample.start == 0 {
+            plan.first_time = time_after_banner(&messages);
         }
-        plan.first_time = time_after_banner(&messages);
-        let has_times = messages.is_empty() || messages.iter().any(|it| it.time.is_some() || it.is_in_container);
-        plan.settled_with = (sample.is_full() && has_times && !plan.guesses_order()).then(|| self.checksum());
-        (plan, messages)
+        if !messages.is_empty() {
+            self.update_description(&mut plan, &messages, sample);
+        }
+        plan
     }
 
-    /// Parses the sample with `plan`, and returns how each message was read.
-    fn observe(&mut self, sample: &Sample, path: &Path, plan: &Plan, now: i64) -> Vec<Observed> {
-        let mut joiner = Joiner::new(path);
-        joiner.set_plan(plan);
-        self.observed = Some(Vec::new());
-        let mut previous = Previous::default();
-        let mut ignore = |_: Parsed<'_>| ();
-        let mut output = self.output(&mut previous, now, &mut ignore);
-        for (line, number) in sample.lines.iter().zip(1..) {
-            joiner.push_str(line, (), number, &mut output);
+    /// Finds the time and the level of the messages that lack them.
+    fn find_columns(&self, draft: &mut Draft<'_>) {
+        let keeper = Timekeeper { times: &self.times, now: draft.sample.now };
+        let is_first = draft.sample.start == 0;
+        let is_short = !is_first && draft.messages.len() < NEW_FORMAT_MESSAGES_MIN;
+        // A user's pattern already says where the time and the level are.
+        let has_pattern = self.pattern.is_some();
+        if !has_pattern {
+            let lines_min = if is_short { 2 * NEW_FORMAT_MESSAGES_MIN } else { 0 };
+            draft.decide(|plan, messages| keys::decide(plan, messages, lines_min, &self.keys, keeper));
         }
-        joiner.flush(Settled::ALL, &mut output);
-        self.observed.take().unwrap_or_default()
+        if is_short {
+            return;
+        }
+        if !has_pattern {
+            draft.decide(|plan, messages| plan.has_json_after_header |= places::have_json_after_header(messages));
+            draft.decide(|plan, messages| {
+                add_choices(&mut plan.places.times, places::for_times(messages, keeper, is_first))
+            });
+            draft.decide(|plan, messages| add_choices(&mut plan.pair_keys, keys::choose_pair_keys(messages, keeper)));
+            let needs_proof = !is_first && draft.messages.len() < NEW_LEVEL_MESSAGES_MIN;
+            draft.decide(|plan, messages| places::decide_level(&mut plan.places, messages, needs_proof));
+        }
+        draft.decide(|plan, messages| plan.has_clocks |= have_clocks(messages));
     }
+
+    /// Describes the first lines of a file, or adds what later lines have changed in the plan.
+    fn update_description(&self, plan: &mut Plan, messages: &[Observed], sample: &Sample<'_>) {
+        let before = &sample.source.plan;
+        let columns = describe::columns(plan, messages);
+        let mut lines = describe::assumptions(plan, messages, &self.times, sample.now);
+        if sample.start == 0 {
+            lines.insert(0, format!("plan: {columns}"));
+            plan.description = lines;
+            return;
+        }
+        if *plan == (Plan { last_date: plan.last_date, message_key: plan.message_key.clone(), ..before.clone() }) {
+            return;
+        }
+        if !plan.description.iter().any(|line| line.ends_with(&columns)) {
+            lines.insert(0, format!("later: {columns}"));
+        }
+        for line in lines {
+            plan.description.retain(|earlier| *earlier != line);
+            plan.description.push(line);
+        }
+        while plan.description.len() > DESCRIPTION_LINES_MAX {
+            plan.description.remove(1);
+        }
+    }
+}
+
+/// Puts the `new` choices before the earlier ones, which remain for the lines of the log's other formats.
+fn add_choices<T: PartialEq>(choices: &mut Vec<T>, new: impl IntoIterator<Item = T>) {
+    let new = Vec::from_iter(new.into_iter().filter(|choice| !choices.contains(choice)));
+    choices.splice(..0, new);
+    choices.truncate(CHOICES_MAX);
+}
+
+/// Whether the usual time of these messages is a time of day without a date.
+fn have_clocks(messages: &[Observed]) -> bool {
+    let clocks = messages.iter().filter(|message| message.has_clock).count();
+    let dates = messages.iter().filter(|message| message.time.is_some() && !message.has_clock).count();
+    clocks > dates && clocks * 10 >= messages.len()
 }
 
 /// The file's first time, if a short run of undated messages precedes it.

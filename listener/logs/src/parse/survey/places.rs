@@ -1,10 +1,11 @@
 //! Chooses the positions of the time and the level in text lines, for files that match no known layout. A position is
 //! chosen if enough lines of the sample have a time or a level there.
-use super::{Clock, are_in_order, grouped, names};
+use super::{Timekeeper, add_choices, are_in_order, grouped, names};
 use crate::parse::head::examined;
 use crate::parse::head::places::{self, Level, LevelPlace, Places, TimePlace};
 use crate::parse::read::Observed;
 use crate::parse::{json, severity};
+use metlog_model::time::DAY;
 use metlog_model::wire::Severity;
 use std::cmp::Reverse;
 
@@ -22,16 +23,18 @@ struct Sighting {
 }
 
 /// Chooses the positions of the time, for the messages that have no time yet. The most frequent position comes first.
-pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlace> {
+/// `is_first_sample` says that the messages are the first of their file.
+pub(super) fn for_times(messages: &[Observed], keeper: Timekeeper<'_>, is_first_sample: bool) -> Vec<TimePlace> {
     let is_open = |it: &Observed| {
         matches!(it.format, "text" | "logfmt" | "syslog")
             && it.time.is_none()
             && !it.head.is_some_and(|head| head.has_time())
     };
     let open = messages.iter().enumerate().filter(|(_, it)| is_open(it));
-    let mut candidates = grouped(open.flat_map(|(at, message)| sightings(at, &message.line, clock)));
+    let mut candidates = grouped(open.flat_map(|(at, message)| sightings(at, &message.line, keeper)));
     candidates.sort_by_key(|(_, sightings)| Reverse(sightings.len()));
-    let has_other_times = messages.iter().any(|it| it.time.is_some());
+    let other_times = Vec::from_iter(messages.iter().filter_map(|it| Some(it.time?.micros)));
+    let has_other_times = !other_times.is_empty();
     let clear = candidates.iter().flat_map(|(_, all)| all).filter(|it| it.time.is_some() && !it.follows_words);
     let most_have_times = clear.count() * 2 > messages.len();
     let mut is_dated = vec![false; messages.len()];
@@ -41,15 +44,18 @@ pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlac
         let times = Vec::from_iter(sightings.iter().filter_map(|it| it.time));
         let is_doubtful = place.is_number || sightings.iter().filter(|it| it.follows_words).count() * 2 > times.len();
         // A log of multi-line entries has few times per line, but its first line has one.
-        let begins_file = !has_other_times && sightings.first().is_some_and(|it| it.message == 0);
+        let begins_file = is_first_sample && !has_other_times && sightings.first().is_some_and(|it| it.message == 0);
         let is_common = match is_doubtful {
             true => times.len() >= 2 && times.len() * 2 > messages.len(),
             // A single time proves nothing: a log without times may state when its program was built.
             false if times.len() < 2 && !has_other_times && !most_have_times => false,
             false => begins_file || times.len() * 10 >= messages.len(),
         };
-        if is_common && times.len() * 10 > sightings.len() * 8 && are_in_order(&times) && chosen.len() < TIME_PLACES_MAX
-        {
+        // Further into a log, lines with times from other days are data that a message quotes, such as a query's rows.
+        let is_near = |time: &i64| other_times.iter().any(|other| (time - other).abs() <= DAY);
+        let is_quoted = !is_first_sample && has_other_times && !times.iter().any(is_near);
+        let are_credible = times.len() * 10 > sightings.len() * 8 && are_in_order(&times) && !is_quoted;
+        if is_common && are_credible && chosen.len() < TIME_PLACES_MAX {
             for sighting in &sightings {
                 is_dated[sighting.message] = true;
             }
@@ -60,17 +66,17 @@ pub(super) fn for_times(messages: &[Observed], clock: Clock<'_>) -> Vec<TimePlac
 }
 
 /// Finds all times in one line, and judges each by the words before it.
-fn sightings(message: usize, line: &str, clock: Clock<'_>) -> Vec<(TimePlace, Sighting)> {
+fn sightings(message: usize, line: &str, keeper: Timekeeper<'_>) -> Vec<(TimePlace, Sighting)> {
     // Ignore any JSON in the line: there a time gets its meaning from its key, and not from its position.
     let text = examined(&line[..json::start_in(line).unwrap_or(line.len())]);
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphabetic());
-    let all = places::times(&text, clock.times).map(|(place, span)| {
+    let all = places::times(&text, keeper.times).map(|(place, span)| {
         let prefix = &text[..span.start];
         if let Some(key) = places::key_at_end(prefix) {
             let is_own = names::fit_for_time(key) == Some(names::Fit::Own);
-            // After the header of CEF or LEEF, pairs come in any order, and are left to `keys::for_pairs`.
+            // After the header of CEF or LEEF, pairs come in any order, and are left to `keys::choose_pair_keys`.
             let has_place = prefix.matches('|').count() < 5;
-            let time = clock.read(&text[span.start..span.end]).filter(|_| is_own && has_place);
+            let time = keeper.read(&text[span.start..span.end]).filter(|_| is_own && has_place);
             return (place, Sighting { message, time, follows_words: false });
         }
         let mut words = prefix.trim_end_matches([' ', ':', '=', '"', '\'', '(']).rsplit(' ');
@@ -84,7 +90,7 @@ fn sightings(message: usize, line: &str, clock: Clock<'_>) -> Vec<(TimePlace, Si
             || names_another(last)
             || (is_word(second_last) && names_another(second_last))
             || (place.is_number && (place.columns > 1 || last.ends_with(char::is_lowercase)));
-        let time = clock.read(&text[span.start..span.end]).filter(|_| !is_other);
+        let time = keeper.read(&text[span.start..span.end]).filter(|_| !is_other);
         let follows_words = is_lower_case && place.columns > 1 && !is_label;
         (place, Sighting { message, time, follows_words })
     });
@@ -97,14 +103,15 @@ pub(super) fn have_json_after_header(messages: &[Observed]) -> bool {
     messages.iter().filter(has_json).count() * 2 > messages.len()
 }
 
-pub(super) fn decide_level(places: &mut Places, messages: &[Observed]) {
+/// Adds the position of the level. With `needs_proof`, nearly all lines must have a level there, and one an `info`.
+pub(super) fn decide_level(places: &mut Places, messages: &[Observed], needs_proof: bool) {
     let is_undated = !messages.iter().any(|it| it.head.is_some_and(|head| head.has_time()));
-    places.level = for_level(messages, is_undated);
-    places.is_undated = is_undated && places.level.is_some();
+    let levels = if is_undated { &mut places.undated_levels } else { &mut places.levels };
+    add_choices(levels, for_level(messages, is_undated, needs_proof));
 }
 
 /// Chooses the position of the level. Returns `None` if the layouts already find the levels, or no position fits.
-fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
+fn for_level(messages: &[Observed], is_undated: bool, needs_proof: bool) -> Option<LevelPlace> {
     let texts = messages.iter().filter(|it| it.format == "text");
     let time = |it: &Observed| if is_undated { Some(places::NO_TIME) } else { it.head?.time };
     let lines = Vec::from_iter(texts.filter_map(|it| Some((examined(&it.line), time(it)?, it.severity))));
@@ -120,7 +127,9 @@ fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
         let new = found.iter().filter(|(_, known)| known.is_none()).count();
         // In a file that mixes many layouts, any column holds the level of a few lines, so a few are not enough.
         let is_of_second_program = new * 2 > found.len() && found.len() * 5 >= lines.len();
-        new > usize::from(is_undated)
+        let is_proved = found.len() * 10 >= lines.len() * 9 && found.iter().any(|(level, _)| is_info(level));
+        (is_proved || !needs_proof)
+            && new > usize::from(is_undated)
             && new * 2 >= lines.len() - known
             && (found.len() * 10 >= lines.len() * 6 || (known > 0 && is_of_second_program))
             && are_levels(&Vec::from_iter(found.iter().map(|(level, _)| *level)))
@@ -128,9 +137,12 @@ fn for_level(messages: &[Observed], is_undated: bool) -> Option<LevelPlace> {
     grouped(levels).into_iter().filter(is_likely).min_by_key(|(_, found)| Reverse(found.len())).map(|(place, _)| place)
 }
 
+fn is_info(level: &Level<'_>) -> bool {
+    level.name.starts_with(['i', 'I']) || level.name == "LOG"
+}
+
 /// Whether the words found at one position are really levels, and not parts of sentences such as `error rate is 0`.
 fn are_levels(levels: &[Level<'_>]) -> bool {
-    let is_info = |it: &Level<'_>| it.name.starts_with(['i', 'I']) || it.name == "LOG";
     let is_in_capitals =
         |it: &Level<'_>| !it.name.contains(char::is_lowercase) && (it.name.len() > 1 || "DNWEF".contains(it.name));
     // In a sentence only the first word has a capital, so a capital in a later column suggests a level.

@@ -4,10 +4,17 @@ use crate::parse::plan::Choice;
 use crate::parse::read::Observed;
 use crate::parse::severity::Scale;
 
-/// Chooses the scale. Returns `None` if the messages have no numeric levels of unknown scale, or no scale fits.
-pub fn decide(messages: &[Observed]) -> Option<Choice<Scale>> {
+/// Chooses the scale. The `earlier` choice stays unless it cannot read these messages, or they prove another scale.
+pub fn decide(earlier: Option<Choice<Scale>>, messages: &[Observed]) -> Option<Choice<Scale>> {
     let undecided = messages.iter().filter_map(|message| message.number).filter(|number| number.scale_is_undecided);
     let numbers = Vec::from_iter(undecided.map(|number| number.value));
+    let Some(found) = infer(&numbers) else { return earlier };
+    let fits = |earlier: &Choice<Scale>| numbers.iter().all(|number| earlier.value.read(*number).is_some());
+    earlier.filter(|earlier| found.is_guess && fits(earlier)).or(Some(found))
+}
+
+/// The likeliest scale of these numbers. Returns `None` if there are none, or no scale fits.
+fn infer(numbers: &[i32]) -> Option<Choice<Scale>> {
     let count = |wanted: i32| numbers.iter().filter(|number| **number == wanted).count();
     let has = |wanted: i32| count(wanted) > 0;
     let all = |fits: fn(i32) -> bool| numbers.iter().copied().all(fits);

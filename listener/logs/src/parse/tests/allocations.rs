@@ -30,19 +30,19 @@ fn count_in_a_process_of_its_own() {
         ("time,user,action", "2025-03-04 05:06:07,ann,login"),
     ] {
         let mut parser = Parser::new(Options { format: Format::Auto, ..Options::default() });
-        let mut sample = Sample::default();
-        [header, line, line].into_iter().for_each(|line| sample.push(line));
         let mut joiner = Joiner::new(Path::new("app.log"));
         joiner.add_path(Path::new("app.log"));
-        joiner.set_plan(&parser.survey(&sample, Path::new("app.log"), &Plan::default(), NOW).plan);
+        let mut planner = Planner::new(joiner);
+        planner.activate(&parser, 0, &Plan::default(), &Progress::default());
         let mut previous = Previous::default();
         let mut each =
             |parsed: Parsed<'_>| assert!(matches!(parsed, Parsed::Text(it) if it.timestamp == TIME), "{line}");
         let mut output = parser.output(&mut previous, NOW, &mut each);
-        joiner.push_str(header, (), 1, &mut output);
-        let mut push = |end: u64| joiner.push_str(line, (), end, &mut output);
-        (2..10).for_each(&mut push);
-        let ((), allocations) = allocator::counted(|| (10..20).for_each(&mut push));
+        planner.push_str(header, (), 1, &mut output);
+        let mut push = |end: u64| planner.push_str(line, (), end, &mut output);
+        // Samples for the plan are taken meanwhile.
+        (2..600).for_each(&mut push);
+        let ((), allocations) = allocator::counted(|| (600..610).for_each(&mut push));
         wrong.extend((allocations > 0).then_some((allocations, line)));
     }
     assert_eq!(wrong, []);

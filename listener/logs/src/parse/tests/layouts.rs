@@ -1,9 +1,10 @@
 //! Tests the table of layouts, and the joining of lines, on what known programs write.
 //!
 //! In the fixture, `==` starts a file, and `@@` a message: its severity, its time (`0` for that of all samples, `now`
-//! for the time of reading), and the name of its layout.
+//! for the time of reading, `clock` for the samples' time of day on the day before), and the name of its layout.
 use super::*;
 use crate::parse::layout::LAYOUTS;
+use metlog_model::time::DAY;
 
 pub struct Sample {
     file: &'static str,
@@ -22,7 +23,11 @@ pub fn messages() -> Vec<Sample> {
         } else if let Some(expected) = line.strip_prefix("@@ ") {
             let mut words = expected.splitn(3, ' ');
             let severity = words.next().unwrap().parse().unwrap();
-            let timestamp = if words.next() == Some("now") { NOW } else { TIME };
+            let timestamp = match words.next() {
+                Some("now") => NOW,
+                Some("clock") => (NOW / DAY - 1) * DAY + TIME % DAY,
+                _ => TIME,
+            };
             samples.push(Sample { file, text: String::new(), severity, timestamp, layout: words.next().unwrap_or("") });
         } else {
             let text = &mut samples.last_mut().unwrap().text;
@@ -84,6 +89,35 @@ fn messages_of_known_programs_stay_whole_with_their_time_and_severity() {
 fn a_wrong_guess_joins_a_bounded_number_of_lines() {
     let (records, parser) = auto(format!("2025-03-04 05:06:07 ERROR failed\n{}", "some output\n".repeat(150)));
     assert_eq!((records.len(), parser.more.inherited), (51, 50));
+}
+
+#[test]
+fn a_level_below_that_of_the_line_before_starts_a_message() {
+    let left = [
+        "[03/14/25 05:06:07] INFO     saved",
+        "                    WARNING  slow, and",
+        "                             ERROR is only a word here",
+        "                    ERROR    refused",
+        "                    DEBUG    retrying",
+    ];
+    let right = ["2025-03-14 05:06:07 [é]    INFO saved", "                    [é] WARNING slow", "  ERROR quoted"];
+    for (lines, expected) in [(&left[..], &[6, 4, 3, 7][..]), (&right, &[6, 4])] {
+        let records = auto(lines.join("\n")).0;
+        assert_eq!(Vec::from_iter(records.iter().map(|record| record.severity)), expected);
+        assert!(records.iter().all(|record| record.timestamp == 1_741_928_767_000_000));
+    }
+}
+
+#[test]
+fn details_of_postgresql_are_joined_wherever_the_prefix_counts_lines() {
+    for prefix in ["[811]: [#-1] user=shop,db=shop ", "[#] [811] ", "67c68a3f.32b #: ", "[811-#] "] {
+        let lines = [(9, "ERROR:  duplicate key"), (10, "DETAIL:  Key (id)=(1) exists."), (11, "STATEMENT:  insert")];
+        let line = |(number, text): (u8, &str)| {
+            format!("2025-03-04 05:06:07 UTC {}{text}\n", prefix.replace('#', &number.to_string()))
+        };
+        let records = auto(lines.map(line).concat()).0;
+        assert_eq!(Vec::from_iter(records.iter().map(|record| record.severity)), [3], "{prefix}");
+    }
 }
 
 #[test]

@@ -17,11 +17,8 @@ fn read_file(text: &str, written_at: i64, keys: Keys) -> Read {
     let mut parser = Parser::new(Options { format: Format::Auto, ..Options::default() });
     parser.set_keys(keys);
     parser.times.written_at = Some(written_at);
-    let mut sample = Sample::default();
-    text.lines().for_each(|line| sample.push(line));
-    let survey = parser.survey(&sample, Path::new("app.log"), &Plan::default(), NOW);
-    let mut joiner = Joiner::new(Path::new("app.log"));
-    joiner.set_plan(&serde_json::from_str(&serde_json::to_string(&survey.plan).unwrap()).unwrap());
+    let mut planner = Planner::new(Joiner::new(Path::new("app.log")));
+    planner.activate(&parser, 0, &Plan::default(), &Progress::default());
     let mut records = Vec::new();
     let mut each = |parsed: Parsed<'_>| {
         let Parsed::Text(record) = parsed else { panic!("{parsed:?}") };
@@ -29,10 +26,14 @@ fn read_file(text: &str, written_at: i64, keys: Keys) -> Read {
     };
     let mut previous = Previous::default();
     let mut output = parser.output(&mut previous, NOW, &mut each);
-    text.lines().zip(1..).for_each(|(line, end)| joiner.push_str(line, (), end, &mut output));
-    joiner.flush(Settled::ALL, &mut output);
+    for (line, end) in text.lines().zip(1..) {
+        planner.push_str(line, (), end, &mut output);
+    }
+    planner.flush(Settled::ALL, &mut output);
+    let plan = planner.plan();
+    assert_eq!(serde_json::from_str::<Plan>(&serde_json::to_string(plan).unwrap()).unwrap(), *plan);
     let remarks = String::from_iter(parser.remarks().iter().map(|remark| format!("{remark}\n")));
-    Read { records, remarks, description: survey.description.join("\n") }
+    Read { records, remarks, description: plan.description.join("\n") }
 }
 
 fn planned(text: &str) -> Read {
@@ -47,7 +48,9 @@ fn times_and_levels_are_found_where_no_layout_has_them() {
         let expected = Vec::from_iter(lines.clone().filter_map(|(level, _)| Some((TIME, level.parse::<u8>().ok()?))));
         let read = planned(&String::from_iter(lines.map(|(_, line)| format!("{line}\n"))));
         let found = Vec::from_iter(read.records.iter().map(|it| (it.timestamp, it.severity)));
-        if found != expected || read.remarks.lines().any(|remark| !remark.ends_with("the first in the file was used")) {
+        let is_expected =
+            |remark: &str| remark.ends_with("the first in the file was used") || remark.contains("no level");
+        if found != expected || !read.remarks.lines().all(is_expected) {
             wrong.push(format!("{file}{found:?}\n{}", read.remarks));
         }
     }
@@ -63,13 +66,13 @@ fn a_time_that_a_line_only_mentions_is_not_taken() {
         "reminder 2025-09-01 10:00:00",
         "order 1741000000 saved",
         "booked room=7 checkin=2025-03-01T10:00:00Z",
-        "05:06:07 INFO imported 2025-03-01 10:00:00",
         r#"{"msg":"saved","order":1741000000,"expires_at":"2025-03-01T10:00:00Z"}"#,
         r#"{"msg":"saved","checkin":"2025-09-01T10:00:00Z"}"#,
     ] {
         let read = planned(&format!("{line}\n").repeat(3));
         assert_eq!(Vec::from_iter(read.records.iter().map(|it| it.timestamp)), [NOW; 3], "{line}");
     }
+    assert_eq!(planned("05:06:07 INFO imported 2025-03-01 10:00:00").records[0].timestamp, TIME);
     let jumping = (0..40).map(|at| format!("{{\"joined\":\"20{}-01-01T00:00:00Z\"}}\n", 10 + at * 7 % 13));
     assert_eq!(planned(&String::from_iter(jumping)).records[0].timestamp, NOW);
     let read = planned(r#"{"flowStart":"2025-03-04T05:06:07Z","flowEnd":"2025-03-04T05:09:00Z"}"#);

@@ -104,7 +104,9 @@ fn the_header_of_another_table_does() {
         ("time,user,action\n2025-03-04 05:06:08,,b", r#"1 6 {"action":"b"} action=b"#),
     ] {
         let found = with_remarks("a.csv", &format!("time,level,message\n2025-03-04 05:06:07,ERROR,a\n{table}"));
-        assert_eq!(found, (vec!["0 3 a".to_owned(), expected.to_owned()], String::new()));
+        assert_eq!(found.0, ["0 3 a", expected]);
+        let remarks = if table.contains("warn") { &[][..] } else { &["1 line has no level"] };
+        assert_eq!(Vec::from_iter(found.1.lines().filter_map(|remark| remark.split(',').next())), remarks);
     }
     assert_eq!(with_remarks("a.csv", "Saved | 2025-03-05 10:00:00\ntime | message\n1741064767 | a").0, ["0 6 a"]);
     let titled = with_remarks("a.csv", "Errors,March,Ann\ntime,message\n2025-03-04 05:06:07,a");

@@ -1,7 +1,7 @@
 //! The grammar of timestamps, used at the start of a line, within a line, and for the value of a key:
 //!
 //! ```text
-//! time = [zone] [weekday] date [zone] clock [am | pm] [zone] [year] [zone]  |  clock [[zone] date]
+//! time = [zone] [weekday] date [zone] clock [am | pm] [zone] [year] [zone]  |  clock [zone] [date]
 //! ```
 //!
 //! A *clock* is a time of day. The grammar only finds the parts and the length of a timestamp. `TimeReader` checks
@@ -149,14 +149,22 @@ impl<'t> Scanner<'t> {
         if self.peek()?.is_ascii_digit() { self.number_first() } else { self.month_first() }
     }
 
+    /// Scans `05:06:07`, or `5:06:07 PM`.
     fn clock_alone(&mut self) -> Option<Written<'t>> {
+        let start = self.at;
+        self.number(1..=2)?;
+        let is_padded = self.at - start == 2;
         for _ in 0..2 {
-            self.number(2..=2)?;
             self.byte(b':')?;
+            self.number(2..=2)?;
         }
-        self.number(2..=2)?;
         self.attempt(Scanner::fraction);
-        Some(Written { date: None, clock: None, zone: None, length: self.at })
+        if self.attempt(Scanner::half_of_day).is_none() && !is_padded {
+            return None;
+        }
+        let clock = Scanner { text: self.text, at: start }.clock(Style::WithoutYear, true).flatten();
+        let zone = self.attempt(Scanner::zone);
+        Some(Written { date: None, clock, zone, length: self.at })
     }
 
     fn weekday(&mut self) -> Option<()> {

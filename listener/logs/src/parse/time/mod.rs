@@ -1,10 +1,13 @@
-//! Parses timestamps, with the user's format or else with the `grammar`. Supplies a missing year or zone.
+//! Parses timestamps, with the user's format or else with the `grammar`. Supplies a missing year or zone, and the
+//! `calendar` a missing date.
+mod calendar;
 mod grammar;
 mod order;
 mod scanner;
 #[cfg(test)]
 mod tests;
 
+pub use calendar::{Calendar, Clock, Days};
 pub use grammar::OFFSET_HOURS_MAX;
 pub use order::{Order, Unordered};
 
@@ -44,6 +47,17 @@ impl Default for Zone {
     }
 }
 
+impl Zone {
+    /// How many seconds the zone is east of UTC at a time in µs since 1970.
+    pub(crate) fn east_at(self, time: i64) -> i32 {
+        let time = DateTime::from_timestamp_micros(time).unwrap_or_default().naive_utc();
+        match self {
+            Zone::Fixed(offset) => offset.local_minus_utc(),
+            Zone::Named(zone) => zone.offset_from_utc_datetime(&time).fix().local_minus_utc(),
+        }
+    }
+}
+
 /// The error for a text that names no [`Zone`].
 #[derive(Debug, thiserror::Error)]
 #[error("expected utc, an offset such as +02:00, or a name such as Europe/Berlin")]
@@ -73,6 +87,7 @@ pub struct Stamp {
     pub micros: i64,
     pub is_local: bool,
     pub lacks_year: bool,
+    pub lacks_date: bool,
     /// The date as written and the µs since midnight, if the order of day, month and year is ambiguous.
     pub unordered: Option<(Unordered, i64)>,
 }
@@ -166,7 +181,8 @@ impl TimeReader {
         let rest = &text[start..];
         let span = |length: usize, has_date: bool| Span { start, end: start + length, has_date };
         let own = self.length_of_own(rest).map(|length| {
-            let is_clock = grammar::scan(rest).is_some_and(|it| it.date.is_none() && it.length >= length);
+            let is_clock = self.clock(&rest[..length]).is_some()
+                || grammar::scan(rest).is_some_and(|it| it.date.is_none() && it.length >= length);
             span(length, !is_clock)
         });
         own.or_else(|| grammar::scan(rest).map(|it| span(it.length, it.date.is_some())))

@@ -18,7 +18,7 @@ pub enum Order {
 pub type Reading = (Option<u32>, u32, u32);
 
 /// The numbers of a date in the order in which they are written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unordered {
     pub first: u32,
     pub second: u32,

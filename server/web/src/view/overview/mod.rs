@@ -193,6 +193,9 @@ fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::Pen
     if let Some(live) = &request.site.live {
         page.now(places::senders(request, live.sender_rows()));
     }
+    if let Some(live) = &live {
+        page.now(logs::plans(&live.log_plans()));
+    }
 }
 
 /// A sample of refused input, for tracking down a sender's mistake.

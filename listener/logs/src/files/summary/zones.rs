@@ -1,0 +1,74 @@
+//! Notices a followed log whose times are in another zone than the one that they are read in.
+//!
+//! A file is last changed when its last line is written. If the two times differ by a zone's offset, the zone is wrong:
+//!
+//! ```text
+//! 2025-03-04 00:06:07 ERROR refused     written at 05:06:07 UTC, so the log's zone is -05:00
+//! ```
+use crate::files::Follower;
+use crate::files::entry::Entry;
+use metlog_model::time::SECOND;
+use std::ops::RangeInclusive;
+
+/// All zones differ from each other by a multiple of this many seconds.
+const ZONE_STEP: i64 = 900;
+const DAY_SECONDS: i64 = 86_400;
+/// The offsets that zones have, in seconds east of UTC.
+const OFFSETS: RangeInclusive<i64> = -12 * 3_600..=14 * 3_600;
+/// How many seconds after its time a line may reach the file. Some logs omit the seconds.
+const DELAYS: RangeInclusive<i64> = -5..=65;
+/// While a file changes at least this often, in seconds, its last message but one is about as recent as its last.
+const BUSY_SECONDS: i64 = 10;
+
+impl Follower {
+    /// Compares the last message of the entry `at` with its file's last change, once the file's end is reached.
+    /// `is_holding` says that a later message has been read, but not yet parsed.
+    pub(in crate::files) fn check_zone(&mut self, at: usize, is_holding: bool) {
+        let entry = &mut self.tracked.files[at];
+        let (changed_at, _) = entry.stamp.modified;
+        let is_busy = entry.ended_at.replace(changed_at).is_some_and(|before| changed_at - before <= BUSY_SECONDS);
+        let is_last = entry.is_current && !entry.is_compressed && (is_busy || !is_holding);
+        let Some((time, input)) = entry.seen.last_time.filter(|_| is_last).zip(entry.input) else { return };
+        let east = i64::from(self.parsers[input].zone().east_at(time.micros));
+        let ahead = time.micros.div_euclid(SECOND) - changed_at;
+        let mut error = (ahead + ZONE_STEP / 2).div_euclid(ZONE_STEP) * ZONE_STEP;
+        if !DELAYS.contains(&(error - ahead)) {
+            return;
+        }
+        // A time of day that is ahead of the file's last change has been given the day before.
+        if time.lacks_date && east + error <= *OFFSETS.start() {
+            error += DAY_SECONDS;
+        }
+        let is_wrong = time.is_local && error.abs() > ZONE_STEP && OFFSETS.contains(&(east + error));
+        let zone_error = is_wrong.then_some(error as i32);
+        let is_changed = entry.zone_error.replace(zone_error).flatten() != zone_error;
+        if is_changed && let Some(problem) = self.describe_zone_error(&self.tracked.files[at]) {
+            self.problems.note(problem);
+        }
+    }
+
+    /// Adds a problem for each log whose zone was wrong at the last comparison.
+    pub(in crate::files) fn note_zone_errors(&mut self) {
+        if self.tracked.files.iter().all(|entry| entry.zone_error.flatten().is_none()) {
+            return;
+        }
+        let logs = self.entries_by_log().into_values();
+        let compared = logs.filter_map(|entries| entries.into_iter().rfind(|entry| entry.zone_error.is_some()));
+        for problem in Vec::from_iter(compared.filter_map(|entry| self.describe_zone_error(entry))) {
+            self.problems.note(problem);
+        }
+    }
+
+    fn describe_zone_error(&self, entry: &Entry) -> Option<String> {
+        let error = entry.zone_error??;
+        let east = self.parsers[entry.input?].zone().east_at(entry.stamp.modified.0.saturating_mul(SECOND)) + error;
+        let hours = f64::from(error.abs()) / 3_600.0;
+        let direction = if error < 0 { "before" } else { "after" };
+        let offset = chrono::FixedOffset::east_opt(east)?;
+        Some(format!(
+            "{}: its times are {hours} h {direction} the lines were written, so they seem to be in another zone: \
+             set time_zone (--time-zone) to that zone's name, or to \"{offset}\"",
+            entry.log.name.display()
+        ))
+    }
+}

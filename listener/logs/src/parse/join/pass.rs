@@ -1,0 +1,60 @@
+//! The last step of the joiner: parses a complete record, and passes its message on, drops it or lets it stall.
+use super::Held;
+use crate::framing::is_otlp;
+use crate::parse::{Output, Parsed, Previous, Source, Stall, otlp};
+
+impl<P> Held<P> {
+    pub(super) fn pass(&self, source: &Source, output: &mut Output<'_>) {
+        if output.stall.is_some() {
+            return;
+        }
+        let stream = self.text.envelope.as_ref().map_or(0, |envelope| envelope.stream);
+        let previous = *output.previous;
+        output.previous.passed[stream] = self.end;
+        let tally = output.parser.tally();
+        if is_otlp(self.text.lines.as_bytes()) && output.parser.reads_json() && !source.is_single {
+            if self.pass_otlp(source, output) {
+                return;
+            }
+            output.parser.more.invalid_otlp += 1;
+        }
+        let Output { parser, previous: state, now, each, progress, stall } = output;
+        // The lines of a record that is split into several messages cannot be read again once one is passed on.
+        let progress = progress.filter(|_| previous.passed[stream] < self.end);
+        match parser.parse(&self.text, source, state, *now, progress.map(|progress| (progress, self.end))) {
+            Ok(parsed) if self.is_skipped(parsed, &previous, *now) => parser.reset_to(tally),
+            Ok(parsed) => each(parsed),
+            Err(clue) => {
+                *stall = Some(Box::new(Stall { clue, first_end: self.first_end, end: self.end, previous, tally }));
+            }
+        }
+    }
+
+    /// Passes on each record of a line of OTLP. Returns false if the line is not valid OTLP.
+    fn pass_otlp(&self, source: &Source, output: &mut Output<'_>) -> bool {
+        let Output { parser, previous, now, each, .. } = output;
+        let Some(records) = otlp::records(&self.text.lines, self.text.runtime_time().unwrap_or(*now)) else {
+            return false;
+        };
+        parser.counts.lossy += u64::from(self.text.is_lossy);
+        for record in records {
+            let tally = parser.tally();
+            let parsed = parser.adopt(record, &self.text, source, *now);
+            if self.is_skipped(parsed, previous, *now) {
+                parser.reset_to(tally);
+            } else {
+                each(parsed);
+            }
+        }
+        true
+    }
+
+    /// Whether the message is dropped, because it was already old when its file was first seen.
+    fn is_skipped(&self, parsed: Parsed<'_>, previous: &Previous, now: i64) -> bool {
+        let time = match parsed {
+            Parsed::Text(record) | Parsed::Json(record, _) => record.timestamp,
+            Parsed::Statistic(_) => now,
+        };
+        previous.skipped.is_some_and(|skip| self.first_end <= skip.until && time < skip.before)
+    }
+}

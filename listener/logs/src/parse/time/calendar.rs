@@ -1,0 +1,141 @@
+//! Finds the dates of a log whose lines have only a *clock*: a time of day.
+//!
+//! The last line was written at the file's last change, and a day begins wherever the clock wraps:
+//!
+//! ```text
+//! 23:59:58 saved      4 March
+//! 00:00:03 refused    5 March, because the file was last changed on 5 March at 00:00:04
+//! ```
+//!
+//! The date of a line thus depends on the rest of its file, which is read once more to make the file's [`Calendar`].
+use super::grammar::{self, WrittenZone};
+use super::{DISORDER_MICROSECONDS, Moment, Stamp, TimeReader, fields, storable};
+use chrono::{DateTime, Timelike};
+use metlog_formats::syslog::zones;
+use metlog_model::time::{DAY, HOUR, SECOND};
+use std::fmt;
+use std::sync::{Arc, LazyLock};
+
+/// The furthest that a clock goes back within one day: when summer time ends, and threads write out of order.
+const STEP_BACK_MAX: i64 = HOUR + DISORDER_MICROSECONDS;
+
+/// A time of day without a date.
+#[derive(Debug, Clone, Copy)]
+pub struct Clock {
+    /// µs since midnight.
+    micros: i64,
+    /// Seconds east of UTC, if the line states its zone.
+    east: Option<i32>,
+}
+
+/// The days of the messages in a part of a file. Offsets are those at which messages end.
+#[derive(Debug, Default)]
+pub struct Days {
+    /// For each change of day, the offset of the last message before the change, and the number of the new day. The
+    /// first day has the number 0.
+    changes: Vec<(u64, i64)>,
+    /// The offset and the clock of the last message.
+    last: Option<(u64, Clock)>,
+    /// The first day's date, in days since 1970.
+    first_date: i64,
+}
+
+impl Days {
+    /// Adds the next message.
+    pub fn push(&mut self, offset: u64, clock: Clock) {
+        let Some((previous_offset, previous)) = self.last.replace((offset, clock)) else { return };
+        let step = clock.micros - previous.micros;
+        let day = self.number_at(u64::MAX);
+        if step < -STEP_BACK_MAX {
+            self.changes.push((previous_offset, day + 1));
+        } else if step > DAY - DISORDER_MICROSECONDS {
+            // A line from just before midnight was written after a line of the new day.
+            self.changes.push((previous_offset, day - 1));
+        }
+    }
+
+    /// Dates the days, so that the last message is the one of the file's last change.
+    pub fn finish(mut self, times: &TimeReader, now: i64) -> Days {
+        if let Some((_, clock)) = self.last {
+            self.first_date = times.latest_date(clock, now) - self.number_at(u64::MAX);
+        }
+        self
+    }
+
+    fn number_at(&self, offset: u64) -> i64 {
+        let earlier = self.changes.partition_point(|(before, _)| *before < offset);
+        self.changes[..earlier].last().map_or(0, |(_, day)| *day)
+    }
+}
+
+/// The [`Days`] of a file, which are found only if a line needs them.
+#[derive(Clone)]
+pub struct Calendar(Arc<LazyLock<Days, Box<dyn FnOnce() -> Days + Send>>>);
+
+impl Calendar {
+    pub fn new(find_days: impl FnOnce() -> Days + Send + 'static) -> Calendar {
+        Calendar(Arc::new(LazyLock::new(Box::new(find_days))))
+    }
+
+    /// The date of the message that ends at `offset`, in days since 1970. `None` if the message was appended later.
+    pub fn date_at(&self, offset: u64) -> Option<i64> {
+        let days: &Days = &self.0;
+        let (last_offset, _) = days.last?;
+        (offset <= last_offset).then(|| days.first_date + days.number_at(offset))
+    }
+}
+
+impl PartialEq for Calendar {
+    fn eq(&self, other: &Calendar) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl fmt::Debug for Calendar {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Calendar")
+    }
+}
+
+impl TimeReader {
+    /// Parses a text that consists only of a time of day.
+    pub(in crate::parse) fn clock(&self, text: &str) -> Option<Clock> {
+        let text = text.trim();
+        if let Some(format) = &self.format {
+            let (parsed, name, rest) = fields(format, text)?;
+            let has_date = parsed.day().or(parsed.ordinal()).is_some() || parsed.timestamp().is_some();
+            let time = parsed.to_naive_time().ok().filter(|_| rest.is_empty() && !has_date)?;
+            let micros = i64::from(time.num_seconds_from_midnight()) * SECOND + i64::from(time.nanosecond() / 1_000);
+            return Clock::new(micros, parsed.offset().map(WrittenZone::Offset).or(name.map(WrittenZone::Name)));
+        }
+        let written = grammar::scan(text).filter(|it| it.date.is_none() && it.length == text.len())?;
+        Clock::new(written.clock?, written.zone)
+    }
+
+    /// Combines a clock with its `date` from a [`Calendar`], or else with the latest date that is possible.
+    pub(in crate::parse) fn date_clock(&self, clock: Clock, date: Option<i64>, moment: Moment) -> Option<Stamp> {
+        let date = date.unwrap_or_else(|| self.latest_date(clock, moment.now));
+        let local = DateTime::from_timestamp_micros(date * DAY + clock.micros)?.naive_utc();
+        let stamp = self.resolve(local, clock.east.map(WrittenZone::Offset), moment)?;
+        storable(stamp.micros).map(|_| Stamp { lacks_date: true, ..stamp })
+    }
+
+    /// The last date, in days since 1970, on which the clock is not after the file's last change.
+    fn latest_date(&self, clock: Clock, now: i64) -> i64 {
+        let latest = self.last_written(now) + DISORDER_MICROSECONDS;
+        let east = clock.east.unwrap_or_else(|| self.zone.east_at(latest));
+        (latest + i64::from(east) * SECOND - clock.micros).div_euclid(DAY)
+    }
+}
+
+impl Clock {
+    /// Returns `None` if the zone has an unknown or ambiguous name.
+    fn new(micros: i64, zone: Option<WrittenZone<'_>>) -> Option<Clock> {
+        let east = match zone {
+            None => None,
+            Some(WrittenZone::Offset(east)) => Some(east),
+            Some(WrittenZone::Name(name)) => Some(zones::offset_of(name)?),
+        };
+        Some(Clock { micros, east })
+    }
+}
