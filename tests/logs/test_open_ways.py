@@ -120,8 +120,8 @@ def test_rotations_have_the_settings_and_rules_of_their_log_by_every_way(binary,
     config = tmp_path / "files.toml"
     config.write_text(files + masking("accounts"))
     sql = """
-        select logger, fields['email'] as email, fields['service.name'] as service, date_part('hour', timestamp) as hour,
-            count(*) as n
+        select logger, fields['email'] as email, fields['service.name'] as service,
+            date_part('hour', timestamp) as hour, count(*) as n
         from messages group by 1, 2, 3, 4 order by 1
     """
     expected = [

@@ -124,7 +124,7 @@ pub struct CheckOptions {
     /// Show what the rules make of the log lines in this file, or of standard input for `-`.
     #[arg(long, value_name = "FILE", conflicts_with = "online")]
     pub lines: Option<PathBuf>,
-    /// The logger of those lines, instead of the one that they or the file's name give.
+    /// The logger of those lines, instead of the one that they or the log's name give.
     #[arg(long, value_name = "NAME", requires = "lines")]
     pub logger: Option<String>,
 }

@@ -66,7 +66,7 @@ pub struct ImportOptions {
     pub to: String,
     #[command(flatten)]
     pub server: ServerOptions,
-    /// Logger of the messages; by default the one that a line names, or the file's name.
+    /// Logger of the messages; by default the one that a line names, or the log's name.
     #[arg(long)]
     pub logger: Option<String>,
     /// The service that these messages belong to, as their field `service.name`.

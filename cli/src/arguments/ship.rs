@@ -90,7 +90,7 @@ pub struct ReplayOptions {
     /// Type of the messages made from plain lines.
     #[arg(long = "type", value_name = "TYPE", default_value = "line")]
     pub r#type: String,
-    /// Logger of the messages made from plain lines; by default the file's name.
+    /// Logger of the messages made from plain lines; by default the log's name.
     #[arg(long)]
     pub logger: Option<String>,
     /// The service that these messages belong to, as their field `service.name`.

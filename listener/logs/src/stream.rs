@@ -66,6 +66,7 @@ impl Stream {
     /// Makes the identity's name the default logger.
     pub fn set_identity(&mut self, identity: &Identity) {
         self.planner.joiner.source.name.clone_from(&identity.name);
+        self.planner.joiner.source.is_name_configured = identity.is_name_configured;
     }
 
     /// True if the next step may block.

@@ -30,12 +30,13 @@ impl Recipe {
         let config = config::look_into(config)?;
         let configured = config.intake;
         let mut intake = Options::default();
+        intake.file_mentions = configured.mentions();
         intake.files = configured.files.into_iter().map(|input| template.override_input(input)).collect();
         intake.file_keys = configured.file_keys.into_iter().map(|keys| template.override_keys(keys)).collect();
         intake.file_services = configured.file_services;
         intake.file_fields = configured.file_fields;
         intake.files_for_settings = intake.files.len();
-        let naming = Naming::new(&intake.files, &[]);
+        let naming = Naming::new(&intake.files, &intake.file_mentions);
         intake.files.push(template.input(Format::Auto));
         intake.file_keys.push(template.keys());
         let hostname = config::look_into(None)?.listener.hostname;
@@ -46,17 +47,24 @@ impl Recipe {
     pub fn set_files(&mut self, sources: &Sources, query: &str) {
         self.intake.files[self.intake.files_for_settings].paths.clone_from(&sources.files);
         let mut unmatched = Vec::new();
+        let mut renamed = None;
         for file in &sources.files {
             let identity = self.naming.identify(file);
             let own_name = file.file_name().unwrap_or_default().to_string_lossy();
-            if identity.name != own_name && files::mentions(query, &own_name) {
+            let is_renamed = identity.name != own_name && !identity.is_name_configured;
+            if is_renamed && files::mentions(query, &own_name, &identity.name) {
                 let log = &identity.name;
                 logs::say(&format!("{}: its logger is {own_name} and not {log}, as in the query", file.display()));
                 self.intake.file_mentions.push(own_name.into_owned());
+            } else if is_renamed && (query.is_empty() || query.contains("logger")) {
+                renamed.get_or_insert_with(|| format!("{own_name} has the logger {}", identity.name));
             }
             if identity.input.is_none() {
                 unmatched.push(sources.name_of(file));
             }
+        }
+        if let Some(example) = renamed {
+            logs::say(&format!("{example}: to tell the files of a log apart, use the field log.file.path"));
         }
         if let Some((first, more)) = unmatched.split_first()
             && let Some(logger) = self.configured_logger_with_rules()

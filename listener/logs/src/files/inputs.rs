@@ -185,7 +185,7 @@ fn has_wildcard(text: &str) -> bool {
 }
 
 /// The path as a glob pattern. `None` if the path has no wildcard, or a file has exactly that name.
-pub(super) fn as_pattern(path: &Path) -> Option<&str> {
+fn as_pattern(path: &Path) -> Option<&str> {
     path.to_str().filter(|text| has_wildcard(text) && path.symlink_metadata().is_err())
 }
 
@@ -195,7 +195,7 @@ fn split_pattern(pattern: &str) -> (&Path, &str) {
     slash.map_or((Path::new("."), pattern), |at| (Path::new(&pattern[..=at]), &pattern[at + 1..]))
 }
 
-pub(super) fn resolve_pattern(pattern: &str) -> PathBuf {
+fn resolve_pattern(pattern: &str) -> PathBuf {
     let (directory, rest) = split_pattern(pattern);
     let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
     Path::new(&Pattern::escape(&directory.to_string_lossy())).join(rest)

@@ -6,6 +6,7 @@
 use super::Lag;
 use super::inputs::Input;
 use super::listing::{self, Candidate, FileId, Log, Stamp};
+use super::naming::Naming;
 use super::seam::{self, Cut};
 use crate::parse::Keys;
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,9 @@ struct Content {
     crc: u32,
     /// The modification time, in seconds since 1970.
     modified: i64,
+    /// The checksum of the name of the file's log, which can depend on the other files in its directory.
+    #[serde(default)]
+    log_name: u32,
 }
 
 /// Why files must be read again from the start.
@@ -135,7 +139,8 @@ impl Inventory {
     ) -> io::Result<(Content, Option<Outdated>)> {
         let file = found.open()?;
         let size = found.stamp.size;
-        let mut content = Content { id: found.id, bytes: 0, crc: 0, modified: found.stamp.modified.0 };
+        let log_name = crc32c::crc32c(Naming::default().identify(Path::new(name)).name.as_bytes());
+        let mut content = Content { id: found.id, bytes: 0, crc: 0, modified: found.stamp.modified.0, log_name };
         let mut outdated = None;
         if let Some(before) = self.files.get(name) {
             content.extend(&file, before.bytes.min(size))?;
@@ -144,6 +149,8 @@ impl Inventory {
                 outdated = Some(Outdated::Changed(name.to_owned()));
             } else if is_redated {
                 outdated = Some(Outdated::Redated(name.to_owned()));
+            } else if log_name != before.log_name {
+                outdated = Some(Outdated::Rotated);
             } else if size > before.bytes {
                 let (input, keys) = settings(Path::new(name));
                 let cut = Cut { offset: before.bytes, modified: before.modified };

@@ -316,13 +316,12 @@ impl Follower {
         self.problems = Problems::default();
         let entries = &self.tracked.files;
         self.watched = Watched::find(inputs, self.settings_only, excluded, entries, &self.watched, &mut self.problems);
-        let are_separate = self.settings_only > 0;
-        let with_settings = if are_separate { &inputs[..self.settings_only.min(inputs.len())] } else { inputs };
-        let naming = Naming::new(with_settings, &self.mentions);
-        self.identities.clear();
-        for (log, reason) in self.watched.logs.iter().zip(&self.watched.reasons) {
-            self.identities.push(naming.identify_resolved(log, (!are_separate).then_some(reason.input)));
-        }
+        let naming = if self.settings_only > 0 {
+            Naming::new(&inputs[..self.settings_only.min(inputs.len())], &self.mentions)
+        } else {
+            Naming::from_watched(inputs, &self.watched, &self.mentions)
+        };
+        self.identities = self.watched.logs.iter().map(|log| naming.identify_resolved(log)).collect();
         self.list()
     }
 

@@ -80,9 +80,9 @@ pub struct Previous {
     /// Whether any line has had the prefix of `docker compose logs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_prefixes: bool,
-    /// The clue of the last message, if it had one.
+    /// The clue of the last message if it had one, and how many messages in a row have had that clue, up to a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    clue: Option<u32>,
+    clue: Option<(u32, u8)>,
 }
 
 /// The last timestamp found in a line, and when that line was read.
@@ -170,6 +170,8 @@ struct Stall {
 pub(crate) struct Source {
     /// The logger of messages that name none.
     pub name: String,
+    /// Whether `name` is also the logger of messages that name one.
+    pub is_name_configured: bool,
     /// The log's path, if messages are to carry it as a field.
     path: Option<String>,
     /// The fields that describe the log's container.
@@ -200,6 +202,7 @@ impl Source {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         Source {
             name,
+            is_name_configured: false,
             path: None,
             fields: container::kubernetes_fields(path),
             service: None,

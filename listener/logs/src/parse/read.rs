@@ -33,7 +33,7 @@ impl Parser {
     fn read(&mut self, text: &Text, source: &Source, previous: &mut Previous, now: i64) -> Found {
         let is_in_container = text.runtime_time().is_some();
         let container = text.container(source).filter(|_| self.format != Format::Lines);
-        let takes_logger = self.logger.is_none() && container.is_none();
+        let takes_logger = self.logger.is_none() && container.is_none() && !source.is_name_configured;
         let before = previous.timestamp;
         let shown = previous.shown;
         let has_layout = text.head.is_some_and(|head| !head.is_placed());
@@ -117,6 +117,9 @@ impl Parser {
         }
         self.is_local = time.is_some_and(|time| time.is_local);
         self.seen.last_time = time.filter(|_| is_own);
+        if let (Some(days), Some(dated)) = (&mut self.days, self.seen.last_time.filter(|time| !time.lacks_date)) {
+            days.push_dated(dated.micros);
+        }
         self.record.timestamp = self.timestamp(timestamp, invalid_times, previous, context);
         self.record.severity = severity.unwrap_or(Severity::default().number());
         // Colour codes would split the words that people search for.

@@ -4,11 +4,16 @@
 //! app.log.2.gz          app.log, because only a rotation has such a name
 //! app-2025-03-04.log    app.log if that file exists or is configured; otherwise a log of its own
 //! ```
+mod mentions;
 #[cfg(test)]
 mod tests;
 
-use super::inputs::{Input, MATCHING, Pattern, as_pattern, resolve_pattern};
-use super::listing::{Log, Resolver, originals, uncompressed};
+pub use mentions::mentions;
+
+use super::inputs::{Input, MATCHING, Pattern, Problems, Watched};
+use super::listing::{Log, originals, uncompressed};
+use crate::parse;
+use chrono::NaiveDate;
 use std::collections::HashMap;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -22,10 +27,12 @@ const FILE_NAME_BYTES_MAX: usize = 255;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identity {
-    /// The path of the file's log. This is the file's own path, unless the file is a rotation.
+    /// The path of the file's log. This is the file's own path, unless the file is a rotation or the target of a link.
     pub log: PathBuf,
     /// The logger of the file's messages, unless they or the settings name one.
     pub name: String,
+    /// Whether `name` is the logger that is configured for the log, which the messages do not replace.
+    pub is_name_configured: bool,
     /// The index of the input whose settings apply, if any input matches the file or its log.
     pub input: Option<usize>,
 }
@@ -33,11 +40,13 @@ pub struct Identity {
 /// Finds the logs and the settings of files.
 #[derive(Debug, Default)]
 pub struct Naming {
-    /// The paths that inputs name without a wildcard, each with the index of the first such input.
-    named: HashMap<PathBuf, usize>,
-    /// The inputs' patterns in order, each with the index of its input.
+    /// The paths that the inputs name or match, each with the index of the first such input.
+    found: HashMap<PathBuf, usize>,
+    /// For each of those paths that is a symbolic link, its target and then the link.
+    links: HashMap<PathBuf, PathBuf>,
+    /// The inputs' patterns in order, each with the index of its input. They also match logs that do not exist now.
     patterns: Vec<(usize, Pattern)>,
-    /// The inputs without their paths, for their exclusions.
+    /// The inputs without their paths.
     inputs: Vec<Input>,
     mentions: Vec<String>,
 }
@@ -45,56 +54,79 @@ pub struct Naming {
 impl Naming {
     /// `mentions` are the texts of rules and queries. A rotation that one of them names keeps its own name.
     pub fn new(inputs: &[Input], mentions: &[String]) -> Naming {
+        let watched = Watched::find(inputs, 0, &[], &[], &Watched::default(), &mut Problems::default());
+        Naming::from_watched(inputs, &watched, mentions)
+    }
+
+    /// Like [`Naming::new`], for inputs whose logs have already been found.
+    pub(super) fn from_watched(inputs: &[Input], watched: &Watched, mentions: &[String]) -> Naming {
         let mut naming = Naming { mentions: mentions.to_vec(), ..Naming::default() };
-        let mut resolver = Resolver::default();
-        for (at, input) in inputs.iter().enumerate() {
-            for path in &input.paths {
-                if let Some(pattern) = as_pattern(path) {
-                    let resolved = Pattern::new(&resolve_pattern(pattern).to_string_lossy());
-                    naming.patterns.extend(resolved.map(|pattern| (at, pattern)));
-                    continue;
-                }
-                for path in resolver.resolve(path).paths() {
-                    naming.named.entry(path.clone()).or_insert(at);
-                }
+        for (log, reason) in watched.logs.iter().zip(&watched.reasons) {
+            naming.found.insert(log.name.clone(), reason.input);
+            if log.target != log.name {
+                naming.links.entry(log.target.clone()).or_insert_with(|| log.name.clone());
             }
-            naming.inputs.push(Input { exclude: input.exclude.clone(), ..Input::default() });
+        }
+        for (at, pattern) in &watched.patterns {
+            naming.patterns.extend(Pattern::new(&pattern.to_string_lossy()).map(|pattern| (*at, pattern)));
+        }
+        for Input { exclude, parse, .. } in inputs {
+            let parse = parse::Options { logger: parse.logger.clone(), ..parse::Options::default() };
+            naming.inputs.push(Input { exclude: exclude.clone(), parse, ..Input::default() });
         }
         naming
     }
 
     /// The log, the name and the settings of the file at `path`.
     pub fn identify(&self, path: &Path) -> Identity {
-        self.identify_resolved(&Log::resolve(path), None)
+        self.identify_resolved(&Log::resolve(path))
     }
 
-    /// Like [`Naming::identify`]. `found_by` is the first input that matches the file, if that is already known.
-    pub(super) fn identify_resolved(&self, file: &Log, found_by: Option<usize>) -> Identity {
-        let log = self.log_of(&file.name);
-        let own_name = file_name(&file.name);
-        let is_mentioned = log != file.name && self.mentions.iter().any(|text| mentions(text, &own_name));
-        let name = if is_mentioned { own_name } else { file_name(&log) };
-        let own_input = found_by.or_else(|| file.paths().into_iter().filter_map(|path| self.first_match(path)).min());
-        // The first input wins, as for any file that several inputs match. But settings that name a rotation are meant
-        // for that rotation.
-        let is_named = own_input.is_some() && self.named.get(&file.name) == own_input.as_ref();
-        let log_input = if is_named || log == file.name { None } else { self.first_match(&log) };
-        Identity { log, name, input: own_input.into_iter().chain(log_input).min() }
+    pub(super) fn identify_resolved(&self, file: &Log) -> Identity {
+        let configured = file.paths().into_iter().find_map(|path| self.configured_path(path));
+        let path = configured.unwrap_or(&file.name);
+        let log = self.log_of(path);
+        let own_input = self.first_input(path);
+        if log == *path {
+            return Identity { name: file_name(&log), is_name_configured: false, log, input: own_input };
+        }
+        let log_input = self.first_input(&log);
+        // An input that matches a rotation, but not its log, is meant for rotations.
+        let input = own_input.filter(|at| !self.matches(*at, &log)).or(log_input);
+        let logger = log_input.and_then(|at| self.inputs[at].parse.logger.clone());
+        let is_name_configured = logger.is_some();
+        let own_name = file_name(path);
+        let log_name = file_name(&log);
+        let is_mentioned = self.mentions.iter().any(|text| mentions(text, &own_name, &log_name));
+        let name = logger.unwrap_or(if is_mentioned { own_name } else { log_name });
+        Identity { log, name, is_name_configured, input }
+    }
+
+    /// The path under which an input has found this file: the file's own, or that of a link to it.
+    fn configured_path(&self, path: &Path) -> Option<&PathBuf> {
+        self.found.get_key_value(path).map(|(path, _)| path).or_else(|| self.links.get(path))
     }
 
     fn log_of(&self, path: &Path) -> PathBuf {
         for original in originals(path) {
-            if is_surely_rotation(path, &original) || self.named.contains_key(&original) || original.is_file() {
+            if let Some(configured) = self.configured_path(&original) {
+                return if *configured == original { self.log_of(&original) } else { configured.clone() };
+            }
+            if is_surely_rotation(path, &original) || original.is_file() {
                 return self.log_of(&original);
             }
         }
         path.to_owned()
     }
 
-    fn first_match(&self, path: &Path) -> Option<usize> {
-        let mut patterns = self.patterns.iter().filter(|(at, _)| !self.inputs[*at].excludes(path));
-        let matching = patterns.find(|(_, pattern)| pattern.matches_path_with(path, MATCHING)).map(|(at, _)| *at);
-        matching.into_iter().chain(self.named.get(path).copied()).min()
+    fn first_input(&self, path: &Path) -> Option<usize> {
+        self.found.get(path).copied().or_else(|| (0..self.inputs.len()).find(|at| self.matches(*at, path)))
+    }
+
+    fn matches(&self, input: usize, path: &Path) -> bool {
+        let mut patterns = self.patterns.iter().filter(|(at, _)| *at == input);
+        let is_match = patterns.any(|(_, pattern)| pattern.matches_path_with(path, MATCHING));
+        self.found.get(path) == Some(&input) || (is_match && !self.inputs[input].excludes(path))
     }
 }
 
@@ -102,8 +134,8 @@ impl Identity {
     /// A path that is the same for all files that hand a plan on to each other. Those are the files of one log, and
     /// files that differ only in the date in their names.
     pub(super) fn series(&self) -> PathBuf {
-        let is_without_date = |original: &PathBuf| count_digits(&self.log) >= count_digits(original) + DATE_DIGITS;
-        originals(&self.log).into_iter().rfind(is_without_date).unwrap_or_else(|| self.log.clone())
+        let undated = originals(&self.log).into_iter().rfind(|original| adds_date(&self.log, original));
+        undated.unwrap_or_else(|| self.log.clone())
     }
 }
 
@@ -124,15 +156,6 @@ pub fn is_name_of(name: &str, file: &str) -> bool {
     direct.iter().any(is_named) || direct.first().is_some_and(|shortest| originals(shortest).iter().any(is_named))
 }
 
-/// Whether the text of a rule or a query has this file name as a whole value, and not as the end of a path or pattern.
-pub fn mentions(text: &str, name: &str) -> bool {
-    let is_in_name = |c: char| c.is_alphanumeric() || "._-".contains(c);
-    text.match_indices(name).any(|(at, _)| {
-        let continues_path = text[..at].ends_with(|c: char| is_in_name(c) || "/%*".contains(c));
-        !continues_path && !text[at + name.len()..].starts_with(is_in_name)
-    })
-}
-
 /// Whether the name alone shows that a file is a rotation of `original`. `worker-1.log` and `web-1` may be logs of
 /// their own, unlike `app.log-1`, `syslog.1`, `messages-20250304` and `notes.gz`.
 fn is_surely_rotation(path: &Path, original: &Path) -> bool {
@@ -143,13 +166,18 @@ fn is_surely_rotation(path: &Path, original: &Path) -> bool {
     let is_counter = suffix.starts_with(b".") && digits <= COUNTER_DIGITS_MAX;
     let has_extension = original.extension().is_some_and(|it| it.as_bytes().iter().all(u8::is_ascii_alphabetic));
     let ends_with_letter = original_name.last().is_some_and(u8::is_ascii_alphabetic);
-    suffix.is_empty() || has_extension || (ends_with_letter && (is_counter || digits >= DATE_DIGITS))
+    suffix.is_empty() || has_extension || (ends_with_letter && (is_counter || adds_date(path, original)))
 }
 
 fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-fn count_digits(path: &Path) -> usize {
-    path.as_os_str().as_bytes().iter().filter(|byte| byte.is_ascii_digit()).count()
+/// Whether a file's name is that of `original` with a date added, such as `-2025-03-04`.
+fn adds_date(path: &Path, original: &Path) -> bool {
+    let bytes = path.as_os_str().as_bytes();
+    let common = bytes.iter().zip(original.as_os_str().as_bytes()).take_while(|(own, other)| own == other).count();
+    let digits = bytes[common..].iter().filter(|byte| byte.is_ascii_digit()).map(|byte| char::from(*byte));
+    let digits = String::from_iter(digits.take(DATE_DIGITS));
+    digits.len() == DATE_DIGITS && digits.starts_with("20") && NaiveDate::parse_from_str(&digits, "%Y%m%d").is_ok()
 }

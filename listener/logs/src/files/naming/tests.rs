@@ -28,10 +28,11 @@ fn rotations_get_the_name_of_their_log_and_other_files_keep_theirs() {
 #[test]
 fn a_rotation_that_is_mentioned_keeps_its_name() {
     let name = |text: &str| Naming::new(&[], &[text.to_owned()]).identify(Path::new("/nowhere/app.log.1")).name;
-    for text in ["logger = 'app.log.1'", "logger=app.log.1 refused", "app.log.1"] {
+    let patterns = ["logger=app.log.*", r#"logger~"\.\d$""#, "logger LIKE '%.1'", "logger not like 'app.log._'"];
+    for text in ["logger = 'app.log.1'", "logger=app.log.1 refused", "app.log.1"].into_iter().chain(patterns) {
         assert_eq!(name(text), "app.log.1", "{text}");
     }
-    for text in ["'app.log.12'", "'webapp.log.1'", "'app.log.1.gz'", "like '%app.log.1'", "'/nowhere/app.log.1'"] {
+    for text in ["'app.log.12'", "'webapp.log.1'", "'app.log.1.gz'", "path like '%app.log.1'", "logger=app*"] {
         assert_eq!(name(text), "app.log", "{text}");
     }
 }
@@ -41,17 +42,49 @@ fn a_rotation_gets_the_settings_of_its_log_unless_it_has_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let input = |path: &str| Input { paths: vec![directory.path().join(path)], ..Input::default() };
     let pattern = Input { exclude: vec![Pattern::new("debug*").unwrap()], ..input("*.log") };
-    let naming = Naming::new(&[input("app.log"), pattern, input("app.log.9"), input("*.gz")], &[]);
+    let naming = Naming::new(&[input("app.log"), pattern, input("app.log.9"), input("*.gz"), input("*")], &[]);
     for (file, expected) in [
         ("app.log", Some(0)),
-        ("app.log.2.gz", Some(0)),
+        ("app.log.2", Some(0)),
+        ("app.log.2.gz", Some(3)),
         ("app-2025-03-04.log", Some(0)),
         ("db.log.1", Some(1)),
         ("app.log.9", Some(2)),
         ("debug.log.1.gz", Some(3)),
-        ("debug.log.1", None),
+        ("debug.log.1", Some(4)),
         ("deep/app.log", None),
     ] {
         assert_eq!(naming.identify(&directory.path().join(file)).input, expected, "{file}");
     }
+}
+
+#[test]
+fn links_and_inputs_for_rotations_do_not_hide_the_configured_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    fs::create_dir_all(path("releases/12")).unwrap();
+    fs::write(path("releases/12/shop.log"), "").unwrap();
+    std::os::unix::fs::symlink(path("releases/12"), path("current")).unwrap();
+    std::os::unix::fs::symlink(path("out.log"), path("app.log")).unwrap();
+    let input = |name: &str| Input { paths: vec![path(name)], ..Input::default() };
+    let mut accounts = input("db.log");
+    accounts.parse.logger = Some("accounts".to_owned());
+    let naming = Naming::new(&[input("*.gz"), input("c*/shop.log"), input("app.log"), accounts], &[]);
+    for (file, name, input) in [
+        ("current/shop.log", "shop.log", 1),
+        ("releases/12/shop.log.1", "shop.log", 1),
+        ("out.log", "app.log", 2),
+        ("out.log.1", "app.log", 2),
+        ("db.log.1.gz", "accounts", 0),
+    ] {
+        let identity = naming.identify(&path(file));
+        assert_eq!((identity.name.as_str(), identity.input), (name, Some(input)), "{file}");
+    }
+}
+
+#[test]
+fn only_a_date_makes_files_one_series() {
+    let series = |name: &str| Naming::default().identify(&Path::new("/nowhere").join(name)).series();
+    assert_eq!(series("app-2025-03-04.log"), series("app-2025-04-01.log.gz"));
+    assert_ne!(series("host-192.168.1.10.log"), series("host-192.168.1.11.log"));
 }

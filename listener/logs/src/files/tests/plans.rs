@@ -63,7 +63,15 @@ fn stray_lines_do_not_keep_a_later_format_from_being_found() {
     journal.append("app.log", [&*prose, &lettered("E"), &prose, &lettered("IIIWE")].concat());
     assert_eq!(severities(&mut journal)[600..], [6, 6, 6, 6, 4, 3]);
     let plan = journal.read(0).plans().remove(0).plan;
-    assert!(plan[0].contains("level not found") && plan[2].starts_with("later: time at the start; level in column 1"));
+    assert!(plan[0].contains("level not found") && plan[1].starts_with("later: time at the start; level in column 1"));
+}
+
+#[test]
+fn a_long_run_of_a_new_format_is_found_after_a_short_one() {
+    let mut journal = Journal::new();
+    let prose = "2025-03-04 05:06:07 saved\n".repeat(300);
+    journal.append("app.log", [&*prose, &lettered("EE"), &prose, &lettered(&"E".repeat(10))].concat());
+    assert_eq!(severities(&mut journal)[605..], [3; 7]);
 }
 
 #[test]

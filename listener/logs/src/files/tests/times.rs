@@ -93,6 +93,20 @@ fn a_followed_log_with_times_of_day_may_be_silent_for_days() {
 }
 
 #[test]
+fn times_of_day_may_be_rare_or_nightly_or_give_way_to_dates() {
+    let nights = [0, 600, 86_400, 87_000].map(|seconds| TIME + seconds);
+    let journal = Journal::new();
+    for time in nights {
+        write(&journal, &format!("[%T] INFO     a{}", "\n           ERROR    b".repeat(20)), time, 0);
+    }
+    write(&journal, "%F %T INFO restarted", TIME + 90_000, 0);
+    touch(&journal.path("app.log"), TIME + 5 * 86_400);
+    let mut times = read_times(journal.path("app.log"), parse::Options { format: Format::Auto, ..Default::default() });
+    times.dedup();
+    assert_eq!(times, [&nights[..], &[TIME + 90_000]].concat());
+}
+
+#[test]
 fn a_duration_in_a_dated_log_is_no_time_of_day() {
     let mut journal = Journal::new();
     journal.append("app.log", "2025-03-04 05:06:07 INFO a\n2025-03-04 05:06:07 INFO b\n00:00:05 INFO elapsed\n");

@@ -18,6 +18,9 @@ const SEARCHED_BYTES: usize = 1_024;
 /// The number of digits in the seconds since 1970.
 const EPOCH_DIGITS: usize = 10;
 
+/// The longest run of messages with one clue that is told from a shorter run.
+const RUN_MAX: u8 = 16;
+
 /// What the parser has found in a message.
 #[derive(Debug, Clone, Copy)]
 pub struct Found {
@@ -98,6 +101,17 @@ impl Parser {
             clue.add(b"an inner line");
         }
     }
+}
+
+/// Changes a clue each time that its `run` of messages has doubled, so that earlier stray lines cannot have used up the
+/// clue of a new format. Within a sample, which has already seen the run, only the second message changes the clue.
+pub fn with_run(clue: Option<u32>, run: &mut Option<(u32, u8)>, is_surveyed: bool) -> Option<u32> {
+    let earlier = run.take();
+    let clue = clue?;
+    let length = earlier.filter(|(same, _)| *same == clue).map_or(1, |(_, length)| RUN_MAX.min(length + 1));
+    *run = Some((clue, length));
+    let counted = if is_surveyed { length.min(2) } else { length };
+    Some(clue ^ (counted.ilog2() << 24))
 }
 
 fn add_possible_level_places(lines: &str, head: Option<Head>, plan: &Plan, clue: &mut Clue) {

@@ -1,5 +1,6 @@
 //! The first and last steps of parsing a message: recognises Metlog JSON, and then completes any record with the logger
 //! and the fields of its source.
+use super::clues;
 use crate::docker;
 use crate::lines::LINE_BYTES_MAX;
 use crate::parse::compose::Prefix;
@@ -40,10 +41,9 @@ impl Parser {
                 self.counts.texts += 1;
                 let found = self.read(text, source, previous, written_at);
                 if let Some((progress, end)) = watch {
-                    let clue = self.clue(&text.lines, &found, &source.plan, end <= progress.surveyed_until);
-                    // A run of like lines has a clue of its own, which earlier stray lines cannot have used up.
-                    let is_repeated = std::mem::replace(&mut previous.clue, clue) == clue;
-                    let clue = clue.map(|clue| clue ^ u32::from(is_repeated));
+                    let is_surveyed = end <= progress.surveyed_until;
+                    let clue = self.clue(&text.lines, &found, &source.plan, is_surveyed);
+                    let clue = clues::with_run(clue, &mut previous.clue, is_surveyed);
                     if let Some(clue) = clue.filter(|clue| progress.is_due(*clue, end)) {
                         return Err(clue);
                     }

@@ -23,8 +23,6 @@ const BANNER_MESSAGES_MAX: usize = 100;
 /// A sample from the middle of a file needs this many messages to show a new format. Fewer may be mere exceptions, so
 /// they only show keys whose names are beyond doubt.
 const NEW_FORMAT_MESSAGES_MIN: usize = 4;
-/// With fewer messages than this, such a sample may be a run of sentences that happen to have words like `error`.
-const NEW_LEVEL_MESSAGES_MIN: usize = 32;
 /// The most keys or places that a plan keeps for one purpose.
 const CHOICES_MAX: usize = 8;
 /// The most lines in the description of a plan.
@@ -36,6 +34,8 @@ struct Sample<'s> {
     lines: Vec<(&'s str, u64)>,
     /// The offset of the first line.
     start: u64,
+    /// False if the end of the file has cut the sample short.
+    is_full: bool,
     /// The file, with the plan so far.
     source: &'s Source,
     /// What the file's earlier lines have shown.
@@ -79,7 +79,7 @@ impl Draft<'_> {
 
     /// Parses the sample with the plan, and records how each message was read.
     fn observe(&mut self) {
-        let Sample { lines, start, source, previous, now } = self.sample;
+        let Sample { lines, start, source, previous, now, .. } = self.sample;
         let mut source = Source { plan: self.plan.clone(), ..(*source).clone() };
         let previous = if *start == 0 {
             source.table = None;
@@ -136,6 +136,8 @@ impl Parser {
         let keeper = Timekeeper { times: &self.times, now: draft.sample.now };
         let is_first = draft.sample.start == 0;
         let is_short = !is_first && draft.messages.len() < NEW_FORMAT_MESSAGES_MIN;
+        // A sample that begins at an exception, and is cut short, may show little else.
+        let needs_proof = !is_first && !draft.sample.is_full;
         // A user's pattern already says where the time and the level are.
         let has_pattern = self.pattern.is_some();
         if !has_pattern {
@@ -151,10 +153,9 @@ impl Parser {
                 add_choices(&mut plan.places.times, places::for_times(messages, keeper, is_first))
             });
             draft.decide(|plan, messages| add_choices(&mut plan.pair_keys, keys::choose_pair_keys(messages, keeper)));
-            let needs_proof = !is_first && draft.messages.len() < NEW_LEVEL_MESSAGES_MIN;
             draft.decide(|plan, messages| places::decide_level(&mut plan.places, messages, needs_proof));
         }
-        draft.decide(|plan, messages| plan.has_clocks |= have_clocks(messages));
+        draft.decide(|plan, messages| plan.has_clocks |= have_clocks(messages, needs_proof));
     }
 
     /// Describes the first lines of a file, or adds what later lines have changed in the plan.
@@ -190,11 +191,15 @@ fn add_choices<T: PartialEq>(choices: &mut Vec<T>, new: impl IntoIterator<Item =
     choices.truncate(CHOICES_MAX);
 }
 
-/// Whether the usual time of these messages is a time of day without a date.
-fn have_clocks(messages: &[Observed]) -> bool {
+/// Whether the usual time of these messages is a time of day without a date. With `needs_proof`, several messages
+/// must have such a time, and hardly any a date.
+fn have_clocks(messages: &[Observed], needs_proof: bool) -> bool {
     let clocks = messages.iter().filter(|message| message.has_clock).count();
     let dates = messages.iter().filter(|message| message.time.is_some() && !message.has_clock).count();
-    clocks > dates && clocks * 10 >= messages.len()
+    // Some loggers indent a line instead of repeating its time.
+    let unindented = messages.iter().filter(|message| !message.line.starts_with(' ')).count();
+    let is_proved = clocks >= NEW_FORMAT_MESSAGES_MIN && clocks >= dates * 9;
+    clocks > dates && clocks * 10 >= unindented && (is_proved || !needs_proof)
 }
 
 /// The file's first time, if a short run of undated messages precedes it.

@@ -10,6 +10,8 @@ use metlog_model::wire::Severity;
 use std::cmp::Reverse;
 
 const TIME_PLACES_MAX: usize = 6;
+/// Fewer lines than this may be a run of sentences that happen to have a word like `error` in the same place.
+const MANY_LINES: usize = 32;
 /// A time after one of these words is part of a sentence, as in `retry at 05:06:07`.
 const PREPOSITIONS: [&str; 8] = ["at", "on", "for", "of", "by", "is", "was", "in"];
 
@@ -103,7 +105,8 @@ pub(super) fn have_json_after_header(messages: &[Observed]) -> bool {
     messages.iter().filter(has_json).count() * 2 > messages.len()
 }
 
-/// Adds the position of the level. With `needs_proof`, nearly all lines must have a level there, and one an `info`.
+/// Adds the position of the level. With `needs_proof`, nearly all lines that lack a level must have one there, and those
+/// must be many, or include `info` or a letter.
 pub(super) fn decide_level(places: &mut Places, messages: &[Observed], needs_proof: bool) {
     let is_undated = !messages.iter().any(|it| it.head.is_some_and(|head| head.has_time()));
     let levels = if is_undated { &mut places.undated_levels } else { &mut places.levels };
@@ -127,7 +130,9 @@ fn for_level(messages: &[Observed], is_undated: bool, needs_proof: bool) -> Opti
         let new = found.iter().filter(|(_, known)| known.is_none()).count();
         // In a file that mixes many layouts, any column holds the level of a few lines, so a few are not enough.
         let is_of_second_program = new * 2 > found.len() && found.len() * 5 >= lines.len();
-        let is_proved = found.len() * 10 >= lines.len() * 9 && found.iter().any(|(level, _)| is_info(level));
+        let is_telling =
+            |(level, known): &(Level<'_>, Option<u8>)| known.is_none() && (is_info(level) || level.place.is_letter);
+        let is_proved = new * 10 >= (lines.len() - known) * 9 && (new >= MANY_LINES || found.iter().any(is_telling));
         (is_proved || !needs_proof)
             && new > usize::from(is_undated)
             && new * 2 >= lines.len() - known

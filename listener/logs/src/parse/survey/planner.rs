@@ -241,7 +241,7 @@ impl<P: Copy> Planner<P> {
             let sampled = Vec::from_iter(lines.iter().skip_while(|kept| kept.start < start).take(count));
             let short_lines = sampled.iter().filter(|kept| kept.line.text.len() <= BYTES_MAX);
             let short_lines = short_lines.map(|kept| (kept.line.text.as_str(), kept.end)).collect();
-            let plan = parser.survey(&Sample { lines: short_lines, start, source, previous, now });
+            let plan = parser.survey(&Sample { lines: short_lines, start, is_full, source, previous, now });
             let before = std::mem::replace(&mut source.plan, plan);
             progress.surveyed_until = progress.surveyed_until.max(sampled.last().map_or(0, |kept| kept.end));
             if is_full && progress.included == 0 {

@@ -16,9 +16,6 @@ use metlog_model::time::{DAY, HOUR, SECOND};
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-/// The furthest that a clock goes back within one day: when summer time ends, and threads write out of order.
-const STEP_BACK_MAX: i64 = HOUR + DISORDER_MICROSECONDS;
-
 /// A time of day without a date.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
@@ -36,6 +33,8 @@ pub struct Days {
     changes: Vec<(u64, i64)>,
     /// The offset and the clock of the last message.
     last: Option<(u64, Clock)>,
+    /// The time of the first message with a date that follows the last clock.
+    next_time: Option<i64>,
     /// The first day's date, in days since 1970.
     first_date: i64,
 }
@@ -43,10 +42,12 @@ pub struct Days {
 impl Days {
     /// Adds the next message.
     pub fn push(&mut self, offset: u64, clock: Clock) {
+        self.next_time = None;
         let Some((previous_offset, previous)) = self.last.replace((offset, clock)) else { return };
         let step = clock.micros - previous.micros;
         let day = self.number_at(u64::MAX);
-        if step < -STEP_BACK_MAX {
+        let is_end_of_summer_time = (step + HOUR).abs() <= DISORDER_MICROSECONDS;
+        if step < -DISORDER_MICROSECONDS && !is_end_of_summer_time {
             self.changes.push((previous_offset, day + 1));
         } else if step > DAY - DISORDER_MICROSECONDS {
             // A line from just before midnight was written after a line of the new day.
@@ -54,10 +55,16 @@ impl Days {
         }
     }
 
-    /// Dates the days, so that the last message is the one of the file's last change.
+    /// Adds the time of a message that has a date.
+    pub fn push_dated(&mut self, time: i64) {
+        self.next_time.get_or_insert(time);
+    }
+
+    /// Dates the days, so that the last clock comes just before the next date, or else the file's last change.
     pub fn finish(mut self, times: &TimeReader, now: i64) -> Days {
         if let Some((_, clock)) = self.last {
-            self.first_date = times.latest_date(clock, now) - self.number_at(u64::MAX);
+            let written_by = times.last_written(now).min(self.next_time.unwrap_or(i64::MAX));
+            self.first_date = times.latest_date(clock, written_by) - self.number_at(u64::MAX);
         }
         self
     }
@@ -114,15 +121,15 @@ impl TimeReader {
 
     /// Combines a clock with its `date` from a [`Calendar`], or else with the latest date that is possible.
     pub(in crate::parse) fn date_clock(&self, clock: Clock, date: Option<i64>, moment: Moment) -> Option<Stamp> {
-        let date = date.unwrap_or_else(|| self.latest_date(clock, moment.now));
+        let date = date.unwrap_or_else(|| self.latest_date(clock, self.last_written(moment.now)));
         let local = DateTime::from_timestamp_micros(date * DAY + clock.micros)?.naive_utc();
         let stamp = self.resolve(local, clock.east.map(WrittenZone::Offset), moment)?;
         storable(stamp.micros).map(|_| Stamp { lacks_date: true, ..stamp })
     }
 
-    /// The last date, in days since 1970, on which the clock is not after the file's last change.
-    fn latest_date(&self, clock: Clock, now: i64) -> i64 {
-        let latest = self.last_written(now) + DISORDER_MICROSECONDS;
+    /// The last date, in days since 1970, on which the clock is not after the time `written_by`.
+    fn latest_date(&self, clock: Clock, written_by: i64) -> i64 {
+        let latest = written_by + DISORDER_MICROSECONDS;
         let east = clock.east.unwrap_or_else(|| self.zone.east_at(latest));
         (latest + i64::from(east) * SECOND - clock.micros).div_euclid(DAY)
     }

@@ -1,0 +1,40 @@
+//! Finds out whether a rule or a query names a rotation, and so relies on the rotation's own name being its logger.
+use regex::Regex;
+use std::sync::LazyLock;
+
+/// A comparison of the logger in a filter or in SQL. The groups are the operator, and the value with any quotes.
+static COMPARISON: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r#"(?i)\blogger\s*(!?[=~]\*?\s|!?[=~]|(?:not\s+)?i?like\b)\s*("[^"]*"|'[^']*'|[^\s)]+)"#;
+    Regex::new(pattern).expect("a constant pattern is valid")
+});
+
+/// Whether the text of a rule or a query has the name of a `rotation` as a whole value, or compares the logger with a
+/// pattern that tells that name from the name of its `log`.
+pub fn mentions(text: &str, rotation: &str, log: &str) -> bool {
+    let mut patterns = COMPARISON.captures_iter(text).filter_map(|found| as_regex(&found[1], &found[2]));
+    has_whole_value(text, rotation) || patterns.any(|pattern| pattern.is_match(rotation) && !pattern.is_match(log))
+}
+
+/// Whether the text has `name`, other than as a part of a longer name, a path or a pattern.
+fn has_whole_value(text: &str, name: &str) -> bool {
+    let is_in_name = |c: char| c.is_alphanumeric() || "._-".contains(c);
+    text.match_indices(name).any(|(at, _)| {
+        let continues_path = text[..at].ends_with(|c: char| is_in_name(c) || "/%*".contains(c));
+        !continues_path && !text[at + name.len()..].starts_with(is_in_name)
+    })
+}
+
+/// The value of a comparison as a regular expression. Returns `None` if the value is no pattern.
+fn as_regex(operator: &str, value: &str) -> Option<Regex> {
+    let value = value.trim_matches(['"', '\'']);
+    if operator.contains('~') {
+        return Regex::new(&value.replace(r"\\", r"\")).ok();
+    }
+    let is_like = operator.ends_with(['e', 'E']);
+    let pattern = if is_like {
+        regex::escape(value).replace('%', ".*").replace('_', ".")
+    } else {
+        value.contains('*').then(|| regex::escape(value).replace(r"\*", ".*"))?
+    };
+    Regex::new(&format!("^{pattern}$")).ok()
+}
