@@ -105,8 +105,8 @@ pub(super) fn have_json_after_header(messages: &[Observed]) -> bool {
     messages.iter().filter(has_json).count() * 2 > messages.len()
 }
 
-/// Adds the position of the level. With `needs_proof`, nearly all lines that lack a level must have one there, and those
-/// must be many, or include `info` or a letter.
+/// Adds the position of the level. With `needs_proof`, nearly all lines that lack a level must have one there, and
+/// those must be many, or include `info` or a letter.
 pub(super) fn decide_level(places: &mut Places, messages: &[Observed], needs_proof: bool) {
     let is_undated = !messages.iter().any(|it| it.head.is_some_and(|head| head.has_time()));
     let levels = if is_undated { &mut places.undated_levels } else { &mut places.levels };
