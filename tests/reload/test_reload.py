@@ -229,7 +229,7 @@ def test_an_overdue_notification_goes_to_the_new_receiver(start_metlog, tmp_path
 
 
 def test_retention_applies_only_to_the_warehouse_that_it_is_meant_for(start_metlog):
-    metlog = start_metlog(roll="100ms", extra='[warehouse]\ninterval = "500ms"\n')
+    metlog = start_metlog(roll="100ms", extra='[warehouse]\nreplace_after = "1s"\ninterval = "500ms"\n')
     ages = {"new": 0, "old": 5, "oldest": 50}
     times = {name: (datetime.now(UTC) - timedelta(days=age)).isoformat() for name, age in ages.items()}
     metlog.send(metlog.metlog, [message(name, timestamp=time) for name, time in times.items()])

@@ -2,11 +2,12 @@
 //! new data gives the same rows as reading everything again.
 //!
 //! That holds only if whole messages were appended, or unrelated files were added. Even a rotation changes the rows,
-//! because each row carries the name of its file.
+//! because each row carries the path of its file.
 use super::Lag;
 use super::inputs::Input;
 use super::listing::{self, Candidate, FileId, Log, Stamp};
-use super::seam;
+use super::naming::Naming;
+use super::seam::{self, Cut};
 use crate::parse::Keys;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
@@ -35,6 +36,9 @@ struct Content {
     crc: u32,
     /// The modification time, in seconds since 1970.
     modified: i64,
+    /// The checksum of the name of the file's log, which can depend on the other files in its directory.
+    #[serde(default)]
+    log_name: u32,
 }
 
 /// Why files must be read again from the start.
@@ -83,7 +87,19 @@ impl Inventory {
     /// # Errors
     /// If a directory cannot be read. An unreadable file is skipped here, and reported when its lines are read.
     pub fn update(&self, input: &Input, keys: &Keys) -> io::Result<(Inventory, Option<Outdated>)> {
-        let logs: Vec<Log> = input.paths.iter().map(|path| Log::resolve(path)).collect();
+        self.update_with(&input.paths, &|_| (input.clone(), keys.clone()))
+    }
+
+    /// Like [`Inventory::update`], for files that each have their own `settings`.
+    ///
+    /// # Errors
+    /// If a directory cannot be read.
+    pub fn update_with(
+        &self,
+        paths: &[PathBuf],
+        settings: &dyn Fn(&Path) -> (Input, Keys),
+    ) -> io::Result<(Inventory, Option<Outdated>)> {
+        let logs: Vec<Log> = paths.iter().map(|path| Log::resolve(path)).collect();
         let mut now = Inventory::default();
         let mut outdated = None;
         for found in listing::list(&logs, &[], &HashSet::new(), &[])? {
@@ -91,7 +107,7 @@ impl Inventory {
                 now.rotations.insert(text(&found.path), (found.id, found.stamp));
             }
             let Some(name) = found.named.map(|log| text(&logs[log].name)) else { continue };
-            if let Ok((content, change)) = self.examine(&name, &found, input, keys) {
+            if let Ok((content, change)) = self.examine(&name, &found, settings) {
                 now.files.insert(name, content);
                 if outdated.is_none() || matches!(change, Some(Outdated::Changed(_))) {
                     outdated = change;
@@ -119,12 +135,12 @@ impl Inventory {
         &self,
         name: &str,
         found: &Candidate,
-        input: &Input,
-        keys: &Keys,
+        settings: &dyn Fn(&Path) -> (Input, Keys),
     ) -> io::Result<(Content, Option<Outdated>)> {
         let file = found.open()?;
         let size = found.stamp.size;
-        let mut content = Content { id: found.id, bytes: 0, crc: 0, modified: found.stamp.modified.0 };
+        let log_name = crc32c::crc32c(Naming::default().identify(Path::new(name)).name.as_bytes());
+        let mut content = Content { id: found.id, bytes: 0, crc: 0, modified: found.stamp.modified.0, log_name };
         let mut outdated = None;
         if let Some(before) = self.files.get(name) {
             content.extend(&file, before.bytes.min(size))?;
@@ -133,8 +149,14 @@ impl Inventory {
                 outdated = Some(Outdated::Changed(name.to_owned()));
             } else if is_redated {
                 outdated = Some(Outdated::Redated(name.to_owned()));
-            } else if size > before.bytes && !seam::is_clean(&file, Path::new(name), before.bytes, input, keys)? {
-                outdated = Some(Outdated::Continued(name.to_owned()));
+            } else if log_name != before.log_name {
+                outdated = Some(Outdated::Rotated);
+            } else if size > before.bytes {
+                let (input, keys) = settings(Path::new(name));
+                let cut = Cut { offset: before.bytes, modified: before.modified };
+                if !seam::is_clean(&file, Path::new(name), cut, &input, &keys)? {
+                    outdated = Some(Outdated::Continued(name.to_owned()));
+                }
             }
         }
         content.extend(&file, size)?;

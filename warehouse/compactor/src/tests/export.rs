@@ -5,11 +5,9 @@ use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
 use bytes::Bytes;
 use metlog_model::table::Table;
-use metlog_model::time::HOUR;
+use metlog_model::time::{HOUR, Hour, MINUTE};
 use object_store::ObjectStoreExt;
 use serde_json::Value;
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::time::Duration;
 
 const URL: &str = "s3://bucket/my%20logs/";
@@ -75,6 +73,16 @@ impl Warehouse {
         payloads
     }
 
+    async fn is_exported(&self, key: &str) -> bool {
+        let mut paths = Vec::new();
+        for url in self.manifest_urls(0).await {
+            for entries in self.avro(&url).await {
+                paths.extend(strings(&RecordBatch::from(entries["data_file"].as_struct()), "file_path"));
+            }
+        }
+        paths.contains(&format!("{LOCATION}{key}"))
+    }
+
     /// What engines read, whether they follow the hint or the copy of the newest metadata.
     pub(super) async fn exported(&self) -> Vec<String> {
         let version = self.version().await;
@@ -130,21 +138,36 @@ async fn follows_retention_in_the_unknown_partition() {
 }
 
 #[tokio::test]
-async fn expired_hours_leave_before_their_objects_are_deleted() {
-    let warehouse = Warehouse::local();
-    warehouse.store(50, "app", &["old"]).await;
-    warehouse.store(3, "app", &["new"]).await;
-    warehouse.export(Mode::Complete, &Settings::default()).await;
-    let hint = warehouse.store.folder.clone().unwrap().join(METADATA).join("version-hint.text");
-    let seen = Rc::new(RefCell::new(Vec::new()));
-    let before_each_day = {
-        let seen = Rc::clone(&seen);
-        move |_| seen.borrow_mut().push(std::fs::read_to_string(&hint).unwrap())
-    };
-    let mut compactor = warehouse.exporter(&keep_hours(24)).with_progress(before_each_day);
-    compactor.run_tables(Mode::Background, &[Table::Messages]).await.unwrap();
-    let first = seen.borrow()[0].parse().unwrap();
-    assert_eq!(warehouse.payloads_of(first).await, ["new"]);
+async fn object_leaves_the_snapshot_half_an_hour_before_it_is_deleted() {
+    let debug = Retention { default: None, owners: [("debug".to_owned(), Duration::from_secs(3_600))].into() };
+    let replacing = Settings { replace_after: Some(Duration::from_secs(1_800)), ..Settings::default() };
+    for (case, retention, expected) in [
+        ("join", Retention::default(), &["a", "b", "c", "d", "y", "z"][..]),
+        ("logger", debug, &["a", "c", "d", "y", "z"]),
+        ("hour", keep_hours(24).retention["messages"].clone(), &["y", "z"]),
+    ] {
+        let warehouse = Warehouse::remote();
+        warehouse.store(50, "app", &["a"]).await;
+        warehouse.store(50, "debug", &["b"]).await;
+        warehouse.store(0, "app", &["y"]).await;
+        warehouse.export(Mode::Complete, &replacing).await;
+        let key = warehouse.keys("messages").await.remove(0);
+        warehouse.store(50, "app", &["c", "d"]).await;
+        warehouse.store(0, "app", &["z"]).await;
+        warehouse.export(Mode::Background, &replacing).await;
+        assert!(warehouse.is_exported(&key).await, "{case}");
+
+        let settings = Settings { retention: [("messages".to_owned(), retention)].into(), ..replacing.clone() };
+        for (minutes, exists) in [(31, true), (60, true), (62, false)] {
+            warehouse.ahead.set(minutes * MINUTE);
+            // A marker makes the pass look at the hour, as late rows do at any time.
+            warehouse.put(&format!("catalog/late/messages/{}_web-1", Hour::of(warehouse.hours_ago(50)).0), "").await;
+            warehouse.export(Mode::Background, &settings).await;
+            assert!(!warehouse.is_exported(&key).await, "{case} {minutes}");
+            assert_eq!(warehouse.exported().await, expected, "{case} {minutes}");
+            assert_eq!(warehouse.keys("messages").await.contains(&key), exists, "{case} {minutes}");
+        }
+    }
 }
 
 #[tokio::test]

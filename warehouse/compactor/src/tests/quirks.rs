@@ -108,7 +108,7 @@ async fn missing_object_may_be_forbidden_but_a_forbidden_one_is_not_missing() {
     let report = forbidding.run_in_turn(Duration::from_secs(300)).await.unwrap().unwrap();
     assert_eq!((report.merged, report.errors.len()), (2, 0));
     let result = compactor(&warehouse, Quirk::ForbidsReading("status.json")).run(Mode::Complete).await;
-    assert!(matches!(result, Err(crate::Error::Store(Error::PermissionDenied { .. }))), "{result:?}");
+    assert!(matches!(result, Err(crate::Error::Refused { .. })), "{result:?}");
 }
 
 #[tokio::test]
@@ -134,6 +134,15 @@ async fn new_warehouse_keeps_its_originals_where_nothing_can_be_deleted() {
     let report = compactor.run(Mode::Complete).await.unwrap();
     assert_eq!((report.merged, report.status.replaces), (3, false));
     assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "c"]);
+}
+
+#[tokio::test]
+async fn erasure_leaves_no_guard_where_nothing_can_be_deleted() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(3, "secret", &["a"]).await;
+    let report = compactor(&warehouse, Quirk::DeniesDeletes).erase(Table::Messages, &Logger("secret")).await.unwrap();
+    assert!(!report.errors.is_empty());
+    assert_eq!(warehouse.glob("messages", "payload").await, ["a"]);
 }
 
 /// Guarantees: an idle server's pass takes no lease for a table, and repeats the check of conditional writes only if
