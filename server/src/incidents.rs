@@ -7,7 +7,7 @@ use axum::{Json, Router};
 use futures::FutureExt;
 use metlog_engine::{Permissions, Pool, Query};
 use metlog_http::error;
-use metlog_incidents::{Incident, Loss, Member, Phrase};
+use metlog_incidents::{Incident, Loss, Member, Phrase, Severity};
 use metlog_reports::alert::Alerts;
 use metlog_reports::incidents::Reader;
 use metlog_reports::number::iso;
@@ -71,6 +71,7 @@ fn to_json(incident: &Incident) -> Value {
         "cause": incident.cause,
         "environment": incident.environment,
         "state": incident.state(),
+        "severity": incident.severity().map(Severity::name),
         "since": iso(incident.since),
         "until": incident.until.map(iso),
         "sentence": incident.text(),

@@ -14,9 +14,9 @@ from http_stub import Stub
 from metlog_process import all_stored, free_port, until
 from remote_write import series, write
 from shifted_clock import LAST_MINUTE
-from web_pages import card, links, row, send_otlp, text
+from web_pages import card, links, row, send_otlp, text, without_extent
 
-SERVER, CLIENT, PRODUCER, CONSUMER = 2, 3, 4, 5
+INTERNAL, SERVER, CLIENT, PRODUCER, CONSUMER = 1, 2, 3, 4, 5
 # Two hours ago, at the start of a minute.
 PAST = int(time.time()) // 60 * 60 - 7200
 ACCESS = "".join(
@@ -64,7 +64,10 @@ class Traffic:
             send_otlp(metlog, "traces", {"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]})
 
     def sentences(self, metlog):
-        """The sentences without their times."""
+        """The sentences without their times and figures."""
+        return [without_extent(sentence) for sentence in self.whole_sentences(metlog)]
+
+    def whole_sentences(self, metlog):
         self.send(metlog)
         return sorted(incident["sentence"].partition(" UTC, ")[2] for incident in incidents(metlog, self.range))
 
@@ -113,9 +116,9 @@ def test_sentences_name_what_stands_out(start, second):
         "shop is slow because of it.",
         "cart fails in staging.",
         "crm fails for tenant.id t1.",
-        "mailer is behind. Jobs waited more than 10 s in the queue.",
+        "mailer is behind.",
         "site is slow on GET /it's.",
-        "worker is behind. Jobs waited more than 10 s in the queue.",
+        "worker is behind.",
     ]
 
 
@@ -129,6 +132,81 @@ def test_retries_count_for_the_service_that_fails(start):
                 call = traffic.span(service, "call", 10, request, CLIENT, **outcome)
                 traffic.span("pay", "POST /", 9, call, **outcome)
     assert traffic.sentences(start()) == ["pay fails. app and web are slow because of it."]
+
+
+def test_sentences_say_how_bad_it_is_and_whom_a_repeated_call_reaches(start):
+    traffic = Traffic()
+    for n, is_bad in traffic.requests(every=3):
+        traffic.span("pay", "POST /", 9, fails=is_bad and n % 4 == 0)
+        count = 8 if is_bad else 1
+        request = traffic.span("web", "GET /", 10 + 10 * count)
+        for at in range(count):
+            traffic.span("web", "GET", 10, request, CLIENT, about={"server.address": "prices"}, after_ms=10 * at)
+    assert traffic.whole_sentences(start()) == [
+        "pay fails. 25 % of 80 requests fail, usually 0 %.",
+        "web is slow. 100 % of 80 requests take about 90 ms, usually 20 ms. "
+        "That is 8 calls to prices for a request, usually 1.",
+    ]
+
+
+def test_failed_call_is_preferred_to_a_span_that_reports_it(start):
+    traffic = Traffic()
+    for _, is_bad in traffic.requests(every=10):
+        request = traffic.span("api", "GET /", 40, fails=is_bad)
+        traffic.span("stock", "GET /", 9, traffic.span("api", "GET", 10, request, CLIENT, is_bad), fails=is_bad)
+        traffic.span("api", "GET / http send", 1, request, INTERNAL, is_bad, after_ms=30)
+    assert traffic.sentences(start()) == ["stock fails. api fails because of it."]
+
+
+def test_earlier_days_tell_what_is_usual(start):
+    metlog, traffic = start(), Traffic()
+    for days in [0, 1, 3, 7]:
+        for ago in range(-4800, 5 * 3600, 30):
+            traffic.at = PAST - days * 86_400 - ago
+            if ago > 0 or days:
+                traffic.span("leaky", "GET /", 40 if days else 400)
+                traffic.span("backup", "GET /", 400 if ago < 1200 else 40)
+            if ago > 1200:
+                traffic.span("office", "GET /", 9)
+            if days:
+                traffic.span("dead", "GET /", 9)
+            # It has the day off, as it had a week ago.
+            if days in [1, 3]:
+                traffic.span("weekdays", "GET /", 9)
+    assert traffic.whole_sentences(metlog) == [
+        "dead is silent. None of the usual 2 requests a minute arrive.",
+        "leaky is slow. 100 % of 30 requests take about 400 ms, usually 40 ms.",
+    ]
+    assert [it["severity"] for it in incidents(metlog, traffic.range)] == ["critical", "warning"]
+    assert "weekdays" not in card(metlog, f"/?{traffic.range}", "services")
+
+
+def test_complete_histogram_detects_and_sampled_traces_explain(start):
+    metlog, traffic = start(), Traffic()
+    for n, is_bad in traffic.requests(every=10):
+        # A tail sampler keeps the few traces of `shop` that fail.
+        traffic.span("shop", "GET /", 9, fails=n % 3 == 0)
+        traffic.span("ledger", "SELECT", 5, traffic.span("ledger", "Post", 9, fails=is_bad), CLIENT, is_bad, query("a"))
+    for service, name, key, outcomes in [
+        ("shop", "http.server.request.duration", "http.response.status_code", lambda _: {"200": 998, "500": 2}),
+        ("ledger", "rpc.server.call.duration", "rpc.response.status_code", lambda bad: {("OK", "INTERNAL")[bad]: 500}),
+    ]:
+        points = [
+            {"startTimeUnixNano": str((at - 60) * 10**9), "timeUnixNano": str(at * 10**9), "count": count}
+            | {"bucketCounts": [count, 0], "explicitBounds": [0.01], "attributes": attributes({key: status})}
+            for at in range(PAST - 1140, PAST + 1, 60)
+            for status, count in outcomes(at > PAST - 300).items()
+        ]
+        metric = {"name": name, "unit": "s", "histogram": {"aggregationTemporality": 1, "dataPoints": points}}
+        sent = {"resource": {"attributes": attributes({"service.name": service})}}
+        send_otlp(metlog, "metrics", {"resourceMetrics": [sent | {"scopeMetrics": [{"metrics": [metric]}]}]})
+    [sentence] = traffic.sentences(metlog)
+    assert sentence.startswith("calls to PostgreSQL fail") and sentence.endswith(" ledger fails because of it.")
+    for service, percent in [("shop", "0.2 %"), ("ledger", "25 %")]:
+        page = f"/services?service={service}&{traffic.range}"
+        assert f"error rate {percent}" in text(card(metlog, page, "summary"))
+        assert "data-chart" in card(metlog, page, "error-rate")
+        assert percent in row(card(metlog, f"/services?{traffic.range}", "all-services"), service)
 
 
 def test_rare_routes_are_slow_only_if_they_have_been_quick(start):
@@ -146,8 +224,9 @@ def test_page_command_and_table_show_the_same_incident(start, binary):
     for _, is_bad in traffic.requests():
         call = traffic.span("web", "call", 6 + 250 * is_bad, traffic.span("web", "GET /", 20 + 250 * is_bad), CLIENT)
         traffic.span("cart", "GET /", 5, call)
-    sentence = "calls to cart are slow. web is slow because of it."
-    assert traffic.sentences(metlog) == [sentence]
+    extent = "100 % of 60 calls from web take about 260 ms, usually 6 ms."
+    sentence = f"calls to cart are slow. {extent} web is slow because of it."
+    assert traffic.whole_sentences(metlog) == [sentence]
 
     offered = dict(links(listed(metlog, f"/services?service=cart&{traffic.range}")))
     assert "between web and cart call 250 ms" in text(metlog.get(offered["Details"]).decode())
@@ -211,7 +290,7 @@ def test_late_and_erased_spans_change_the_next_judgement(start, binary):
 
 
 def current(metlog):
-    return sorted(incident["sentence"] for incident in incidents(metlog))
+    return sorted(without_extent(incident["sentence"]) for incident in incidents(metlog))
 
 
 def test_statsd_counters_tell_which_requests_failed(start):
@@ -222,6 +301,8 @@ def test_statsd_counters_tell_which_requests_failed(start):
     until("the windows", lambda: metlog.one("select sum(count) from metrics where name like '%.503'") == 240)
     found = incidents(metlog)
     assert sorted(it["cause"] for it in found if " fails" in it["sentence"]) == ["blog", "shop"]
+    assert "error rate 100 %" in text(card(metlog, "/services?service=shop", "summary"))
+    assert "data-chart" in card(metlog, "/services?service=shop", "error-rate")
 
 
 def test_prometheus_histograms_are_judged(start):
@@ -300,8 +381,8 @@ def evaluate(metlog, clock, at):
 
 
 def test_receiver_is_told_of_the_start_and_the_end_but_not_of_a_restart(start, clock):
-    traffic = Traffic(LAST_MINUTE + 1500)
-    for _ in traffic.requests(2700, 5):
+    traffic = Traffic(LAST_MINUTE + 2100)
+    for _ in traffic.requests(3300, 5):
         traffic.span("web", "GET /", 9, fails=abs(traffic.at - LAST_MINUTE) < 420)
 
     with Stub() as receiver:
@@ -310,16 +391,19 @@ def test_receiver_is_told_of_the_start_and_the_end_but_not_of_a_restart(start, c
         traffic.send(metlog)
         evaluate(metlog, clock, LAST_MINUTE)
         [alert] = until("the start", lambda: told(receiver), 180)
-        assert alert["annotations"]["summary"].endswith(" UTC, web fails.")
+        assert " UTC, web fails. 100 % of " in alert["annotations"]["summary"]
         link = urllib.parse.urlsplit(alert["generatorURL"])
         assert "web fails" in text(listed(metlog, f"{link.path}?{link.query}"))
         metlog.stop()
         metlog.start()
         assert [it["phase"] for it in evaluate(metlog, clock, LAST_MINUTE + 140)["alerts"]] == ["firing"]
-        clock.set(LAST_MINUTE + 540)
+        assert [it["phase"] for it in evaluate(metlog, clock, LAST_MINUTE + 540)["alerts"]] == ["firing"]
+        clock.set(LAST_MINUTE + 1500)
         until("the end", lambda: len(told(receiver)) > 1, 240)
-    states = [(it["status"], it["labels"]["cause"]) for it in told(receiver)]
-    assert states == [("firing", "web"), ("resolved", "web")]
+    states = [(it["status"], it["labels"]["cause"], it["labels"]["severity"]) for it in told(receiver)]
+    assert states == [("firing", "web", "critical"), ("resolved", "web", "critical")]
+    resolution = told(receiver)[-1]["annotations"]["summary"]
+    assert without_extent(resolution) == "From 23:52 UTC to 00:06 UTC, for 14 min, web failed."
 
 
 class Fields(html.parser.HTMLParser):
@@ -362,6 +446,7 @@ def test_one_click_makes_an_alert_that_can_be_silenced(start, clock):
         traffic.send(metlog)
         clock.set(LAST_MINUTE + 60)
         [alert] = until("the start", lambda: told(receiver), 180)
-        assert alert["annotations"]["summary"] == "Since 23:54 UTC, web fails."
+        assert without_extent(alert["annotations"]["summary"]) == "Since 23:54 UTC, web fails."
+        assert alert["labels"]["severity"] == "critical"
         [rule] = json.loads(metlog.get("/api/alerts"))["rules"]
         assert sorted(it["labels"]["cause"] for it in rule["alerts"]) == ["cart", "web"]

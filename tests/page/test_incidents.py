@@ -11,7 +11,7 @@ import urllib.parse
 import pytest
 from metlog_process import all_stored, free_port, until
 from saved_reports import NEW, save
-from web_pages import card, chart, links, row, rows, send_otlp, text
+from web_pages import card, chart, links, row, rows, send_otlp, text, without_extent
 
 SERVER, CLIENT = 2, 3
 REDIS = {"db.system": "redis", "server.address": "cache", "server.port": "6379"}
@@ -83,7 +83,7 @@ def incidents(metlog, path):
 
 
 def words(sentence):
-    return re.sub(r"\d\d:\d\d", "T", re.sub(r"<[^>]*>", "", sentence))
+    return without_extent(re.sub(r"\d\d:\d\d", "T", re.sub(r"<[^>]*>", "", sentence)))
 
 
 def exported(metlog, link):

@@ -1,13 +1,16 @@
 """A fleet's catalog, Graphite's queue, baselines, charts and `sources.json` open whole, as each release stored them."""
 
+import json
+import shutil
 from collections import Counter
 
 import pytest
 import requests
+from http_stub import Stub
 from metlog_process import Carbon, until
 from release_archives import ARCHIVES, MIDNIGHT, NO_COMPACTOR, listener, run
 from stub_store import Object, RemoteMetlog, StubStore, key_of
-from web_pages import card, chart, rows, text
+from web_pages import card, chart, rows, text, without_extent
 
 # The archive of d4634b4d has none of these files.
 pytestmark = pytest.mark.parametrize(
@@ -116,8 +119,40 @@ def test_incidents_outlast_their_past(binary, recorded, tmp_path, clock):
     with listener(binary, tmp_path / "shop", name="web", extra=NO_COMPACTOR, environment=clock.environment) as metlog:
         requests.post(f"http://127.0.0.1:{metlog.zipkin}/api/v2/spans", json=spans, timeout=120).raise_for_status()
         found = requests.get(f"http://127.0.0.1:{metlog.http}/api/incidents", timeout=300).json()["incidents"]
-    sentences = sorted(incident["sentence"] for incident in found)
+    sentences = sorted(without_extent(incident["sentence"]) for incident in found)
     assert sentences == ["Since 01:59 UTC, vault is silent.", "Since 02:00 UTC, web is slow."]
+
+
+def test_open_alerts_of_incidents_go_on_and_resolve(binary, archive, recorded, tmp_path, clock):
+    def alerts_after(second):
+        clock.set(ONSET + second)
+
+        def evaluated():
+            [rule] = json.loads(metlog.get("/api/alerts"))["rules"]
+            state = json.loads((tmp_path / "shop/data/alerts.json").read_text())["rules"][rule["rule"]]
+            return state["evaluated"] >= (ONSET + second) * 10**6 and rule
+
+        return {it["labels"]["cause"]: it["phase"] for it in until("an evaluation", evaluated, 120)["alerts"]}
+
+    def told():
+        alerts = [alert for request in receiver.requests for alert in json.loads(request.body)["alerts"]]
+        return {(it["labels"]["cause"], it["labels"]["severity"], it["status"]) for it in alerts}
+
+    shutil.copy(archive.with_name("dcd93f3e-alerts.json"), tmp_path / "shop/data/alerts.json")
+    clock.set(ONSET + 2_760)
+    with Stub() as receiver:
+        extra = f'{NO_COMPACTOR}[alert]\nincidents = true\nwebhook = "http://{receiver.address}/"\n'
+        with listener(binary, tmp_path / "shop", name="web", extra=extra, environment=clock.environment) as metlog:
+            for second in [2_760, 2_900]:
+                assert alerts_after(second) == {"vault": "firing", "web": "firing"}
+            assert not receiver.requests
+            quick = {"name": "get", "kind": "SERVER", "duration": 30_000, "localEndpoint": {"serviceName": "web"}}
+            seconds = range(ONSET + HOUR, ONSET + 2 * HOUR, 20)
+            spans = [quick | {"traceId": f"{at:032x}", "id": f"{at:016x}", "timestamp": at * 10**6} for at in seconds]
+            requests.post(f"http://127.0.0.1:{metlog.zipkin}/api/v2/spans", json=spans, timeout=120).raise_for_status()
+            alerts_after(HOUR + 1_500)
+            until("the resolution", told, 120)
+    assert told() == {("vault", "warning", "firing"), ("web", "warning", "resolved")}
 
 
 def shown(markup):

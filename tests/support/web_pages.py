@@ -41,3 +41,8 @@ def text(markup):
 def rows(markup):
     """The text of each row of a table's body."""
     return [text(found) for found in markup.partition("<tbody>")[2].split("</tbody>")[0].split("<tr>")[1:]]
+
+
+def without_extent(sentence: str) -> str:
+    """An incident's text without the sentence that says how bad it is, whose figures depend on the second."""
+    return re.sub(r" ([\d.]+ % of [\d,]+|(None|Under a tenth) of the usual) .*?\.(?= |$)", "", sentence, count=1)

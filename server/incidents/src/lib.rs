@@ -6,6 +6,7 @@
 //!
 //! This crate is internal: its API may change in any release.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+pub mod conventions;
 mod describe;
 mod judge;
 mod read;
@@ -15,10 +16,13 @@ pub mod version;
 
 pub use describe::incident::{Incident, Loss, Member, PAGE};
 pub use describe::links::Link;
-pub use describe::sentence::Phrase;
+pub use describe::sentence::{Phrase, time_of_day};
+pub use judge::baseline::on_earlier_days;
+pub use judge::harm::{Harm, Severity};
 pub use judge::memory::Memory;
 pub use judge::rules::{Episode, Symptom};
-pub use judge::system::{Charts, Node, Peer, Sent, Source, System};
+pub use judge::sample::{Role, Span};
+pub use judge::system::{Charts, Earlier, Node, Operation, Operations, Peer, Sent, Source, System, Target};
 pub use judge::{activity, deploys, figures};
 pub use read::cache::Cache;
 pub use read::peers::dependencies;

@@ -1,17 +1,17 @@
 //! The judgement of all services at one time: reads their figures, and follows what is wrong to its cause.
 use crate::describe::incident::Incident;
-use crate::describe::sentence;
 use crate::judge::blame::{Comparison, Verdict};
 use crate::judge::deploys::Deploy;
 use crate::judge::figures::Micros;
-use crate::judge::findings::{self, Finding, Measure};
+use crate::judge::findings::{Finding, Measure};
 use crate::judge::incidents::{self, Diagnosis, Explained};
 use crate::judge::memory::Memory;
-use crate::judge::onsets;
+use crate::judge::onsets::{self, Onset};
 use crate::judge::rules::Episode;
+use crate::judge::sample::{Sample, Span};
+use crate::judge::search;
 use crate::judge::system::{Node, System};
 use crate::read::evidence::{self, Evidence};
-use crate::read::spans::Spans;
 use crate::read::system::Observed;
 use crate::read::warehouse::{Error, Warehouse};
 use crate::read::{self, traces};
@@ -55,40 +55,102 @@ impl Report {
         memory: &'w Memory,
     ) -> BoxFuture<'w, Result<Report, Error>> {
         Box::pin(async move {
-            let Observed { mut system, traced, is_routine, has_searched, histogram_error, deploys } =
+            let Observed { mut system, traced, is_routine, histogram_error, deploys } =
                 read::system::read(warehouse, &range, now, memory).await?;
-            let recalled = memory.recall(&mut system, &|service| warehouse.may_see(service));
-            let mut findings = findings::find(&system, &recalled);
+            let mut search = Search::new(&mut system, memory, &|service| warehouse.may_see(service));
             let may_lack_known_incident = histogram_error.is_some() && memory.relies_on_metrics();
             let is_complete = !system.is_partial && !may_lack_known_incident;
-            let memory = (is_routine && is_complete).then(|| {
-                let mut next = memory.after(&system, &findings);
-                next.searched_before = has_searched.then_some(system.read_from);
-                next
-            });
-            let mut episodes = episodes(&system, &findings);
-            findings.retain(|finding| finding.episode.time().end >= range.start);
-            let (explained, trace_error) = explain(&traced, &system, &findings).await;
-            let diagnoses = incidents::join(&system, &explained);
+            let mut trace_error = None;
+            for onset in onsets::choose(&system, &search.findings) {
+                match traces::samples(&traced, &system, &search.findings, &onset).await {
+                    Ok(samples) => search.explain(&onset, &samples),
+                    // What is wrong is worth telling even if its traces cannot be read.
+                    Err(error) => {
+                        trace_error = Some(error);
+                        break;
+                    }
+                }
+            }
+            let diagnoses = search.diagnoses(&system);
             let mut described = Vec::new();
             for (at, diagnosis) in diagnoses.iter().enumerate() {
-                // A cause whose own figures look well must still show its state.
-                let origin = &diagnosis.origins[0];
-                episodes.entry(origin.node.clone()).and_modify(|own| own.push(origin.worst().finding.episode));
                 described.push(describe(warehouse, &system, diagnosis, at < DETAILED_MAX));
             }
             let incidents = join_all(described).await;
             Ok(Report {
                 system,
-                episodes,
+                episodes: search.episodes,
                 incidents,
                 trace_error,
                 histogram_error,
                 may_lack_known_incident,
-                memory,
+                memory: (is_routine && is_complete).then_some(search.memory),
                 deploys,
             })
         })
+    }
+
+    /// Judges figures that are at hand, as a simulation has them. `traces` returns the spans of some traces of a time.
+    /// The sentences lack the details that take queries of their own.
+    pub fn from_figures(mut system: System, traces: &dyn Fn(&Range<Micros>) -> Vec<Span>, memory: &Memory) -> Report {
+        let mut search = Search::new(&mut system, memory, &|_| true);
+        for onset in onsets::choose(&system, &search.findings) {
+            let before = Sample::new(&system, traces(&onset.before), &Sample::default());
+            let during = Sample::new(&system, traces(&onset.during), &before);
+            search.explain(&onset, &[before, during]);
+        }
+        let diagnoses = search.diagnoses(&system);
+        let incidents = diagnoses.iter().map(|it| Incident::new(&system, it, &Ok(Evidence::default()))).collect();
+        Report {
+            system,
+            episodes: search.episodes,
+            incidents,
+            trace_error: None,
+            histogram_error: None,
+            may_lack_known_incident: false,
+            memory: Some(search.memory),
+            deploys: None,
+        }
+    }
+}
+
+/// A judgement between its findings and its incidents, which traces lead to.
+struct Search {
+    /// Those of the time range, each with its verdict.
+    findings: Vec<Finding>,
+    verdicts: Vec<Verdict>,
+    episodes: BTreeMap<Node, Vec<Episode>>,
+    /// For the next judgement.
+    memory: Memory,
+}
+
+impl Search {
+    fn new(system: &mut System, memory: &Memory, may_see: &dyn Fn(&str) -> bool) -> Search {
+        let recalled = memory.recall(system, may_see);
+        let mut findings = search::find(system, &recalled);
+        system.services.retain(|name, sent| !sent.is_absent() || findings.iter().any(|it| it.service == *name));
+        let memory = memory.after(system, &findings);
+        let episodes = episodes(system, &findings);
+        findings.retain(|finding| finding.episode.time().end >= system.judged_from);
+        Search { verdicts: vec![Verdict::default(); findings.len()], findings, episodes, memory }
+    }
+
+    fn explain(&mut self, onset: &Onset, [before, during]: &[Sample; 2]) {
+        let comparison = Comparison::new(before, during);
+        for &at in &onset.findings {
+            self.verdicts[at] = comparison.verdict(&self.findings[at]);
+        }
+    }
+
+    fn diagnoses(&mut self, system: &System) -> Vec<Diagnosis> {
+        let pairs = self.findings.drain(..).zip(self.verdicts.drain(..));
+        let explained = Vec::from_iter(pairs.map(|(finding, verdict)| Explained { finding, verdict }));
+        let diagnoses = incidents::join(system, &explained);
+        for origin in diagnoses.iter().map(|diagnosis| &diagnosis.origins[0]) {
+            // A cause whose own figures look well must still show its state.
+            self.episodes.entry(origin.node.clone()).and_modify(|own| own.push(origin.worst().finding.episode));
+        }
+        diagnoses
     }
 }
 
@@ -106,21 +168,6 @@ fn episodes(system: &System, findings: &[Finding]) -> BTreeMap<Node, Vec<Episode
     episodes
 }
 
-/// What is wrong is worth telling even if its traces cannot be read.
-async fn explain(spans: &Spans<'_>, system: &System, findings: &[Finding]) -> (Vec<Explained>, Option<Error>) {
-    let mut explained =
-        Vec::from_iter(findings.iter().cloned().map(|finding| Explained { finding, verdict: Verdict::default() }));
-    for onset in onsets::choose(system, findings) {
-        let [before, during] = match traces::samples(spans, system, findings, &onset).await {
-            Ok(samples) => samples,
-            Err(error) => return (explained, Some(error)),
-        };
-        let comparison = Comparison::new(&before, &during);
-        onset.findings.iter().for_each(|at| explained[*at].verdict = comparison.verdict(&findings[*at]));
-    }
-    (explained, None)
-}
-
 async fn describe(warehouse: &dyn Warehouse, system: &System, diagnosis: &Diagnosis, is_detailed: bool) -> Incident {
     let evidence = match diagnosis.origins.as_slice() {
         [origin] if is_detailed && origin.has_own_rows() => {
@@ -128,5 +175,5 @@ async fn describe(warehouse: &dyn Warehouse, system: &System, diagnosis: &Diagno
         }
         _ => Ok(Evidence::default()),
     };
-    Incident::new(system, diagnosis, sentence::write(system, diagnosis, evidence))
+    Incident::new(system, diagnosis, &evidence)
 }

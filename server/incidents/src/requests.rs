@@ -23,3 +23,30 @@ pub const ACCESS_MS: &str = "case when try_cast(fields['duration_ms'] as double)
 pub fn access_nanos() -> String {
     format!("cast(round(1e6 * {ACCESS_MS}) as bigint)")
 }
+
+/// The words by which health checks and scrapes are known.
+pub(crate) const PROBES: [&str; 11] = [
+    "health",
+    "healthz",
+    "healthcheck",
+    "livez",
+    "liveness",
+    "ready",
+    "readyz",
+    "readiness",
+    "ping",
+    "metrics",
+    "prometheus",
+];
+
+/// True if an operation is a health check or a scrape, for which no user waits.
+pub(crate) fn is_probe(operation: &str) -> bool {
+    let mut words = operation.split(|letter: char| !letter.is_ascii_alphanumeric());
+    words.any(|word| PROBES.iter().any(|probe| probe.eq_ignore_ascii_case(word)))
+}
+
+/// True if a metric with so many samples is to be believed rather than so many request spans, which are then only a
+/// selection. Spans tell more, so they are preferred while they are about as many.
+pub fn is_more_complete(samples: f64, spans: f64) -> bool {
+    samples > 2.0 * spans
+}

@@ -8,7 +8,7 @@ use crate::statement::Prepared;
 use arrow::array::RecordBatch;
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use metlog_engine::{Error, ErrorKind, Permissions};
-use metlog_incidents::{Cache, Incident, Memory, NewException, Report, Warehouse};
+use metlog_incidents::{Cache, Incident, Memory, NewException, Report, Severity, Warehouse};
 use metlog_model::sql::string;
 use metlog_model::time::MINUTE;
 use metlog_promql::Timing;
@@ -23,12 +23,19 @@ pub const RULE: &str = "metlog-incidents";
 /// The query of that rule. Its texts label alerts, so it leaves out those that change during an incident.
 pub const RULE_SQL: &str = "select cause, environment, affected\nfrom :incidents\nwhere state != 'recovered'";
 
+/// True if a rule's query is [`RULE_SQL`], perhaps with further conditions. Its alerts are then for faults that wake
+/// somebody, and not for each of its rows.
+pub(crate) fn is_paging_rule(sql: &str) -> bool {
+    let mut words = sql.split_whitespace();
+    RULE_SQL.split_whitespace().all(|word| words.next() == Some(word))
+}
+
 /// The baselines of this server's incidents, which a file keeps through a restart.
 #[derive(Debug)]
 pub struct Baselines {
     latest: Mutex<Latest>,
     file: Arc<tokio::sync::Mutex<File>>,
-    /// What was read lately for users who see all services.
+    /// What was read lately.
     cache: Cache,
 }
 
@@ -138,6 +145,10 @@ impl Warehouse for Reader<'_> {
         self.baselines.filter(|_| !self.user.is_restricted()).map(|baselines| &baselines.cache)
     }
 
+    fn cache_of_past(&self) -> Option<(&Cache, String)> {
+        self.baselines.map(|baselines| (&baselines.cache, format!("{:?}", self.user.loggers())))
+    }
+
     fn is_partial(&self) -> bool {
         (self.is_partial)()
     }
@@ -224,13 +235,19 @@ fn table(incidents: &[Incident]) -> String {
     let row = |incident: &Incident| {
         let texts = [&*incident.cause, &incident.environment, incident.state(), &incident.text()].map(string);
         let until = incident.until.map_or_else(|| "null".to_owned(), timestamp);
-        format!(", ({}, {}, {until}, {})", texts.join(", "), timestamp(incident.since), incident.members.len())
+        let severity = string(incident.severity().map_or("", Severity::name));
+        format!(
+            ", ({}, {}, {until}, {}, {severity})",
+            texts.join(", "),
+            timestamp(incident.since),
+            incident.members.len()
+        )
     };
     // A list of values cannot be empty.
     let never = timestamp(0);
     format!(
-        "(select * from (values ('', '', '', '', {never}, {never}, 0){}) \
-         as found (cause, environment, state, sentence, since, until, affected) where affected > 0)",
+        "(select * from (values ('', '', '', '', {never}, {never}, 0, ''){}) \
+         as found (cause, environment, state, sentence, since, until, affected, severity) where affected > 0)",
         incidents.iter().map(row).collect::<String>()
     )
 }

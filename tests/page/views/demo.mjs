@@ -23,7 +23,7 @@ export default async function demo(browser, shared) {
     const page = await browser.open("/", { base });
     const first = (card) => page.locator(`${card} tbody tr`).first().innerText();
     const [lasting, over] = await page.locator("#incidents li p").allInnerTexts();
-    check(/^Since \S+, calls to Redis are slow\. shop\.accounts .*slow because of it\.$/.test(lasting), `the cause is named: ${lasting}`);
+    check(/^Since \S+, calls to Redis are slow\. \d+ % of \d+ calls .* shop\.accounts .*slow because of it\.$/.test(lasting), `the cause is named: ${lasting}`);
     check(/^From .* shop\.payments failed and was slow, after the deploy of shop\.payments 2\.14\.0, with the new exception PoolTimeout.*rollback/.test(over), `so is that of the earlier incident: ${over}`);
     check(/^Redis cache slow since/.test(await first("#dependencies")), `the worst dependency: ${await first("#dependencies")}`);
     check(/PoolTimeout.*shop\.payments/s.test(await first("#new-exceptions")), "its exception is new");

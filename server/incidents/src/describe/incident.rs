@@ -1,12 +1,15 @@
 //! An incident as pages, alerts and the API get it.
 use super::links::{self, Link};
-use super::sentence::Phrase;
+use super::sentence::{self, Phrase};
 use crate::judge::blame::Contribution;
 use crate::judge::deploys::Deploy;
 use crate::judge::figures::Micros;
+use crate::judge::harm::{Harm, Severity};
 use crate::judge::incidents::{Diagnosis, Trouble};
 use crate::judge::rules::Symptom;
 use crate::judge::system::{Node, System};
+use crate::read::evidence::Evidence;
+use crate::read::warehouse::Error;
 
 /// The path of the incidents' page. With the parameter `cause`, it shows only those of that cause.
 pub const PAGE: &str = "/incidents";
@@ -25,8 +28,12 @@ pub struct Incident {
     pub symptom: Symptom,
     /// When it began, or became clearly worse.
     pub since: Micros,
+    /// When it began, even if it has become worse since.
+    pub began: Micros,
     /// `None` while it lasts.
     pub until: Option<Micros>,
+    /// `None` unless requests or jobs suffer now.
+    pub harm: Option<Harm>,
     /// Its cause, and then the services that it affects.
     pub members: Vec<Member>,
     /// The deploy that brought it.
@@ -35,6 +42,8 @@ pub struct Incident {
     pub rollback: Option<Deploy>,
     /// What it is, in words.
     pub sentence: Vec<Phrase>,
+    /// The same in the past tense, and without its time: `web failed. 25 % of 600 requests failed.`
+    pub in_past_tense: String,
     /// Where an average slow request lost its time, the most first.
     pub losses: Vec<Loss>,
     /// Leads to the comparison of its bad spans with the others.
@@ -66,7 +75,7 @@ pub struct Loss {
 }
 
 impl Incident {
-    pub(crate) fn new(system: &System, diagnosis: &Diagnosis, sentence: Vec<Phrase>) -> Incident {
+    pub(crate) fn new(system: &System, diagnosis: &Diagnosis, evidence: &Result<Evidence, Error>) -> Incident {
         let origin = &diagnosis.origins[0];
         let member = |trouble: &Trouble| Member {
             name: system.name(&trouble.node).to_owned(),
@@ -83,11 +92,14 @@ impl Incident {
             environment: origin.environments(system).join(" and "),
             symptom: diagnosis.worst.finding.episode.symptom,
             since: diagnosis.since(),
+            began: origin.worst().finding.episode.time().start.min(diagnosis.since()),
             until: diagnosis.until(),
+            harm: diagnosis.harm(system),
             members: diagnosis.troubles().map(member).collect(),
             deploy: diagnosis.deploy(system).cloned(),
             rollback: diagnosis.rollback(system).cloned(),
-            sentence,
+            sentence: sentence::write(system, diagnosis, evidence),
+            in_past_tense: sentence::write_past(system, diagnosis, evidence.as_ref().ok()),
             losses: listed.map(|contribution| Loss::new(system, contribution)).collect(),
             comparison: links::comparison(system, &origin.worst().finding),
         }
@@ -96,6 +108,11 @@ impl Incident {
     /// The name of its symptom, or `recovered`.
     pub fn state(&self) -> &'static str {
         if self.until.is_some() { "recovered" } else { self.symptom.name() }
+    }
+
+    /// The severity with which it pages; `None` while it wakes nobody.
+    pub fn severity(&self) -> Option<Severity> {
+        self.harm.filter(|harm| harm.pages).map(|harm| harm.severity)
     }
 
     /// Its sentence as plain text.

@@ -1,7 +1,8 @@
 //! The views that show a claim's rows, with their filters.
 use crate::judge::findings::{Finding, Measure};
-use crate::judge::rules::{Bad, Symptom};
+use crate::judge::rules::Symptom;
 use crate::judge::system::{Source, System};
+use crate::judge::tally::Bad;
 use crate::read::traces::is_bad;
 use crate::read::warehouse::iso;
 use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
@@ -99,7 +100,7 @@ pub(super) fn rows(system: &System, finding: &Finding, more: &str) -> Link {
 /// The comparison of a finding's bad spans with the others of their kind.
 pub(super) fn comparison(system: &System, finding: &Finding) -> Option<Link> {
     let kind = match finding.measure {
-        Measure::Requests if system.services.get(&finding.service)?.source == Source::Spans => REQUESTS,
+        Measure::Requests if system.services.get(&finding.service)?.is_traced => REQUESTS,
         Measure::Calls(_) => "(kind=client or kind=producer)",
         _ => return None,
     };

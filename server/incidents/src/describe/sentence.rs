@@ -1,12 +1,13 @@
 //! An incident in words, in which each claim links to the rows that show it.
+use super::extent;
 use super::links::{self, Link};
 use crate::judge::blame::Repeats;
 use crate::judge::deploys::Deploy;
 use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure};
 use crate::judge::incidents::{Diagnosis, Explained, Trouble, latest};
-use crate::judge::rules::{Bad, Symptom};
-use crate::judge::system::{Node, Source, System};
+use crate::judge::rules::Symptom;
+use crate::judge::system::{Node, System};
 use crate::read::evidence::{Attribute, Evidence, HOST_KEYS};
 use crate::read::warehouse::Error;
 use metlog_filter::term;
@@ -19,6 +20,8 @@ const NAMES_MAX: usize = 6;
 const CHARS_MAX: usize = 200;
 /// A statement is named if it has this share of the lost time or of the failures.
 const STATEMENT_SHARE_MIN: f64 = 0.3;
+/// The words in a span's name that do not say what it calls.
+const HTTP_WORDS: [&str; 9] = ["", "HTTP", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 
 /// A part of a sentence.
 #[derive(Debug, Clone, Default)]
@@ -35,22 +38,31 @@ pub struct Phrase {
 
 struct Writer<'w> {
     system: &'w System,
+    /// True if all is told as if it were over.
+    is_past: bool,
     phrases: Vec<Phrase>,
 }
 
-pub(crate) fn write(system: &System, diagnosis: &Diagnosis, evidence: Result<Evidence, Error>) -> Vec<Phrase> {
-    let mut writer = Writer { system, phrases: Vec::new() };
+pub(crate) fn write(system: &System, diagnosis: &Diagnosis, evidence: &Result<Evidence, Error>) -> Vec<Phrase> {
+    let mut writer = Writer { system, is_past: false, phrases: Vec::new() };
     writer.time(diagnosis);
-    let headline = writer.phrases.len();
-    writer.clauses(&diagnosis.origins);
-    writer.phrases[headline..].iter_mut().for_each(|phrase| phrase.is_headline = true);
-    writer.details(diagnosis, evidence.as_ref().unwrap_or(&Evidence::default()));
-    writer.explanation(diagnosis.origins[0].worst());
-    writer.consequences(diagnosis);
+    writer.account(diagnosis, evidence.as_ref().ok());
     if let Err(error) = evidence {
         writer.say(&format!(" Its details could not be read: {error}"));
     }
     writer.phrases
+}
+
+/// The same in the past tense, as plain text and without the time.
+pub(crate) fn write_past(system: &System, diagnosis: &Diagnosis, evidence: Option<&Evidence>) -> String {
+    let mut writer = Writer { system, is_past: true, phrases: Vec::new() };
+    writer.account(diagnosis, evidence);
+    writer.phrases.into_iter().map(|phrase| phrase.text).collect()
+}
+
+/// A time of day, such as `05:21 UTC`.
+pub fn time_of_day(at: Micros) -> String {
+    format!("{:02}:{:02} UTC", at.div_euclid(HOUR).rem_euclid(24), at.rem_euclid(HOUR) / MINUTE)
 }
 
 fn verb(finding: &Finding, is_plural: bool, is_over: bool) -> &'static str {
@@ -82,6 +94,24 @@ fn separator(at: usize, count: usize) -> &'static str {
 }
 
 impl Writer<'_> {
+    /// All that follows the time.
+    fn account(&mut self, diagnosis: &Diagnosis, evidence: Option<&Evidence>) {
+        let headline = self.phrases.len();
+        self.clauses(&diagnosis.origins);
+        for phrase in &mut self.phrases[headline..] {
+            phrase.is_headline = true;
+        }
+        self.details(diagnosis, evidence.unwrap_or(&Evidence::default()));
+        let origin = &diagnosis.origins[0];
+        let is_over = self.is_past || origin.until().is_some();
+        let is_own = !origin.is_seen_by_callers && diagnosis.origins.len() == 1;
+        if let Some(extent) = extent::write(&origin.worst().finding, is_own, is_over) {
+            self.say(&format!(" {extent}"));
+        }
+        self.explanation(origin.worst(), is_over);
+        self.consequences(diagnosis, is_over);
+    }
+
     fn say(&mut self, text: &str) {
         self.phrases.push(Phrase { text: text.to_owned(), ..Phrase::default() });
     }
@@ -99,8 +129,7 @@ impl Writer<'_> {
     /// Some words, and then a time of day.
     fn clock(&mut self, lead: &str, at: Micros) {
         self.say(lead);
-        let text = format!("{:02}:{:02} UTC", at.div_euclid(HOUR).rem_euclid(24), at.rem_euclid(HOUR) / MINUTE);
-        self.phrases.push(Phrase { text, time: Some(minute_of(at)), ..Phrase::default() });
+        self.phrases.push(Phrase { text: time_of_day(at), time: Some(minute_of(at)), ..Phrase::default() });
         let hours = (self.system.observed.end - at) / HOUR;
         if hours >= 24 {
             self.say(&format!(" ({hours} hours ago)"));
@@ -126,7 +155,8 @@ impl Writer<'_> {
         let mut alike: BTreeMap<_, Vec<&Trouble>> = BTreeMap::new();
         for trouble in troubles {
             let has_trickle = trouble.current().any(|finding| finding.trickle_max.is_some());
-            alike.entry((trouble.until().is_some(), trouble.symptoms(), has_trickle)).or_default().push(trouble);
+            let is_over = self.is_past || trouble.until().is_some();
+            alike.entry((is_over, trouble.symptoms(), has_trickle)).or_default().push(trouble);
         }
         for (at, ((is_over, symptoms, _), troubles)) in alike.into_iter().enumerate() {
             self.say(if at > 0 { ", and " } else { "" });
@@ -193,7 +223,7 @@ impl Writer<'_> {
     }
 
     fn attribute(&mut self, finding: &Finding, Attribute { key, value, .. }: &Attribute) {
-        let has_spans = self.system.services.get(&finding.service).is_some_and(|sent| sent.source == Source::Spans);
+        let has_spans = self.system.services.get(&finding.service).is_some_and(|sent| sent.is_traced);
         let maps = ["attributes", "resource_attributes"].map(|map| term(&format!("{map}.{key}"), "=", value));
         let filter = if has_spans { format!("({})", maps.join(" or ")) } else { term(key, "=", value) };
         let lead = if HOST_KEYS.contains(&key.as_str()) { " on the host ".to_owned() } else { format!(" for {key} ") };
@@ -207,12 +237,8 @@ impl Writer<'_> {
     }
 
     /// What the traces add, if anything.
-    fn explanation(&mut self, Explained { finding, verdict }: &Explained) {
-        if let Some((_, outcome)) = finding.worst_operations().first().filter(|_| finding.measure == Measure::Waits)
-            && let Bad::SlowerThan(ms) = outcome.criterion
-        {
-            self.say(&format!(" Jobs waited more than {:.0} s in the queue.", (ms / 1e3).floor()));
-        }
+    fn explanation(&mut self, Explained { verdict, .. }: &Explained, is_over: bool) {
+        let is = if is_over { "was" } else { "is" };
         // Repeated calls also cost their caller time, often more than they take themselves.
         let repeated =
             verdict.contributions.iter().find(|it| it.repeats.is_some() && verdict.cause.as_ref() == Some(&it.node));
@@ -220,18 +246,27 @@ impl Writer<'_> {
         let total: f64 = verdict.contributions.iter().map(|contribution| contribution.amount).sum();
         let name = &top.part.name;
         if verdict.cause.is_none() {
-            self.say(" No single service or dependency explains most of it.");
+            let explains = if is_over { "explained" } else { "explains" };
+            self.say(&format!(" No single service or dependency {explains} most of it."));
         } else if let Some(Repeats { now, usually }) = top.repeats {
-            let calls = if top.is_statement { "queries" } else { "calls" };
-            self.say(&format!(" That is {now} {calls} for a request, usually {usually}: “{name}”."));
+            let calls = match &top.part.callee {
+                _ if top.is_statement => "queries".to_owned(),
+                Some(callee) => format!("calls to {}", self.system.name(callee)),
+                None => "calls".to_owned(),
+            };
+            // The span of an HTTP call is named only by its method.
+            let is_method = top.part.callee.is_some() && name.split(' ').all(|word| HTTP_WORDS.contains(&word));
+            let named = if is_method { String::new() } else { format!(": “{name}”") };
+            self.say(&format!(" That {is} {now} {calls} for a request, usually {usually}{named}."));
         } else if top.is_statement && matches!(top.node, Node::Peer(_)) && top.amount >= STATEMENT_SHARE_MIN * total {
-            self.say(&format!(" The worst statement is “{name}”."));
+            self.say(&format!(" The worst statement {is} “{name}”."));
         }
     }
 
-    fn consequences(&mut self, diagnosis: &Diagnosis) {
+    fn consequences(&mut self, diagnosis: &Diagnosis, is_over: bool) {
         if let Some(since) = diagnosis.origins[0].worst().finding.episode.milder_since {
-            self.clock(" It has become worse: it was milder from ", since);
+            let became = if is_over { "became" } else { "has become" };
+            self.clock(&format!(" It {became} worse: it was milder from "), since);
             self.say(" on.");
         }
         if !diagnosis.effects.is_empty() {

@@ -3,14 +3,16 @@ use super::findings::{Finding, Measure};
 use super::rules::Symptom;
 use super::sample::{Part, Placed, Role, Sample};
 use super::system::Node;
+use super::tally::FACTOR;
 use std::collections::BTreeMap;
 
-/// A cause has at least this share of the lost time or of the failures.
+/// A cause has at least this share of the lost time or of the failures, so there is never a second one.
 const MOST: f64 = 0.5;
 /// A call is repeated if a request makes it this many times as often as usual, counting a new call as usually made
-/// once.
+/// once. Retries stop sooner.
 const REPEATED: f64 = 5.0;
-/// A caller may be the slow end of a call if its other calls lose this share of what that one does.
+/// A caller may be the slow end of a call if its other calls lose this share of what that one does. A slow
+/// callee leaves them alone.
 const OTHER_CALLS_MIN: f64 = 0.15;
 /// Retries are looked for among so many of a span's children, since that is done again for each call of a long loop.
 const CHILDREN_MAX: usize = 100;
@@ -43,6 +45,8 @@ pub(crate) struct Verdict {
     pub(crate) contributions: Vec<Contribution>,
     /// For a silence, the service that used to send most of the requests.
     pub(crate) caller: Option<String>,
+    /// For a silence, true if its callers have spans for their calls.
+    pub(crate) has_client_spans: bool,
     /// True for calls that are part of no request.
     pub(crate) is_detached: bool,
 }
@@ -146,22 +150,50 @@ impl<'s> Comparison<'s> {
         let spans = &self.during.spans;
         let bad = Vec::from_iter((0..spans.len()).filter(|at| spans[*at].span.shows(finding)));
         let mut contributions = match finding.episode.symptom {
-            Symptom::Silent => return Verdict { caller: self.usual_caller(finding), ..Verdict::default() },
+            Symptom::Silent => return self.usual_caller(finding),
             Symptom::Failing => self.failures(&bad),
-            _ => self.losses(finding, &bad),
+            _ => self.losses_or_times(finding, &bad),
         };
         contributions.retain(|contribution| contribution.amount > 0.0);
         contributions.iter_mut().for_each(|contribution| contribution.amount /= bad.len() as f64);
         contributions.sort_by(|one, two| two.amount.total_cmp(&one.amount));
         let cause = majority(contributions.iter().map(|it| (&it.node, it.amount))).cloned();
         let is_detached = finding.measure != Measure::Requests && bad.iter().all(|at| spans[*at].parent.is_none());
-        Verdict { cause, contributions, caller: None, is_detached }
+        Verdict { cause, contributions, is_detached, ..Verdict::default() }
     }
 
-    fn usual_caller(&self, finding: &Finding) -> Option<String> {
+    fn usual_caller(&self, finding: &Finding) -> Verdict {
         let spans = &self.before.spans;
         let own = spans.iter().filter(|placed| placed.span.belongs_to(finding) && finding.is_about(&placed.span.name));
-        majority(own.filter_map(|placed| Some((&spans[placed.parent?].span.service, 1.0)))).cloned()
+        let parents = Vec::from_iter(own.filter_map(|placed| Some(&spans[placed.parent?].span)));
+        Verdict {
+            caller: majority(parents.iter().map(|parent| (&parent.service, 1.0))).cloned(),
+            has_client_spans: parents.iter().all(|parent| parent.is_call()),
+            ..Verdict::default()
+        }
+    }
+
+    /// A slowdown that took hours is in the earlier traces too, so comparing them explains little. Whatever now takes
+    /// most of the time has then grown.
+    fn losses_or_times(&self, finding: &Finding, bad: &[usize]) -> Vec<Contribution> {
+        let losses = self.losses(finding, bad);
+        let Some(usual_ms) = finding.usually.ms else { return losses };
+        let earlier = self.alike_before(finding, bad).into_iter().map(|at| self.before.spans[at].span.ms);
+        let was_slow = quantile(earlier.collect(), 0.5) > FACTOR * usual_ms;
+        let excess: f64 = bad.iter().map(|at| self.during.spans[*at].span.ms - usual_ms).sum();
+        if was_slow && losses.iter().map(|it| it.amount).sum::<f64>() < MOST * excess {
+            return Comparison::new(&Sample::default(), self.during).losses(finding, bad);
+        }
+        losses
+    }
+
+    /// The earlier spans of the operations that have bad ones.
+    fn alike_before(&self, finding: &Finding, bad: &[usize]) -> Vec<usize> {
+        let is_alike = |at: &usize| {
+            let span = &self.before.spans[*at].span;
+            span.belongs_to(finding) && bad.iter().any(|at| self.during.spans[*at].span.name == span.name)
+        };
+        (0..self.before.spans.len()).filter(is_alike).collect()
     }
 
     fn losses(&self, finding: &Finding, bad: &[usize]) -> Vec<Contribution> {
@@ -213,11 +245,7 @@ impl<'s> Comparison<'s> {
             });
             calls
         };
-        let is_alike = |Placed { span, .. }: &Placed| {
-            span.belongs_to(finding) && bad.iter().any(|at| self.during.spans[*at].span.name == span.name)
-        };
-        let earlier = self.before.spans.iter().enumerate().filter(|(_, placed)| is_alike(placed));
-        let earlier = Vec::from_iter(earlier.map(|(top, _)| count(self.before, top)));
+        let earlier = Vec::from_iter(self.alike_before(finding, bad).into_iter().map(|top| count(self.before, top)));
         let later = Vec::from_iter(bad.iter().map(|top| count(self.during, *top)));
         let frequent: Amounts<'s> =
             later.iter().flatten().map(|(part, n)| (*part, *n)).filter(|(_, n)| *n >= REPEATED).collect();
@@ -252,7 +280,8 @@ impl<'s> Comparison<'s> {
     }
 
     /// The last span to fail below a failed one. Steps in between often have no status. A call that has always failed
-    /// explains nothing about a span that used to succeed.
+    /// explains nothing about a span that used to succeed. A failed step without children comes last: it may only
+    /// report the failure, as `http send` does in Python's ASGI applications.
     fn failed_child(&self, parent: usize) -> Option<usize> {
         let spans = &self.during.spans;
         let is_new = |at: usize| !self.usual(&spans[at].part).mostly_fails;
@@ -265,7 +294,8 @@ impl<'s> Comparison<'s> {
                 next.extend(&spans[at].children);
             }
         }
-        failed.into_iter().max_by_key(|at| spans[*at].span.start)
+        let is_leaf = |placed: &Placed| placed.span.role == Role::Step && placed.children.is_empty();
+        failed.into_iter().max_by_key(|at| (!is_leaf(&spans[*at]), spans[*at].span.start))
     }
 
     /// The span below a failed one that lost most of its time, so that the failure is probably a timeout.

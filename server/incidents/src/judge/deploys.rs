@@ -4,9 +4,9 @@ use super::figures::Micros;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A version has ended once it is silent for this long, and for this many of its usual gaps. By chance, about one gap
-/// in 3,000 is that long.
+/// A version has ended once it is silent for this long, which is more than rows take to arrive.
 const SILENCE_MIN: Micros = 120_000_000;
+/// It must also be silent for this many of its usual gaps. By chance, about one gap in 3,000 is that long.
 const GAPS: Micros = 8;
 
 /// A change of version.

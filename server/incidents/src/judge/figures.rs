@@ -17,6 +17,8 @@ pub struct Bin {
     pub ms: f64,
     /// How many they are.
     pub count: f64,
+    /// How many of them failed.
+    pub failed: f64,
 }
 
 /// Some requests, calls or messages.
@@ -45,7 +47,7 @@ impl Figures {
     /// The figures of a single row.
     pub(crate) fn from_row(at: Micros, ms: f64, has_failed: bool) -> Figures {
         let errors = f64::from(u8::from(has_failed));
-        let bins = vec![Bin { ms, count: 1.0 }];
+        let bins = vec![Bin { ms, count: 1.0, failed: errors }];
         Figures { count: 1.0, errors, stored: 1.0, stored_errors: errors, first: at, last: at, bins }
     }
 
@@ -68,6 +70,14 @@ impl Figures {
         self.bins.extend(&other.bins);
     }
 
+    /// The figures of such a part of its rows.
+    pub(crate) fn scaled(&self, part: f64) -> Figures {
+        let bins = self.bins.iter().map(|bin| Bin { ms: bin.ms, count: part * bin.count, failed: part * bin.failed });
+        let [count, errors, stored, stored_errors] =
+            [self.count, self.errors, self.stored, self.stored_errors].map(|count| part * count);
+        Figures { count, errors, stored, stored_errors, first: self.first, last: self.last, bins: bins.collect() }
+    }
+
     /// The share that failed; `None` if nothing was counted.
     pub fn error_percent(&self) -> Option<f64> {
         percent_of(self.errors, self.count)
@@ -75,25 +85,48 @@ impl Figures {
 
     /// How many took longer than this.
     pub fn slower_than(&self, ms: f64) -> f64 {
-        self.bins.iter().filter(|bin| bin.ms > ms).map(|bin| bin.count).sum()
+        let mut count = 0.0;
+        for bin in &self.bins {
+            if bin.ms > ms {
+                count += bin.count;
+            }
+        }
+        count
     }
 
     /// The 95th percentile of the durations, in ms.
     pub fn p95(&self) -> Option<f64> {
-        self.quantile(0.95)
+        quantiles(self.bins.clone(), [0.95]).map(|[ms]| ms)
     }
 
-    pub(crate) fn quantile(&self, rank: f64) -> Option<f64> {
-        let mut bins = self.bins.clone();
-        bins.sort_unstable_by(|one, two| one.ms.total_cmp(&two.ms));
+    /// Quantiles of the successful requests' durations, in ms. A refusal is quick, and a timeout is not.
+    pub(crate) fn quantiles_of_successes<const N: usize>(&self, ranks: [f64; N]) -> Option<[f64; N]> {
+        let bins = self.bins.iter().filter(|bin| bin.count > bin.failed);
+        quantiles(bins.map(|bin| Bin { ms: bin.ms, count: bin.count - bin.failed, failed: 0.0 }).collect(), ranks)
+    }
+
+    /// For a source that does not tell which durations belong to failures: takes them to be evenly spread.
+    pub(crate) fn spread_failures(&mut self) {
+        for bin in &mut self.bins {
+            bin.failed = bin.count * self.errors / self.count;
+        }
+    }
+}
+
+/// The durations at some ranks, in ms; `None` without bins.
+pub(crate) fn quantiles<const N: usize>(mut bins: Vec<Bin>, ranks: [f64; N]) -> Option<[f64; N]> {
+    bins.sort_unstable_by(|one, two| one.ms.total_cmp(&two.ms));
+    let longest = bins.last()?;
+    let count: f64 = bins.iter().map(|bin| bin.count).sum();
+    Some(ranks.map(|rank| {
         // The sums are rounded, and a rank that falls between two bins must not depend on how.
-        let mut left = (rank - 1e-10) * bins.iter().map(|bin| bin.count).sum::<f64>();
-        let at_rank = bins.into_iter().find(|bin| {
+        let mut left = (rank - 1e-10) * count;
+        let at_rank = bins.iter().find(|bin| {
             left -= bin.count;
             left <= 0.0
         });
-        at_rank.map(|bin| bin.ms)
-    }
+        at_rank.unwrap_or(longest).ms
+    }))
 }
 
 /// Adds up several sets of minutes.

@@ -2,15 +2,16 @@
 use super::blame::Verdict;
 use super::deploys::Deploy;
 use super::figures::Micros;
-use super::findings::{FIRST, Finding, Measure};
-use super::onsets::TOGETHER;
+use super::findings::{Finding, Measure};
+use super::harm::{CLEAR_OUTAGE, Harm, LASTING};
 use super::releases;
-use super::rules::Symptom;
-use super::system::{Node, Source, System};
+use super::rules::{CALM, OUTAGE, Symptom};
+use super::system::{Node, Sent, Source, System};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A slowdown with less than this share of another's harm, in the same services, is a side effect of it.
+/// A slowdown with less than this share of another's weight, in the same services, is a side effect of it:
+/// a starved service makes its neighbours a little slower too.
 const SIDE_EFFECT: f64 = 0.25;
 
 /// A finding, and what traces say about it.
@@ -92,7 +93,7 @@ impl Trouble {
         let all = self.findings.iter().map(|it| &it.finding);
         all.clone().filter(move |finding| {
             let mut alike = all.clone().filter(|other| other.episode.symptom == finding.episode.symptom);
-            alike.all(|other| finding.harm >= SIDE_EFFECT * other.harm)
+            alike.all(|other| finding.weight >= SIDE_EFFECT * other.weight)
         })
     }
 
@@ -121,6 +122,8 @@ pub(crate) struct Diagnosis {
     pub(crate) companions: Vec<Trouble>,
     /// The worst of all its findings.
     pub(crate) worst: Explained,
+    /// True if most calls to its cause have failed since it began.
+    has_failing_calls: bool,
 }
 
 impl Diagnosis {
@@ -146,7 +149,19 @@ impl Diagnosis {
         }
         let effects = others.into_iter().map(|(node, findings)| Trouble { node, is_seen_by_callers: false, findings });
         let origin = Trouble { is_seen_by_callers: findings[0].service() != node, node, findings };
-        Diagnosis { origins: vec![origin], effects: effects.collect(), companions: Vec::new(), worst }
+        let is_failing_call = |it: &&Explained| {
+            let Finding { episode, extent, .. } = &it.finding;
+            let fails = episode.symptom == Symptom::Failing && episode.until.is_none();
+            it.is_of_calls() && fails && extent.bad >= OUTAGE * extent.all
+        };
+        let has_failing_calls = members.iter().filter(is_failing_call).any(|it| it.began_within(CALM, origin.worst()));
+        Diagnosis {
+            origins: vec![origin],
+            effects: effects.collect(),
+            companions: Vec::new(),
+            worst,
+            has_failing_calls,
+        }
     }
 
     pub(crate) fn troubles(&self) -> impl Iterator<Item = &Trouble> {
@@ -169,7 +184,7 @@ impl Diagnosis {
             let finding = &origin.worst().finding;
             let deploy = releases::deploy(system, finding)?;
             let is_only_caller = matches!(finding.measure, Measure::Calls(peer) if system.peers[peer].calls.len() == 1);
-            (!origin.is_seen_by_callers || (is_only_caller && origin.since() - deploy.at <= TOGETHER)).then_some(deploy)
+            (!origin.is_seen_by_callers || (is_only_caller && origin.since() - deploy.at <= CALM)).then_some(deploy)
         })
     }
 
@@ -179,8 +194,38 @@ impl Diagnosis {
         ended.flat_map(Trouble::current).find_map(|finding| releases::rollback(system, finding))
     }
 
+    /// The worst harm that pages, or else the worst; `None` unless requests or jobs suffer. What began together pages
+    /// together, or one fault would be told again as each of its symptoms becomes certain.
+    pub(crate) fn harm(&self, system: &System) -> Option<Harm> {
+        let findings = self.troubles().flat_map(|trouble| &trouble.findings).map(|it| &it.finding);
+        let mut harms = Vec::from_iter(findings.filter_map(|finding| Some((finding, finding.harm?))));
+        let pages = |finding: &Finding, harm: Harm| harm.pages || self.is_clear_silence(system, finding);
+        let onsets = Vec::from_iter(harms.iter().filter(|it| pages(it.0, it.1)).map(|it| it.0.episode.since));
+        for (finding, harm) in &mut harms {
+            harm.pages = onsets.iter().any(|onset| (finding.episode.since - onset).abs() <= CALM);
+        }
+        let rank = |harm: &Harm| (harm.pages, harm.severity);
+        let harms = harms.into_iter().map(|(_, harm)| harm);
+        harms.max_by(|one, two| rank(one).cmp(&rank(two)).then(one.size.total_cmp(&two.size)))
+    }
+
+    /// A brief silence may only be late rows. It is an outage if calls to the service fail, or if its callees lack
+    /// requests too, while other services' spans still arrive.
+    fn is_clear_silence(&self, system: &System, finding: &Finding) -> bool {
+        let since = finding.episode.since;
+        let still_sends = |sent: &Sent| {
+            let mut latest = sent.requests.values().filter_map(|minutes| minutes.values().next_back());
+            sent.is_traced && latest.any(|figures| figures.last > since + CLEAR_OUTAGE)
+        };
+        let is_confirmed = || !self.effects.is_empty() && system.services.values().any(still_sends);
+        finding.episode.symptom == Symptom::Silent
+            && !finding.may_be_daily
+            && system.observed.end - since >= CLEAR_OUTAGE
+            && (self.has_failing_calls || is_confirmed())
+    }
+
     fn began_with(&self, other: &Diagnosis) -> bool {
-        self.origins[0].worst().began_within(TOGETHER, other.origins[0].worst())
+        self.origins[0].worst().began_within(CALM, other.origins[0].worst())
     }
 }
 
@@ -195,15 +240,7 @@ impl Group {
     fn takes(&self, node: &Node, new: &Explained) -> bool {
         let is_alike =
             |known: &Explained| known.symptom().is_outage() == new.symptom().is_outage() && known.overlaps(new);
-        self.node == *node && self.members.iter().any(|known| is_alike(known) || known.began_within(FIRST, new))
-    }
-
-    /// Databases stall now and then. That matters once requests suffer, or most calls of some kind.
-    fn is_hiccup(&self) -> bool {
-        let is_occasional =
-            |it: &Explained| it.finding.worst_operations().first().is_none_or(|(_, calls)| 2.0 * calls.bad < calls.all);
-        let is_minor = |it: &Explained| it.is_of_calls() && it.symptom() == Symptom::Slow && is_occasional(it);
-        matches!(self.node, Node::Peer(_)) && self.members.iter().all(is_minor)
+        self.node == *node && self.members.iter().any(|known| is_alike(known) || known.began_within(LASTING, new))
     }
 
     /// True if the other group adds nothing: its services already have the same symptoms here, and it either has no
@@ -212,7 +249,7 @@ impl Group {
         let is_covered = |minor: &Explained| {
             self.members.iter().any(|major| {
                 let is_small =
-                    minor.symptom() == Symptom::Slow && minor.finding.harm < SIDE_EFFECT * major.finding.harm;
+                    minor.symptom() == Symptom::Slow && minor.finding.weight < SIDE_EFFECT * major.finding.weight;
                 let mut parts = major.verdict.contributions.iter().map(|contribution| &contribution.part);
                 let is_involved =
                     major.service() == minor.service() || parts.any(|it| it.service == minor.finding.service);
@@ -225,7 +262,7 @@ impl Group {
     }
 }
 
-/// The incidents: those that last by their harm, and then the others, the latest first. `all` has the worst first.
+/// The incidents: those that last by their weight, and then the others, the latest first. `all` has the worst first.
 pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     let mut groups: Vec<Group> = Vec::new();
     for explained in all {
@@ -237,16 +274,16 @@ pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
             None => groups.push(Group { node, members: vec![explained.clone()] }),
         }
     }
-    groups.retain(|group| !group.is_hiccup());
     for at in (0..groups.len()).rev() {
         if groups.iter().enumerate().any(|(other, group)| other != at && group.outweighs(&groups[at])) {
             groups.remove(at);
         }
     }
     let mut incidents = with_silences_joined(groups.into_iter().map(Diagnosis::new));
-    let is_from_access_log =
-        |it: &Explained| system.services.get(&it.finding.service).is_some_and(|sent| sent.source == Source::AccessLog);
-    attach(&mut incidents, system, |it| is_from_access_log(it) || it.symptom() == Symptom::MoreErrors);
+    let is_untraced = |it: &Explained| system.services.get(&it.finding.service).is_some_and(|sent| !sent.is_traced);
+    attach(&mut incidents, system, |it| {
+        (is_untraced(it) && it.symptom() != Symptom::Silent) || it.symptom() == Symptom::MoreErrors
+    });
     attach(&mut incidents, system, |it| it.symptom() == Symptom::MoreErrors);
     incidents.sort_by_key(|incident| (incident.until().map(Reverse), incident.worst.finding.rank()));
     incidents
@@ -260,12 +297,13 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
     match effect.symptom() {
         // A service falls silent when nobody calls it any more, but not if calls to it fail.
         Symptom::Silent if !concurrent.clone().any(is_blamed) => concurrent.find(|other| {
-            // A caller that fails by itself may do so because this service is gone.
-            let is_stopped = other.symptom() == Symptom::Silent
-                || other.verdict.cause.as_ref().is_some_and(|it| *it != other.service());
+            // A caller that fails by itself may do so because this service is gone, unless its calls would show that.
+            let is_elsewhere = |cause: &Node| *cause != other.service() || effect.verdict.has_client_spans;
+            let is_stopped =
+                other.symptom() == Symptom::Silent || other.verdict.cause.as_ref().is_some_and(is_elsewhere);
             let is_caller =
                 effect.verdict.caller.as_ref() == Some(&other.finding.service) && other.service() != service;
-            is_caller && is_stopped && other.symptom().is_outage() && other.began_within(TOGETHER, effect)
+            is_caller && is_stopped && other.symptom().is_outage() && other.began_within(CALM, effect)
         }),
         // Jobs pile up if each takes longer.
         Symptom::Behind => {
@@ -274,7 +312,7 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
         // Some clients connect in the background, so their failures are in no request's trace.
         Symptom::Failing if is_blamed(effect) && !effect.is_of_calls() => concurrent.find(|other| {
             let is_failed_call = other.verdict.is_detached && other.symptom() == Symptom::Failing;
-            is_failed_call && other.service() == service && other.began_within(TOGETHER, effect)
+            is_failed_call && other.service() == service && other.began_within(CALM, effect)
         }),
         _ => None,
     }
@@ -309,8 +347,14 @@ fn attach(incidents: &mut Vec<Diagnosis>, system: &System, follows: impl Fn(&Exp
     let leaders = incidents.len();
     for follower in followers {
         let end = follower.until().unwrap_or(system.observed.end);
-        let leads =
-            |leader: &Diagnosis| leader.began_with(&follower) && leader.until().is_none_or(|it| end <= it + FIRST);
+        let sent = |incident: &Diagnosis| system.services.get(&incident.worst.finding.service);
+        // Between services that send only metrics, nothing tells which one leads.
+        let is_timed = sent(&follower).is_some_and(|sent| matches!(sent.source, Source::Timer(_)));
+        let needs_traces = is_timed && follower.worst.symptom() != Symptom::MoreErrors;
+        let leads = |leader: &Diagnosis| {
+            let may_lead = !needs_traces || sent(leader).is_some_and(|sent| sent.is_traced);
+            may_lead && leader.began_with(&follower) && leader.until().is_none_or(|it| end <= it + LASTING)
+        };
         let mut candidates = Vec::from_iter((0..leaders).filter(|at| leads(&incidents[*at])));
         if candidates.len() > 1 {
             let symptoms = follower.origins[0].symptoms();

@@ -3,9 +3,10 @@
 //! Each finding is kept with its baseline. It comes from the rows of one service, so whoever may read that service may
 //! use it. Causes involve other services, and are worked out anew for each reader.
 use super::figures::Micros;
-use super::findings::{Finding, Measure, SETTLED};
+use super::findings::{Finding, Measure};
 use super::releases;
 use super::rules::Episode;
+use super::search::SETTLED;
 use super::system::{Source, System, Target};
 use metlog_model::time::HOUR;
 use serde::{Deserialize, Serialize};
@@ -13,15 +14,13 @@ use std::collections::BTreeSet;
 
 /// What has lasted for longer than a weekend is taken to be meant, like a service that was retired.
 const KEPT: Micros = 72 * HOUR;
+/// This bounds the file, which is rewritten whenever a finding changes.
 const FINDINGS_MAX: usize = 500;
 
 /// The findings that last, and the long ones that have ended. Servers store this, so later releases must read it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Memory {
     findings: Vec<Kept>,
-    /// The time before which a better past was looked for in vain.
-    #[serde(skip)]
-    pub(crate) searched_before: Option<Micros>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -62,11 +61,18 @@ impl Memory {
     pub(crate) fn after(&self, system: &System, findings: &[Finding]) -> Memory {
         let is_long =
             |finding: &&Finding| finding.episode.until.is_none_or(|it| it - finding.episode.time().start >= SETTLED);
-        let current = findings.iter().filter(is_long).map(|finding| Kept::new(system, finding));
+        // The baseline is that of the judged time, so it says nothing about what ended before.
+        let is_sound = |finding: &&Finding| {
+            let is_same = |kept: &Kept| {
+                kept.finding.service == finding.service && kept.finding.episode.overlaps(&finding.episode)
+            };
+            finding.episode.time().end >= system.judged_from || self.findings.iter().any(is_same)
+        };
+        let current = findings.iter().filter(is_long).filter(is_sound).map(|finding| Kept::new(system, finding));
         // Links in old notifications lead to these.
         let earlier = system.observed.end - KEPT..system.read_from;
         let past = self.findings.iter().filter(|kept| earlier.contains(&kept.finding.episode.time().end));
-        Memory { findings: current.chain(past.cloned()).take(FINDINGS_MAX).collect(), searched_before: None }
+        Memory { findings: current.chain(past.cloned()).take(FINDINGS_MAX).collect() }
     }
 }
 
@@ -94,8 +100,9 @@ impl Kept {
             system.peers[*at].services.extend(self.callees.iter().filter(|callee| may_see(callee)).cloned());
         }
         let sent = system.services.entry(finding.service.clone()).or_default();
-        if sent.requests.is_empty() {
+        if sent.requests.is_empty() && sent.source != self.source {
             sent.source = self.source.clone();
+            sent.earlier.requests.clear();
         }
         (finding.measure != Measure::Requests || sent.source == self.source).then_some(finding)
     }

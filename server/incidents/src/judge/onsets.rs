@@ -1,19 +1,17 @@
 //! Chooses the traces that can explain the findings: from which minutes, and with which spans.
 use super::figures::Micros;
-use super::findings::{FIRST, Finding, Measure};
-use super::rules::Symptom;
-use super::system::{Source, System};
+use super::findings::{Finding, Measure};
+use super::harm::LASTING;
+use super::rules::{CALM, MINUTES_MAX, Symptom};
+use super::system::System;
 use metlog_model::time::{MINUTE, minute_of};
 use std::ops::Range;
 
-/// What begins within this time begins together.
-pub(crate) const TOGETHER: Micros = 3 * MINUTE;
-/// The usual traces come from this much time.
-const BEFORE: Micros = 15 * MINUTE;
 /// Each onset takes four queries, so only those of the worst findings are examined.
 const ONSETS_MAX: usize = 6;
-/// Traces are looked for with so many operations: of each finding, and of each onset.
+/// Traces are looked for with so many operations of each finding, so that other findings get their turn.
 const OPERATIONS_MAX: usize = 3;
+/// The same for each onset. Each operation adds a column to a query.
 const SUSPECTS_MAX: usize = 24;
 
 /// Findings that began together, and so can share a sample of traces.
@@ -38,7 +36,7 @@ pub(crate) struct Suspect<'f> {
 pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
     let has_traces = |finding: &Finding| match finding.measure {
         _ if is_lone_silence(finding, findings) => false,
-        Measure::Requests => system.services.get(&finding.service).is_some_and(|sent| sent.source == Source::Spans),
+        Measure::Requests => system.services.get(&finding.service).is_some_and(|sent| sent.is_traced),
         Measure::Calls(_) => true,
         Measure::Waits | Measure::Messages => false,
     };
@@ -46,13 +44,17 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
     let mut left = Vec::from_iter((0..findings.len()).filter(|at| has_traces(&findings[*at])));
     let mut onsets = Vec::new();
     while let Some(worst) = left.first().copied().filter(|_| onsets.len() < ONSETS_MAX) {
-        let together = Vec::from_iter(left.extract_if(.., |at| (start(*at) - start(worst)).abs() <= TOGETHER));
+        let together = Vec::from_iter(left.extract_if(.., |at| (start(*at) - start(worst)).abs() <= CALM));
         let first = together.iter().map(|at| start(*at)).fold(start(worst), Micros::min);
         let last = together.iter().map(|at| start(*at)).fold(first, Micros::max);
         let is_silence = together.iter().all(|at| findings[*at].episode.symptom == Symptom::Silent);
         // The first bad requests may be too few to begin an episode, and lie in the minute before.
-        let before = if is_silence { first - MINUTE..last + MINUTE } else { first - MINUTE - BEFORE..first - MINUTE };
-        let during = first..system.observed.end.min(start(worst) + FIRST);
+        let usual = first - MINUTE - MINUTES_MAX as Micros * MINUTE..first - MINUTE;
+        let before = if is_silence { first - MINUTE..last + MINUTE } else { usual };
+        // Traces from after a brief incident may show the next one.
+        let ends = together.iter().map(|at| findings[*at].first_minutes().end);
+        let end = ends.fold(first, Micros::max).min(start(worst) + LASTING).min(system.observed.end);
+        let during = first..end;
         onsets.push(Onset { findings: together, before, during, is_silence });
     }
     onsets
@@ -62,7 +64,7 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
 fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
     let mut outages = all.iter().filter(|other| other.service != finding.service && other.episode.symptom.is_outage());
     finding.episode.symptom == Symptom::Silent
-        && outages.all(|other| (other.episode.since - finding.episode.since).abs() > TOGETHER)
+        && outages.all(|other| (other.episode.since - finding.episode.since).abs() > CALM)
 }
 
 impl Onset {

@@ -1,15 +1,17 @@
 //! Ties a finding to the deploy that brought it and to the rollback that ended it, by each version's own figures.
 use super::deploys::Deploy;
 use super::figures::{Micros, during};
-use super::findings::{FIRST, Finding, Measure};
-use super::rules::{BAD_MIN, Bad, FACTOR, Symptom};
+use super::findings::{Finding, Measure};
+use super::harm::LASTING;
+use super::rules::Symptom;
 use super::system::{Operations, Source, System};
+use super::tally::{BAD_MIN, Bad, FACTOR};
 use metlog_model::time::{MINUTE, minute_of};
 use std::ops::Range;
 
-/// A version that has run well for longer than this is not blamed.
+/// A version that has run well for longer than this is not blamed: in a busy team, some deploy is always recent.
 const DEPLOY_LEAD: Micros = 10 * MINUTE;
-/// What ends within this time of a rollback ends with it.
+/// What ends within this time of a rollback ends with it, since both times are known only to about a minute.
 const NEAR_ROLLBACK: Micros = 2 * MINUTE;
 
 #[derive(Default)]
@@ -76,7 +78,7 @@ pub(crate) fn rollback<'s>(system: &'s System, finding: &Finding) -> Option<&'s 
     // An episode ends with a minute of good requests. In a quiet service, a minute without requests or with a stray
     // error puts that off, so an earlier rollback counts too, unless the requests after it stayed bad.
     let has_helped = |at: Micros| {
-        let is_in_time = (finding.episode.since.max(until - FIRST)..until).contains(&at);
+        let is_in_time = (finding.episode.since.max(until - LASTING)..until).contains(&at);
         let has_figures = finding.measure == Measure::Requests && !finding.outcomes.is_empty();
         is_in_time && has_figures && count(finding, Some(requests), &(at + MINUTE..minute_of(until))).bad < BAD_MIN
     };

@@ -1,44 +1,39 @@
 //! When requests or calls were failing or slow, from their figures by minute.
 //! `docs/reference/incidents.md` states these rules.
 //!
-//! Failing, slow and logging errors are all judged alike: the share of bad requests in the last minutes against the
-//! usual share, which comes from the best parts of the past so that an incident does not become its own baseline.
-use super::figures::{Figures, Micros, Minutes};
+//! Failing, slow and logging errors are all judged alike: the share of bad samples in the last minutes against the
+//! share in the baseline.
+use super::baseline::{self, Durations};
+use super::figures::{Micros, Minutes};
+use super::tally::{self, BAD_MIN, Bad, CLUMP_MINUTES, DIFFERS, FACTOR, Tally, surprise};
 use metlog_model::time::{MINUTE, minute_of};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The past is cut into at most so many periods, each of at least so many requests.
-const PERIODS: usize = 12;
-pub(super) const PERIOD_REQUESTS_MIN: f64 = 20.0;
-/// A share or a duration is unusual once it has grown by this factor.
-pub(super) const FACTOR: f64 = 2.0;
-/// A request is slow only if it also takes this much longer than the usual p95, in ms.
-const SLOWER_MIN: f64 = 20.0;
 /// Real latency drifts, so a few requests that are barely slow begin no episode. On average, the requests must exceed
 /// their limit by this share of it: one in ten by as much again, say.
 const EXCESS_MIN: f64 = 0.1;
-/// Fewer bad requests are no incident.
-pub(crate) const BAD_MIN: f64 = 3.0;
-/// No share is taken to be usually lower than this, however long it has been 0.
+/// No share is taken to be usually lower than this, or a stray failure would surprise a service that has had none.
 const USUAL_MIN: f64 = 0.001;
-/// The [`surprise`] that begins an episode: chance explains it less than once in a million times.
+/// The [`surprise`] that begins an episode: chance explains it less than once in a million times, and thousands of
+/// minutes and operations are judged each day.
 const BEGINS: f64 = 14.0;
-/// The one that ends an episode, or keeps a period out of the baseline: less than once in a thousand times.
-const DIFFERS: f64 = 7.0;
-/// A share that chance explains ends an episode if it has also fallen by this factor.
-const FAR_BETTER: f64 = 4.0;
-/// How many minutes with requests are looked at together, at most.
-const MINUTES_MAX: usize = 15;
-/// An episode has also ended once the good requests after it span this long.
-pub(super) const CALM: Micros = 3 * MINUTE;
+/// How many minutes with requests are looked at together, at most. A longer time says little about the present.
+pub(super) const MINUTES_MAX: usize = 15;
+/// An episode has also ended once the good requests after it span this long, since a quiet service proves nothing
+/// sooner. Findings that begin within this time begin together.
+pub(crate) const CALM: Micros = 3 * MINUTE;
 /// A request has the time of its start, but arrives after its end, so the newest minutes have only the quick ones. A
 /// minute can end an episode once its longest request has had time to arrive, which is waited for within these limits.
-const ARRIVAL_MIN: Micros = MINUTE / 6;
-const ARRIVAL_MAX: Micros = 2 * MINUTE;
+const ARRIVAL: Range<Micros> = MINUTE / 6..2 * MINUTE;
 /// Error messages are counted against this many more messages a minute, since some logs have only errors.
 const IMAGINED_MESSAGES: f64 = 100.0;
+/// Once this share of requests fails, a user is more likely refused than served, whatever is usual.
+pub(super) const OUTAGE: f64 = 0.5;
+/// A smaller share of a service's requests or messages is within most budgets for errors.
+const NOTABLE: f64 = 0.01;
+/// The share of requests that are slower than the p95 anyway. As many failures are an episode even without a past.
+const COMMON: f64 = 0.05;
 
 /// What is wrong, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -100,104 +95,34 @@ impl Episode {
 /// The shares of bad requests that make an episode: never less than the first, and always from the second on.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shares {
-    least: f64,
+    pub(super) least: f64,
     always: f64,
 }
 
-pub(super) const OF_REQUESTS: Shares = Shares { least: 0.01, always: 0.05 };
-/// A client's span is an error even if the answer is only 404, so a high share may be usual.
-pub(super) const OF_CALLS: Shares = Shares { least: 0.01, always: 0.5 };
-/// One operation may always have failed often, so only a change counts.
-pub(super) const OF_OPERATION: Shares = Shares { least: 0.05, always: 1.0 };
-pub(super) const OF_SLOW: Shares = Shares { least: 0.05, always: 1.0 };
-const OF_MESSAGES: Shares = Shares { least: 0.01, always: 1.0 };
-
-/// The stored requests of some minutes, and how many of them were bad.
-#[derive(Debug, Clone, Copy, Default)]
-struct Tally {
-    /// The time of the first.
-    at: Micros,
-    all: f64,
-    bad: f64,
-    /// By how much the slow ones exceeded their limits, in multiples of those.
-    excess: f64,
-    /// The duration of the longest.
-    longest: Micros,
-}
-
-impl Tally {
-    /// `bad` and `excess` are scaled by sampling probability. Their shares stay so, but only stored rows count as
-    /// evidence.
-    fn new(figures: &Figures, bad: f64, excess: f64) -> Tally {
-        let longest = figures.bins.iter().map(|bin| (bin.ms * 1e3) as Micros).max().unwrap_or_default();
-        let stored = figures.stored / figures.count;
-        Tally { at: figures.first, all: figures.stored, bad: bad * stored, excess: excess * stored, longest }
-    }
-
-    fn and(self, other: Tally) -> Tally {
-        Tally {
-            at: self.at,
-            all: self.all + other.all,
-            bad: self.bad + other.bad,
-            excess: self.excess + other.excess,
-            longest: self.longest.max(other.longest),
+impl Shares {
+    /// Those of a whole service's requests or messages.
+    pub(super) fn for_service(symptom: Symptom) -> Shares {
+        match symptom {
+            Symptom::Failing => Shares { least: NOTABLE, always: COMMON },
+            Symptom::MoreErrors => Shares { least: NOTABLE, always: 1.0 },
+            _ => Shares::for_operation(),
         }
     }
 
-    fn sum(tallies: &[Tally]) -> Tally {
-        tallies.iter().copied().reduce(Tally::and).unwrap_or_default()
+    /// One operation may always have failed often, so only a change counts.
+    pub(super) fn for_operation() -> Shares {
+        Shares { least: COMMON, always: 1.0 }
     }
 
-    fn share(self) -> f64 {
-        self.bad / self.all
+    /// A client's span is an error even if the answer is only 404, so many failed calls may be usual.
+    pub(super) fn for_failing_calls() -> Shares {
+        Shares { least: NOTABLE, always: OUTAGE }
     }
 
-    /// The share to expect of further requests. Few requests do not prove that it is 0 or 1.
-    fn expected_share(self) -> f64 {
-        (self.bad + 0.5) / (self.all + 1.0)
+    /// Databases stall now and then. If that matters, the callers' requests show it.
+    pub(super) fn for_slow_dependency() -> Shares {
+        Shares { least: OUTAGE, always: 1.0 }
     }
-}
-
-/// How unlikely a tally is if each request is bad with the probability `expected`. By the Chernoff bound, the chance
-/// of a share so far from it is at most e to the minus this.
-fn surprise(tally: Tally, expected: f64) -> f64 {
-    let term = |share: f64, expected: f64| if share > 0.0 { share * (share / expected).ln() } else { 0.0 };
-    tally.all * (term(tally.share(), expected) + term(1.0 - tally.share(), 1.0 - expected))
-}
-
-/// Cuts minutes with these numbers of requests into periods. The last few requests may be left out.
-fn periods(counts: impl ExactSizeIterator<Item = f64>) -> Vec<Range<usize>> {
-    let length = counts.len().div_ceil(PERIODS);
-    let mut periods = Vec::new();
-    let mut start = 0;
-    let mut requests = 0.0;
-    for (at, count) in counts.enumerate() {
-        requests += count;
-        if at + 1 - start >= length && requests >= PERIOD_REQUESTS_MIN {
-            periods.push(start..at + 1);
-            start = at + 1;
-            requests = 0.0;
-        }
-    }
-    periods
-}
-
-/// The share of bad requests in the best quarter of the periods, and in all others that are not clearly worse.
-fn usual_share(tallies: &[Tally]) -> Option<f64> {
-    let periods = periods(tallies.iter().map(|tally| tally.all));
-    let mut periods = Vec::from_iter(periods.into_iter().map(|period| Tally::sum(&tallies[period])));
-    periods.sort_by(|one, two| one.share().total_cmp(&two.share()));
-    // The best periods are also the luckiest, so their share is no more certain than that of the next one.
-    let is_worse = |at: &usize| {
-        let best = Tally::sum(&periods[..*at]);
-        let common = Tally::sum(&periods[..=*at]).share();
-        let difference = surprise(best, common) + surprise(periods[*at], common);
-        periods[*at].share() >= FACTOR * best.expected_share() && difference >= DIFFERS
-    };
-    let count = (periods.len().div_ceil(4)..periods.len()).find(is_worse).unwrap_or(periods.len());
-    let usual = Tally::sum(&periods[..count]);
-    // The true share may well be higher by a standard error.
-    (count > 0).then(|| usual.expected_share() + usual.bad.sqrt() / usual.all)
 }
 
 /// What an earlier judgement found, when it could still see the good past.
@@ -208,90 +133,144 @@ pub(super) struct Known {
     pub(super) usual: f64,
 }
 
-/// The episodes of some requests, and the usual share of bad ones that they were compared with.
+/// What is known besides the recent minutes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Past {
+    /// An episode that is to be continued.
+    pub(super) known: Option<Known>,
+    /// The samples of the baseline, if that lies before the recent minutes.
+    pub(super) earlier: Option<Tally>,
+}
+
+/// The episodes of some requests, and what they were compared with.
 #[derive(Debug, Default)]
 pub(super) struct Judged {
     pub(super) episodes: Vec<Episode>,
+    pub(super) minutes: Vec<Tally>,
+    /// The share of bad requests to expect, with a margin for chance.
     pub(super) usual: f64,
+    /// The share in the baseline, if there is one.
+    pub(super) measured: Option<f64>,
+    pub(super) clump_size: f64,
 }
 
-/// The episodes in which unusually many requests were bad, up to the time `end`. A `known` one is the first of them.
-fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros, known: Option<Known>) -> Judged {
+/// The episodes in which unusually many requests were bad, up to the time `end`. A known one is the first of them.
+fn episodes(symptom: Symptom, mut minutes: Vec<Tally>, shares: Shares, end: Micros, past: Past) -> Judged {
+    let Past { known, earlier } = past;
+    let baseline = earlier.or_else(|| baseline::of_recent(&minutes));
+    // The true share may well be higher by a standard error.
+    let likely = baseline.map(|samples| samples.expected_share() + samples.bad.sqrt() / samples.all);
+    let usual = known.map(|it| it.usual).or(likely).unwrap_or(1.0).max(USUAL_MIN);
+    let always = if earlier.is_some() { shares.always.max(OUTAGE) } else { shares.always };
+    let expected = usual.min(always);
+    let bar = (FACTOR * expected).clamp(shares.least, always);
+    let clump_size = tally::clump_size(&minutes, expected);
     let from = known.map_or(Micros::MIN, |it| minute_of(it.episode.until.unwrap_or(it.episode.since)));
-    let tallies = &tallies[tallies.partition_point(|tally| tally.at < from)..];
-    let usual = known.map(|it| it.usual).or_else(|| usual_share(tallies));
-    let usual = usual.unwrap_or(1.0).max(USUAL_MIN).min(shares.always);
-    let bar = (FACTOR * usual).clamp(shares.least, shares.always);
-    let mut episodes = Vec::from_iter(known.map(|it| it.episode));
-    // The first minute of the current episode, or of the calm after the last one.
-    let mut start = 0;
-    for now in 0..tallies.len() {
-        let earliest = start.max((now + 1).saturating_sub(MINUTES_MAX));
-        let latest = (earliest..=now).rev().scan(Tally::default(), |later, first| {
-            *later = tallies[first].and(*later);
-            Some((first, *later))
-        });
-        let most_surprising = |one: &(usize, f64), two: &(usize, f64)| one.1.total_cmp(&two.1).then(one.0.cmp(&two.0));
-        let Some(episode) = episodes.last_mut().filter(|episode| episode.until.is_none()) else {
-            if tallies[now].bad == 0.0 {
+    minutes.retain(|minute| minute.first >= from);
+    let scan = Scan { symptom, minutes: &minutes, expected, bar, clump_size };
+    let mut episodes = scan.episodes(known.map(|it| it.episode), end);
+    // What was bad from the start has no better past to be compared with, and so is no change.
+    if always >= 1.0 && known.is_none() && earlier.is_none() {
+        episodes.retain(|episode| episode.since > minutes[0].first);
+    }
+    Judged { episodes, minutes, usual, measured: baseline.map(Tally::share), clump_size }
+}
+
+/// Goes through the minutes, and finds where episodes begin and end.
+struct Scan<'s> {
+    symptom: Symptom,
+    minutes: &'s [Tally],
+    /// The usual share of bad requests, and the share that makes an episode.
+    expected: f64,
+    bar: f64,
+    clump_size: f64,
+}
+
+impl Scan<'_> {
+    fn episodes(&self, known: Option<Episode>, end: Micros) -> Vec<Episode> {
+        let mut episodes = Vec::from_iter(known);
+        // The first minute of the current episode, or of the calm after the last one.
+        let mut start = 0;
+        let mut longest = 0;
+        for (now, minute) in self.minutes.iter().enumerate() {
+            let Some(episode) = episodes.last_mut().filter(|episode| episode.until.is_none()) else {
+                if let Some(first) = self.beginning(start, now) {
+                    let since = self.minutes[first].first;
+                    episodes.push(Episode { symptom: self.symptom, since, until: None, milder_since: None });
+                    start = first;
+                    longest = Tally::sum(&self.minutes[first..=now]).longest;
+                }
                 continue;
+            };
+            longest = longest.max(minute.longest);
+            if minute_of(minute.first) + MINUTE + ARRIVAL.start.saturating_add(longest).min(ARRIVAL.end) > end {
+                break;
             }
-            let bad = latest.filter(|(_, tally)| tally.bad >= BAD_MIN && tally.share() >= bar && usual < 1.0);
-            let bad = bad.filter(|(_, tally)| symptom != Symptom::Slow || tally.excess >= EXCESS_MIN * tally.all);
-            let best = bad.map(|(first, tally)| (first, surprise(tally, usual))).max_by(most_surprising);
-            if let Some((first, _)) = best.filter(|(_, surprise)| *surprise >= BEGINS) {
-                episodes.push(Episode { symptom, since: tallies[first].at, until: None, milder_since: None });
-                start = first;
+            if let Some(first) = self.ending(start, now) {
+                episode.until = Some(self.minutes[first].first);
+                // That minute may still have the episode's last bad requests, which must not help to begin another.
+                start = first + 1;
             }
-            continue;
-        };
-        let arrival = ARRIVAL_MIN.saturating_add(Tally::sum(&tallies[start..=now]).longest).min(ARRIVAL_MAX);
-        if minute_of(tallies[now].at) + MINUTE + arrival > end {
-            break;
         }
+        episodes
+    }
+
+    /// The sums of the last 1 to [`MINUTES_MAX`] minutes up to `now`, each with the place of its first minute.
+    fn latest(&self, start: usize, now: usize) -> impl Iterator<Item = (usize, Tally)> {
+        let earliest = start.max((now + 1).saturating_sub(MINUTES_MAX));
+        (earliest..=now).rev().scan(Tally::default(), |later, first| {
+            *later = self.minutes[first].and(*later);
+            Some((first, *later))
+        })
+    }
+
+    /// The first minute of an episode that has become certain by the minute `now`.
+    fn beginning(&self, start: usize, now: usize) -> Option<usize> {
+        if self.minutes[now].share() < self.bar || self.expected >= 1.0 {
+            return None;
+        }
+        let bad = self.latest(start, now).filter(|(_, tally)| {
+            let matters = self.symptom != Symptom::Slow || tally.excess >= EXCESS_MIN * tally.all;
+            tally.bad >= BAD_MIN && tally.share() >= self.bar && matters
+        });
+        let (first, surprise) = most_surprising(bad.map(|(first, tally)| (first, surprise(tally, self.expected))))?;
+        (surprise / self.clump_size >= BEGINS).then_some(first)
+    }
+
+    /// The first good minute after the episode that began at `start`, if that is certain by the minute `now`.
+    fn ending(&self, start: usize, now: usize) -> Option<usize> {
+        let before = |first: usize| Tally::sum(&self.minutes[start..first]);
         // A few stray errors must not keep a far worse episode open. One or two such minutes may be luck.
         let is_stray = |first: usize, tally: Tally| {
-            now - first >= 2
-                && surprise(tally, usual) < DIFFERS
-                && FAR_BETTER * tally.share() < Tally::sum(&tallies[start..first]).share()
+            now - first >= CLUMP_MINUTES
+                && surprise(tally, self.expected) / self.clump_size < DIFFERS
+                && FACTOR * FACTOR * tally.share() < before(first).share()
         };
-        let good = latest.filter(|(first, tally)| *first > start && (tally.share() < bar || is_stray(*first, *tally)));
-        let change = |first: usize, tally| surprise(tally, Tally::sum(&tallies[start..first]).expected_share());
-        let best = good.map(|(first, tally)| (first, change(first, tally))).max_by(most_surprising);
-        let is_calm = |first: usize| minute_of(tallies[now].at) - minute_of(tallies[first].at) >= CALM;
-        if let Some((first, _)) = best.filter(|(first, surprise)| *surprise >= DIFFERS || is_calm(*first)) {
-            episode.until = Some(tallies[first].at);
-            // That minute may still have the episode's last bad requests, which must not help to begin another.
-            start = first + 1;
-        }
+        let is_good = |&(first, tally): &(usize, Tally)| tally.share() < self.bar || is_stray(first, tally);
+        let good = self.latest(start + 1, now).filter(is_good);
+        let changes = good.map(|(first, tally)| (first, surprise(tally, before(first).expected_share())));
+        let (first, surprise) = most_surprising(changes)?;
+        let is_calm = minute_of(self.minutes[now].first) - minute_of(self.minutes[first].first) >= CALM;
+        (surprise >= DIFFERS || is_calm).then_some(first)
     }
-    // What was bad from the start has no better past to be compared with, and so is no change.
-    if shares.always >= 1.0 && known.is_none() {
-        episodes.retain(|episode| episode.since > tallies[0].at);
-    }
-    Judged { episodes, usual }
 }
 
-/// What makes a request bad.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Bad {
-    Failed,
-    /// In ms.
-    SlowerThan(f64),
+fn most_surprising(candidates: impl Iterator<Item = (usize, f64)>) -> Option<(usize, f64)> {
+    candidates.max_by(|one, two| one.1.total_cmp(&two.1).then(one.0.cmp(&two.0)))
 }
 
-impl Bad {
-    pub(crate) fn count(self, figures: &Figures) -> f64 {
-        match self {
-            Bad::Failed => figures.errors,
-            Bad::SlowerThan(ms) => figures.slower_than(ms),
+/// False if some operations have too few bad requests for any episode. That is usual, and quick to tell.
+pub(super) fn may_have_episodes(operations: &[(&Minutes, Bad)], shares: Shares) -> bool {
+    let mut bad = 0.0;
+    let mut has_bad_minute = false;
+    for (minutes, criterion) in operations {
+        for figures in minutes.values() {
+            let count = criterion.count(figures);
+            bad += count;
+            has_bad_minute |= count >= shares.least * figures.count;
         }
     }
-
-    fn excess(self, figures: &Figures) -> f64 {
-        let Bad::SlowerThan(limit) = self else { return 0.0 };
-        figures.bins.iter().map(|bin| bin.count * (bin.ms / limit - 1.0).max(0.0)).sum()
-    }
+    has_bad_minute && bad >= BAD_MIN
 }
 
 /// The episodes of some operations together. Each has its own measure of a bad request, so that more requests to one
@@ -301,13 +280,9 @@ pub(super) fn judge(
     operations: &[(&Minutes, Bad)],
     shares: Shares,
     end: Micros,
-    known: Option<Known>,
+    past: Past,
 ) -> Judged {
-    let bad = operations.iter().flat_map(|(minutes, bad)| minutes.values().map(|figures| bad.count(figures)));
-    if known.is_none() && bad.sum::<f64>() < BAD_MIN {
-        return Judged::default();
-    }
-    let mut judged = episodes(symptom, &tallies(operations, Micros::MIN), shares, end, known);
+    let mut judged = episodes(symptom, tally::by_minute(operations, Micros::MIN), shares, end, past);
     if let Some(lasting) = judged.episodes.last_mut().filter(|episode| episode.until.is_none())
         && let Some(worse) = worsening(lasting, operations, Shares { always: 1.0, ..shares }, end)
     {
@@ -321,62 +296,34 @@ fn worsening(lasting: &Episode, operations: &[(&Minutes, Bad)], shares: Shares, 
     // Its first minutes may be only partly bad, so they are nothing to compare with.
     let from = minute_of(lasting.since) + CALM;
     let find = |operations: &[(&Minutes, Bad)]| {
-        let settled = tallies(operations, from);
-        let worse = episodes(lasting.symptom, &settled, shares, end, None).episodes.pop()?;
-        (worse.until.is_none() && worse.since >= settled[0].at + CALM).then_some(worse)
+        let mut settled = episodes(lasting.symptom, tally::by_minute(operations, from), shares, end, Past::default());
+        let worse = settled.episodes.pop()?;
+        (worse.until.is_none() && worse.since >= settled.minutes[0].first + CALM).then_some(worse)
     };
-    let with_higher_limits = operations.iter().map(|&(minutes, bad)| match (bad, slow_ms(minutes, from)) {
-        (Bad::SlowerThan(old), Some(new)) => (minutes, Bad::SlowerThan(old.max(new))),
-        _ => (minutes, bad),
-    });
+    let with_higher_limits =
+        operations.iter().map(|&(minutes, bad)| match (bad, Durations::from_recent(minutes, from)) {
+            (Bad::SlowerThan(old), Some(new)) => (minutes, Bad::SlowerThan(old.max(new.limit()))),
+            _ => (minutes, bad),
+        });
     match find(operations) {
         None if lasting.symptom == Symptom::Slow => find(&Vec::from_iter(with_higher_limits)),
         worse => worse,
     }
 }
 
-/// A tally for each minute with requests, from a time on.
-fn tallies(operations: &[(&Minutes, Bad)], from: Micros) -> Vec<Tally> {
-    let mut by_minute: BTreeMap<Micros, Vec<(&Figures, Bad)>> = BTreeMap::new();
-    for (minutes, bad) in operations {
-        minutes.range(from..).for_each(|(at, figures)| by_minute.entry(*at).or_default().push((figures, *bad)));
+/// The messages of a time as samples, with the [`IMAGINED_MESSAGES`].
+pub(super) fn message_tally(messages: &Minutes, time: Range<Micros>) -> Tally {
+    let imagined = IMAGINED_MESSAGES * (time.end - time.start) as f64 / MINUTE as f64;
+    let mut tally = Tally { first: time.start, last: time.end, all: imagined, ..Tally::default() };
+    for (_, figures) in messages.range(time) {
+        tally.all += figures.count;
+        tally.bad += figures.errors;
     }
-    Vec::from_iter(by_minute.values().map(|operations| {
-        let all = Figures::sum(operations.iter().map(|(figures, _)| *figures));
-        let sum = |part: fn(Bad, &Figures) -> f64| operations.iter().map(|(figures, bad)| part(*bad, figures)).sum();
-        Tally::new(&all, sum(Bad::count), sum(Bad::excess))
-    }))
+    tally
 }
 
-/// The duration beyond which a request is slow, in ms, by the requests from a time on; `None` if too few have one.
-pub(crate) fn slow_ms(requests: &Minutes, from: Micros) -> Option<f64> {
-    let minutes = Vec::from_iter(requests.range(from..).map(|(_, figures)| figures));
-    let periods = periods(minutes.iter().map(|figures| figures.stored));
-    let periods = Vec::from_iter(periods.into_iter().map(|period| Figures::sum(minutes[period].iter().copied())));
-    // A slowdown may fill nearly all of the past.
-    if is_far_slower(periods.last()?, periods.first()?) {
-        return periods[0].p95().map(limit_above);
-    }
-    let mut all = Vec::from_iter(periods.iter().filter_map(Figures::p95));
-    all.sort_by(f64::total_cmp);
-    all.get(all.len().checked_sub(1)? / 4).copied().map(limit_above)
-}
-
-fn limit_above(usual_p95: f64) -> f64 {
-    (FACTOR * usual_p95).max(usual_p95 + SLOWER_MIN)
-}
-
-/// True if most requests take twice as long as would once have been slow, which no daily rhythm explains.
-pub(crate) fn is_far_slower(now: &Figures, once: &Figures) -> bool {
-    let is_slower = |p95: f64| now.slower_than(FACTOR * limit_above(p95)) > now.count / 2.0;
-    now.stored.min(once.stored) >= PERIOD_REQUESTS_MIN && once.p95().is_some_and(is_slower)
-}
-
-pub(super) fn more_errors(messages: &Minutes, observed: &Range<Micros>, known: Option<Known>) -> Judged {
-    let tally = |at: Micros| {
-        let (count, bad) = messages.get(&at).map_or((0.0, 0.0), |figures| (figures.count, figures.errors));
-        Tally { at, all: count + IMAGINED_MESSAGES, bad, ..Tally::default() }
-    };
+pub(super) fn more_errors(messages: &Minutes, observed: &Range<Micros>, past: Past) -> Judged {
     let minutes = (minute_of(observed.start)..observed.end).step_by(MINUTE as usize);
-    episodes(Symptom::MoreErrors, &Vec::from_iter(minutes.map(tally)), OF_MESSAGES, observed.end, known)
+    let minutes = minutes.map(|at| message_tally(messages, at..at + MINUTE)).collect();
+    episodes(Symptom::MoreErrors, minutes, Shares::for_service(Symptom::MoreErrors), observed.end, past)
 }

@@ -5,38 +5,50 @@
 //! their clocks differ.
 use super::figures::Micros;
 use super::findings::{Finding, Measure};
-use super::rules::Bad;
 use super::system::{Node, System};
+use super::tally::Bad;
 use std::collections::{BTreeMap, HashMap};
 
-/// A child that takes this many times as long as its parent was not waited for.
+/// A child that takes this many times as long as its parent was not waited for. Clocks and buffers explain less.
 const DETACHED: f64 = 1.2;
 
+/// What a span stands for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Role {
+pub enum Role {
+    /// A request that its service served.
     Request,
     /// A request from a queue. Its producer does not wait for it.
     Job,
     /// A call to the peer at this place.
     Call(usize),
+    /// Other work of its service.
     #[default]
     Step,
 }
 
+/// A span of a trace that explains a finding.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Span {
+pub struct Span {
     /// Like `parent`, it includes the trace's ID.
-    pub(crate) id: String,
-    pub(crate) parent: String,
-    pub(crate) service: String,
-    pub(crate) environment: String,
-    pub(crate) name: String,
+    pub id: String,
+    /// The ID of its parent, if it has one.
+    pub parent: String,
+    /// The service that sent it.
+    pub service: String,
+    /// Empty if it names none.
+    pub environment: String,
+    /// The name of its operation.
+    pub name: String,
     /// What it asked of a database, without literal values; may be empty.
-    pub(crate) statement: String,
-    pub(crate) role: Role,
-    pub(crate) start: Micros,
-    pub(crate) ms: f64,
-    pub(crate) has_failed: bool,
+    pub statement: String,
+    /// What it stands for.
+    pub role: Role,
+    /// When it began.
+    pub start: Micros,
+    /// How long it took.
+    pub ms: f64,
+    /// True if its status is `error`.
+    pub has_failed: bool,
 }
 
 impl Span {
@@ -57,7 +69,7 @@ impl Span {
         };
         measure == finding.measure
             && self.service == finding.service
-            && finding.environment.as_ref().is_none_or(|environment| *environment == self.environment)
+            && finding.named_environment().is_none_or(|environment| *environment == self.environment)
     }
 
     /// True if it is one of the bad requests or calls that a finding is about.

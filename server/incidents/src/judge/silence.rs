@@ -1,114 +1,217 @@
-//! When something that used to send has stopped, or nearly so, judged by its own earlier pauses and rates.
+//! When requests or messages have stopped, or nearly so: far fewer have come than the baseline expects.
+use super::baseline::{DAYS, Daily, SLACK, on_earlier_days, typical};
 use super::figures::{Figures, Micros, Minutes};
-use super::rules::{CALM, Episode, PERIOD_REQUESTS_MIN, Symptom};
-use metlog_model::time::{MINUTE, minute_of};
+use super::rules::{CALM, Episode, Symptom};
+use super::system::System;
+use super::tally::{FACTOR, SAMPLES_MIN};
+use metlog_model::time::{DAY, MINUTE, minute_of};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The shortest silence that is noticed.
-const SILENCE_MIN: Micros = MINUTE;
-/// Something must have sent in this many minutes to be missed.
+/// Fewer minutes with rows show neither a rate nor a schedule.
 const BUSY_MINUTES_MIN: usize = 5;
-/// A silence is this many times the longest pause, of a job on a schedule and of anything else.
+/// A job on a schedule is silent after this many of its pauses: two runs are missing, and the second is not just late.
 const SCHEDULED_PAUSES: f64 = 2.5;
+/// Anything else is silent after this many times its longest ordinary pause, since clients come in bursts.
 const PAUSES: f64 = 4.0;
-/// Without a schedule, it also lacks this many rows at the recent rate, since pauses grow as traffic ebbs.
-const MISSED_MIN: f64 = 20.0;
-/// Something that has sent for less than this, or for less than the time before, may be a burst or a batch. That time
-/// then counts as a pause.
-const BURST_MAX: Micros = 30 * MINUTE;
-/// Earlier pauses were outages only if they are at most so many, and together took less than this fraction of the time.
-/// Others may separate bursts.
+/// Without earlier days, so many of the longest pauses may have been outages, as in a crash loop.
 const OUTAGES_MAX: usize = 3;
-const OUTAGE_FRACTION: Micros = 6;
-/// Requests can slump only after they have come steadily for this long.
-const STEADY_MIN: Micros = 20 * MINUTE;
-/// A slump begins below the first share of the quietest earlier minute, and ends above the second.
-const SLUMP_SHARE: f64 = 0.1;
-const RECOVERY_SHARE: f64 = 0.5;
+/// Less than this share of the expected requests is a trickle. A holiday leaves more.
+const TRICKLE: f64 = 0.1;
 
-/// The length from which a pause is a silence, given the usual ones, the longest first; `None` if they are too few.
-/// `gap` is the mean time between the last rows.
-fn silence(pauses: &[Range<Micros>], rows: f64, gap: f64) -> Option<Micros> {
-    let lengths = pauses.iter().map(|pause| (pause.end - pause.start) as f64);
-    let longest = lengths.clone().next()?;
-    // A job on a schedule pauses equally long between its runs, and briefly within them.
-    let long = Vec::from_iter(lengths.filter(|length| *length > longest / 5.0));
-    let is_scheduled = long.len() + 1 >= BUSY_MINUTES_MIN && long.iter().all(|length| *length >= 0.8 * longest);
-    let length = if is_scheduled { SCHEDULED_PAUSES * longest } else { (PAUSES * longest).max(MISSED_MIN * gap) };
-    (is_scheduled || rows >= PERIOD_REQUESTS_MIN).then_some(SILENCE_MIN.max(length as Micros))
+/// The rows of one minute, or of one bucket of an earlier day.
+#[derive(Debug, Clone, Copy)]
+struct Rows {
+    first: Micros,
+    last: Micros,
+    count: f64,
+    samples: f64,
 }
 
-/// `observed` begins with the first row of any service.
-pub(super) fn silent(minutes: &Minutes, observed: &Range<Micros>) -> Vec<Episode> {
-    let busy = Vec::from_iter(minutes.values());
-    if busy.len() < BUSY_MINUTES_MIN {
-        return Vec::new();
+fn added_up(operations: &[&Minutes]) -> Vec<Rows> {
+    let mut sums: BTreeMap<Micros, Rows> = BTreeMap::new();
+    for (at, it) in operations.iter().copied().flatten() {
+        let sum = sums.entry(*at).or_insert(Rows { first: it.first, last: it.last, count: 0.0, samples: 0.0 });
+        sum.first = sum.first.min(it.first);
+        sum.last = sum.last.max(it.last);
+        sum.count += it.count;
+        sum.samples += it.stored;
     }
-    let all = Figures::sum(busy.iter().copied());
-    let mut pauses = Vec::from_iter(busy.windows(2).map(|two| two[0].last..two[1].first));
-    if all.last - all.first < BURST_MAX.max(all.first - observed.start) {
-        pauses.push(observed.start..all.first);
-    }
-    pauses.sort_by_key(|pause| pause.start - pause.end);
-    // A span has the time of its start, but arrives after its end.
-    let running = (all.p95().unwrap_or_default() * 1e3) as Micros;
-    let is_silence = |pause: &Range<Micros>, usual: &[Range<Micros>]| {
-        let last = Figures::sum(minutes.range(..=pause.start).rev().take(2 * BUSY_MINUTES_MIN).map(|(_, it)| it));
-        silence(usual, all.stored, (last.last - last.first) as f64 / last.stored.max(1.0))
-            .is_some_and(|silence| pause.end - pause.start > silence.saturating_add(running))
-    };
-    // Outages must not count as usual pauses. They stand out from all others, of something that mostly sends.
-    let are_outages = |count: &usize| {
-        let (longest, usual) = pauses.split_at(*count);
-        let total: Micros = longest.iter().map(|pause| pause.end - pause.start).sum();
-        let is_outage = |pause: &Range<Micros>| pause.start >= all.first && is_silence(pause, usual);
-        OUTAGE_FRACTION * total < all.last - all.first && longest.iter().all(is_outage)
-    };
-    let possible = if busy.len() >= 2 * BUSY_MINUTES_MIN { OUTAGES_MAX } else { 0 };
-    let (outages, usual) = pauses.split_at((1..=possible).rfind(are_outages).unwrap_or_default());
-    let is_silent = is_silence(&(all.last..observed.end), usual);
-    let episode = |since, until| Episode { symptom: Symptom::Silent, since, until, milder_since: None };
-    let earlier = outages.iter().map(|outage| episode(outage.start, Some(outage.end)));
-    earlier.chain(is_silent.then(|| episode(all.last, None))).collect()
+    sums.into_values().collect()
 }
 
-/// A time in which only a trickle of the usual requests came.
-pub(super) struct Slump {
+/// The number of rows in a time, if those of each bucket are evenly spread between its first and its last.
+fn count_in(rows: &[Rows], time: Range<Micros>) -> f64 {
+    let mut count = 0.0;
+    for it in rows {
+        let overlap = time.end.min(it.last + 1) - time.start.max(it.first);
+        count += it.count * overlap.max(0) as f64 / (it.last + 1 - it.first) as f64;
+    }
+    count
+}
+
+/// A time with far too few rows.
+pub(super) struct Silence {
     pub(super) episode: Episode,
-    /// A minute with more requests ends it.
-    pub(super) trickle_max: f64,
+    /// If a trickle of rows goes on, the number in a minute above which the silence ends.
+    pub(super) trickle_max: Option<f64>,
+    /// The rows that were expected in a minute.
+    pub(super) usual_rate: f64,
+    /// True if earlier days had traffic at this time. Otherwise this may be how every day ends.
+    pub(super) is_unusual: bool,
 }
 
-/// The sudden falls of steady traffic. The quietest minute so far is the measure, so neither the end of a burst nor the
-/// evening's decline is one.
-pub(super) fn slumps(minutes: &Minutes, observed: &Range<Micros>) -> Vec<Slump> {
-    let Some(&first) = minutes.keys().next() else { return Vec::new() };
-    let steady_from = first + STEADY_MIN.max(first - observed.start);
-    let mut slumps = Vec::new();
-    let mut quietest = f64::INFINITY;
-    // The first minute, and those in which a slump begins or ends, have only a part of the usual requests.
-    let mut at = first + MINUTE;
-    while let Some(figures) = minutes.get(&at).filter(|_| at + MINUTE + CALM <= observed.end) {
-        let next = at + MINUTE;
-        let is_trickle = minutes.range(next..next + CALM).all(|(_, it)| it.count < SLUMP_SHARE * quietest);
-        if at >= steady_from && is_trickle {
-            let trickle_max = RECOVERY_SHARE * quietest;
-            let until = minutes.range(next..).find(|(_, it)| it.count > trickle_max).map(|(_, it)| it.first);
-            // A plain silence has at most one such minute, in which it ends.
-            if minutes.range(next..).take_while(|(_, it)| it.count <= trickle_max).count() > 1 {
-                let episode = Episode { symptom: Symptom::Silent, since: figures.last, until, milder_since: None };
-                slumps.push(Slump { episode, trickle_max });
-            }
-            let Some(until) = until else { break };
-            at = minute_of(until).max(next) + MINUTE;
-        } else if figures.stored >= PERIOD_REQUESTS_MIN {
-            quietest = quietest.min(figures.count);
-            at = next;
-        } else {
-            break;
-        }
+/// The rows of a service, or of some of its operations.
+pub(super) struct Traffic<'t> {
+    system: &'t System,
+    operations: &'t [&'t Minutes],
+    recent: Vec<Rows>,
+    days: Daily<Vec<Rows>>,
+    /// No shorter time is a silence.
+    pause_max: Micros,
+    is_scheduled: bool,
+}
+
+impl<'t> Traffic<'t> {
+    pub(super) fn new(system: &'t System, operations: &'t [&'t Minutes], earlier: &[&Minutes]) -> Traffic<'t> {
+        let recent = added_up(operations);
+        let earlier = added_up(earlier);
+        let days = on_earlier_days(&(system.read_from..system.observed.end)).map(|time| {
+            let own = Vec::from_iter(earlier.iter().copied().filter(|rows| time.contains(&rows.first)));
+            (!own.is_empty()).then_some(own)
+        });
+        let all = days.iter().flatten().chain([&recent]);
+        let mut pauses = Vec::from_iter(all.flat_map(|rows| rows.windows(2)).map(|two| two[1].first - two[0].last));
+        pauses.sort_unstable_by_key(|pause| -pause);
+        // The longest pause may have been an outage. More are a habit, as of a worker that gets its jobs in batches.
+        // Without earlier days nobody is woken, so a few more may stand out.
+        let exceptions = match days.iter().any(Option::is_some) {
+            true => 1,
+            false if recent.len() >= 2 * BUSY_MINUTES_MIN => OUTAGES_MAX,
+            false => 0,
+        };
+        let ordinary = pauses.get(exceptions..).unwrap_or_default();
+        let longest = ordinary.first().copied().unwrap_or_default();
+        // A job on a schedule pauses equally long between its runs, and briefly within them.
+        let long = &ordinary[..ordinary.partition_point(|pause| 5 * pause > longest)];
+        let is_scheduled = long.len() + 1 >= BUSY_MINUTES_MIN && long.iter().all(|pause| 5 * pause >= 4 * longest);
+        let pause_max = MINUTE.max((longest as f64 * if is_scheduled { SCHEDULED_PAUSES } else { PAUSES }) as Micros);
+        Traffic { system, operations, recent, days, pause_max, is_scheduled }
     }
-    slumps
+
+    /// Its silences after its first recent row, the oldest first.
+    pub(super) fn silences(&self) -> Vec<Silence> {
+        let mut silences: Vec<Silence> = Vec::new();
+        for (at, rows) in self.recent.iter().enumerate() {
+            if silences.last().is_none_or(|last| last.episode.time().end <= rows.first) {
+                silences.extend(self.slump_after(at).or_else(|| self.pause_after(at)));
+            }
+        }
+        silences
+    }
+
+    /// The silence before its first recent row, which began before what was read.
+    pub(super) fn absence(&self) -> Option<Silence> {
+        // Without the same day a week ago, today may be a day off.
+        let is_weekend = matches!(self.system.observed.end.div_euclid(DAY).rem_euclid(7), 2 | 3);
+        let [.., week_ago] = &self.days;
+        let is_due = self.has_days() && (week_ago.is_some() || !(is_weekend || self.system.has_rows_of(DAYS[2])));
+        is_due.then(|| self.judge(0, self.system.read_from, 0)).flatten()
+    }
+
+    fn has_days(&self) -> bool {
+        self.days.iter().any(Option::is_some)
+    }
+
+    fn pause_after(&self, at: usize) -> Option<Silence> {
+        self.judge(at + 1, self.recent[at].last, at + 1)
+    }
+
+    /// A sudden fall to a trickle. A plain pause also has a minute with few rows at either end.
+    fn slump_after(&self, at: usize) -> Option<Silence> {
+        let before = &self.recent[at.saturating_sub(BUSY_MINUTES_MIN)..=at];
+        let limit = TRICKLE * before.iter().map(|rows| rows.count).fold(0.0, f64::max);
+        let later = &self.recent[at + 1..];
+        let trickling = later.iter().take_while(|rows| rows.count < limit).count();
+        if (trickling as Micros) * MINUTE < CALM {
+            return None;
+        }
+        let silence = self.judge(at + 1, self.recent[at].last, at + 1 + trickling)?;
+        // A trickle varies, so only a clearly higher minute ends it.
+        let trickle_max = FACTOR * FACTOR * TRICKLE * silence.usual_rate;
+        let until = later[trickling..].iter().find(|rows| rows.count > trickle_max).map(|rows| rows.first);
+        Some(Silence { episode: Episode { until, ..silence.episode }, trickle_max: Some(trickle_max), ..silence })
+    }
+
+    /// Judges the time from `since` to the recent minute at the place `back`. The minutes from `from` on lie within it.
+    fn judge(&self, from: usize, since: Micros, back: usize) -> Option<Silence> {
+        let until = self.recent.get(back).map(|rows| rows.first);
+        let time = since..until.unwrap_or(self.system.observed.end);
+        let length = time.end - time.start;
+        if length <= self.pause_max || length <= self.pause_max.saturating_add(self.running(since)) {
+            return None;
+        }
+        let before = &self.recent[..from];
+        let last_minutes = &before[from.saturating_sub(2 * BUSY_MINUTES_MIN)..];
+        let expected = match self.has_days() {
+            true => self.expected_by_days(before, &time),
+            false if from == back => self.recent_rate(before, last_minutes)? * length as f64,
+            false => self.recent_rate(before, last_minutes).and(lowest_rate(before))? * length as f64,
+        };
+        let sampled = if from > 0 { last_minutes } else { self.days.iter().flatten().next()? };
+        let samples: f64 = sampled.iter().map(|rows| rows.samples).sum();
+        let sample_rate = samples / sampled.iter().map(|rows| rows.count).sum::<f64>();
+        let missing = expected * sample_rate;
+        let came = sample_rate * self.recent[from..back].iter().map(|rows| rows.count).sum::<f64>();
+        let is_enough = missing >= if self.is_scheduled { 1.0 } else { SAMPLES_MIN };
+        // What came may be lower than its true rate by two standard errors.
+        (is_enough && came + 2.0 * came.sqrt() < TRICKLE * missing).then(|| Silence {
+            episode: Episode { symptom: Symptom::Silent, since, until, milder_since: None },
+            trickle_max: None,
+            usual_rate: expected * MINUTE as f64 / length as f64,
+            is_unusual: self.has_days(),
+        })
+    }
+
+    /// How long the requests before a time took. A span has the time of its start, but arrives after its end.
+    fn running(&self, until: Micros) -> Micros {
+        let time = minute_of(until) - SLACK..=until;
+        let minutes = self.operations.iter().flat_map(|minutes| minutes.range(time.clone()));
+        let figures = Figures::sum(minutes.map(|(_, figures)| figures));
+        (figures.p95().unwrap_or_default() * 1e3) as Micros
+    }
+
+    /// The fewest rows that the typical day had in so long a time, a little earlier or later. If today has been quieter
+    /// than that day, so many fewer are expected.
+    fn expected_by_days(&self, before: &[Rows], time: &Range<Micros>) -> f64 {
+        let today: f64 = before.iter().map(|rows| rows.count).sum();
+        let expected = std::array::from_fn(|place| {
+            let day = self.days[place].as_ref()?;
+            let ago = DAYS[place] * DAY;
+            let shifts = (-SLACK..=SLACK).step_by(MINUTE as usize).map(|shift| shift - ago);
+            let counts = shifts.map(|shift| count_in(day, time.start + shift..time.end + shift));
+            let so_far = count_in(day, self.system.read_from - ago..time.start - ago);
+            Some(counts.fold(f64::INFINITY, f64::min) * if today < so_far { today / so_far } else { 1.0 })
+        });
+        typical(expected, |count| -count).unwrap_or_default()
+    }
+
+    /// The rows per µs in the last minutes with any; `None` if too little was sent to be missed.
+    fn recent_rate(&self, before: &[Rows], last_minutes: &[Rows]) -> Option<f64> {
+        let has_enough = self.is_scheduled || before.iter().map(|rows| rows.samples).sum::<f64>() >= SAMPLES_MIN;
+        // Where other services have earlier days, one that lacks them is new, or is a job that somebody ran once.
+        let is_job = before.last()?.last - before[0].first < SLACK && self.system.has_rows_of(DAYS[0]);
+        let length = last_minutes.last()?.last + 1 - last_minutes[0].first;
+        let rate = last_minutes.iter().map(|rows| rows.count).sum::<f64>() / length as f64;
+        (has_enough && before.len() >= BUSY_MINUTES_MIN && !is_job).then_some(rate)
+    }
+}
+
+/// The rows per µs in the quietest of some minutes, so that neither the end of a burst nor the evening is a slump. The
+/// first and the last minute are only partly busy.
+fn lowest_rate(minutes: &[Rows]) -> Option<f64> {
+    let whole = minutes.get(1..minutes.len().checked_sub(1)?)?;
+    whole.iter().map(|rows| rows.count / MINUTE as f64).reduce(f64::min)
 }
 
 /// When the requests of an episode stopped coming, if they have by the time `end`.

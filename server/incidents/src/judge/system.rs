@@ -1,6 +1,10 @@
 //! All that is known of the services and of what they call, by minute.
+use super::baseline::{DAYS, on_earlier_days};
 use super::deploys::Deploy;
 use super::figures::{Figures, Micros, Minutes, merged};
+use super::rules::CALM;
+use crate::requests::is_more_complete;
+use metlog_model::time::minute_of;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -28,18 +32,23 @@ pub struct Charts {
 
 /// Requests or calls of one kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Operation {
-    pub(crate) environment: String,
+pub struct Operation {
+    /// Empty if its rows name none.
+    pub environment: String,
     /// The name of its spans. It is empty for all that are too rare to be judged alone, and for rows without a name.
-    pub(crate) name: String,
+    pub name: String,
 }
 
-pub(crate) type Operations = BTreeMap<Operation, Minutes>;
+/// The figures of each operation.
+pub type Operations = BTreeMap<Operation, Minutes>;
 
 /// What a service sent.
 #[derive(Debug, Clone, Default)]
 pub struct Sent {
-    pub(crate) requests: Operations,
+    /// By minute.
+    pub requests: Operations,
+    /// True if it has request spans, even if its requests come from a more complete source.
+    pub is_traced: bool,
     /// Where its requests come from.
     pub source: Source,
     /// True if that source cannot tell which requests failed.
@@ -53,15 +62,57 @@ pub struct Sent {
     /// Its request spans and its messages again, by version.
     pub(crate) requests_by_version: BTreeMap<String, Operations>,
     pub(crate) messages_by_version: BTreeMap<String, Operations>,
+    /// What it sent before the minutes that were read.
+    pub earlier: Earlier,
+}
+
+/// What a service sent on the earlier days, in buckets of several minutes. Without such days, a few buckets of the last
+/// day stand in.
+#[derive(Debug, Clone, Default)]
+pub struct Earlier {
+    /// From the same source as its recent requests.
+    pub requests: Operations,
+    pub(crate) messages: Minutes,
+    pub(crate) waits: Operations,
+}
+
+impl Sent {
+    /// Takes its requests from another source, if it has none, or only a sample of the other's.
+    pub fn offer(&mut self, other: Sent) {
+        let all = || self.requests.values().chain(other.requests.values());
+        let latest = all().filter_map(|minutes| minutes.keys().next_back().copied()).max().unwrap_or_default();
+        let lately = minute_of(latest) - CALM;
+        let samples = |sent: &Sent, from: Micros| -> f64 {
+            sent.requests.values().flat_map(|minutes| minutes.range(from..)).map(|(_, figures)| figures.stored).sum()
+        };
+        // Sampling may have begun only lately, and a source that has stopped is of no use.
+        let has_more = |from: Micros| is_more_complete(samples(&other, from), samples(self, from));
+        let is_better = samples(&other, lately) > 0.0 && (has_more(lately) || has_more(Micros::MIN));
+        if self.requests.is_empty() || (self.source == Source::Spans && !other.lacks_statuses && is_better) {
+            self.requests = other.requests;
+            self.source = other.source;
+            self.lacks_statuses = other.lacks_statuses;
+            self.charts = other.charts;
+        }
+    }
+
+    /// True if it sent nothing in the minutes that were read, and is known only from earlier days.
+    pub(crate) fn is_absent(&self) -> bool {
+        self.requests.is_empty() && self.messages.is_empty() && !self.earlier.requests.is_empty()
+    }
 }
 
 /// What a span says about its peer. Any part may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Target {
-    pub(crate) store: String,
-    pub(crate) queue: String,
-    pub(crate) host: String,
-    pub(crate) port: String,
+pub struct Target {
+    /// The system of a database or cache.
+    pub store: String,
+    /// The system of a queue.
+    pub queue: String,
+    /// Its name or address.
+    pub host: String,
+    /// Its port.
+    pub port: String,
 }
 
 /// Something that is called.
@@ -72,13 +123,13 @@ pub struct Peer {
     /// `database`, `cache`, `queue` or `host`.
     pub kind: &'static str,
     /// The services that answer at its address. A dependency has none.
-    pub(crate) services: BTreeSet<String>,
+    pub services: BTreeSet<String>,
     /// The calls of each service.
-    pub(crate) calls: BTreeMap<String, Operations>,
+    pub calls: BTreeMap<String, Operations>,
     /// The ways in which spans name it.
-    pub(crate) targets: BTreeSet<Target>,
+    pub targets: BTreeSet<Target>,
     /// The times of some calls that succeeded.
-    pub(crate) successes: BTreeSet<Micros>,
+    pub successes: BTreeSet<Micros>,
 }
 
 impl Peer {
@@ -103,15 +154,18 @@ impl Peer {
 pub struct System {
     /// From when rows were read.
     pub read_from: Micros,
-    /// From the first row that was read to the time that is judged. A service that has long been slow has older rows.
+    /// From the first row that was read to the time that is judged.
     pub observed: Range<Micros>,
+    /// The start of the time range, whose time of day is looked up on earlier days.
+    pub judged_from: Micros,
     /// True if rows may be missing, so that nothing can be called silent.
     pub is_partial: bool,
     /// By name.
     pub services: BTreeMap<String, Sent>,
     /// In the order of their names.
     pub peers: Vec<Peer>,
-    pub(crate) deploys: Vec<Deploy>,
+    /// The changes of version in what was read.
+    pub deploys: Vec<Deploy>,
 }
 
 /// Something that can be the cause of an incident.
@@ -124,6 +178,20 @@ pub enum Node {
 }
 
 impl System {
+    /// The time whose incidents are wanted.
+    pub(crate) fn judged(&self) -> Range<Micros> {
+        self.judged_from.max(self.read_from).min(self.observed.end)..self.observed.end
+    }
+
+    /// True if any service had requests or messages at this time of day so many days ago, which is one of the [`DAYS`].
+    pub(crate) fn has_rows_of(&self, days: i64) -> bool {
+        let times = DAYS.into_iter().zip(on_earlier_days(&(self.read_from..self.observed.end)));
+        let all =
+            self.services.values().flat_map(|sent| sent.earlier.requests.values().chain([&sent.earlier.messages]));
+        let mut wanted = times.filter(|(ago, _)| *ago == days);
+        wanted.any(|(_, time)| all.clone().any(|buckets| buckets.range(time.clone()).next().is_some()))
+    }
+
     pub(crate) fn name<'s>(&'s self, node: &'s Node) -> &'s str {
         match node {
             Node::Service(name) => name,

@@ -3,9 +3,10 @@
 //! over.
 use super::traces;
 use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
-use crate::judge::findings::{Finding, Measure};
-use crate::judge::rules::{Bad, Symptom};
+use crate::judge::findings::{Finding, Measure, NEARLY_ALL};
+use crate::judge::rules::Symptom;
 use crate::judge::system::{Peer, Source, System};
+use crate::judge::tally::Bad;
 use crate::requests::{ACCESS_MS, ACCESSES, FAILED_ACCESSES, REQUESTS};
 use crate::version::ENVIRONMENT_OF_SPAN;
 use futures::try_join;
@@ -20,8 +21,7 @@ const ERROR_CHARS_MAX: usize = 80;
 pub(crate) const HOST_KEYS: [&str; 4] = ["k8s.pod.name", "host.name", "service.instance.id", "hostname"];
 /// Keys with these words tell how a request ended, or repeat its route or its deploy.
 const UNINFORMATIVE: &str = "status|error|exception|response|state|result|outcome|route|method|version|process|thread";
-/// A value stands out if it has this share of the bad requests, and at most this share of all.
-const BAD_SHARE_MIN: f64 = 0.8;
+/// A value stands out if it has nearly all bad requests, and at most this share of all.
 const ALL_SHARE_MAX: f64 = 0.6;
 /// Fewer requests often share a value by chance.
 const COUNT_MIN: f64 = 10.0;
@@ -95,8 +95,10 @@ async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Findin
     let own = |table: Table, requests: &str| {
         condition(table, &format!("{} {requests}", term("service", "=", &finding.service)))
     };
+    // Of a service whose requests a metric counts, the spans are a sample already.
+    let spans = operations.iter().filter(|_| sent.source == Source::Spans).map(|(_, outcome)| outcome.stored).sum();
     let pairs = match sent.source {
-        Source::Timer(_) => return Ok(Vec::new()),
+        Source::Timer(_) if !sent.is_traced => return Ok(Vec::new()),
         Source::AccessLog => format!(
             "select {} as is_bad, unnest(['', 'hostname']) as key, unnest(['', hostname]) as value \
              from messages where {time} and {}",
@@ -106,17 +108,20 @@ async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Findin
             },
             own(Table::Messages, ACCESSES)?
         ),
-        Source::Spans => format!(
+        Source::Spans | Source::Timer(_) => format!(
             "select case {}end as is_bad, \
                unnest(array_concat([''], map_keys(attributes), map_keys(resource_attributes))) as key, \
                unnest(array_concat([''], map_values(attributes), map_values(resource_attributes))) as value \
-             from spans where {time} and {} and {ENVIRONMENT_OF_SPAN} = {} and {}",
+             from spans where {time} and {} and {} and {}",
             String::from_iter(operations.iter().map(|(name, outcome)| {
                 format!("when {} then {} ", traces::has_name(finding, name), traces::is_bad(outcome.criterion))
             })),
             own(Table::Spans, REQUESTS)?,
-            string(finding.environment.as_deref().unwrap_or_default()),
-            some_traces("trace_id", REQUESTS_MAX, operations.iter().map(|(_, outcome)| outcome.stored).sum())
+            match finding.named_environment() {
+                Some(environment) => format!("{ENVIRONMENT_OF_SPAN} = {}", string(environment)),
+                None => "true".to_owned(),
+            },
+            some_traces("trace_id", REQUESTS_MAX, spans)
         ),
     };
     let sql = format!(
@@ -141,7 +146,7 @@ fn outstanding(attributes: &[Attribute]) -> Option<&Attribute> {
         let is_informative = !it.value.is_empty() && !UNINFORMATIVE.split('|').any(|word| it.key.contains(word));
         // A value that nearly all requests have now, such as the only pod after a restart, sets nothing apart.
         let is_minority = it.good + it.bad <= ALL_SHARE_MAX * (all.good + all.bad);
-        is_informative && is_minority && it.bad >= COUNT_MIN.max(BAD_SHARE_MIN * all.bad)
+        is_informative && is_minority && it.bad >= COUNT_MIN.max(NEARLY_ALL * all.bad)
     };
     let rank =
         |it: &&Attribute| (HOST_KEYS.iter().position(|key| *key == it.key).unwrap_or(HOST_KEYS.len()), it.good as u64);

@@ -3,9 +3,10 @@
 //! answered from their stored tallies, as long as the keys are among those that the warehouse's writer tallies by.
 use super::operations::Chosen;
 use super::warehouse::{Error, Row};
+use crate::judge::baseline::Durations;
 use crate::judge::figures::{Bin, Figures, Micros, Minutes};
-use crate::judge::rules::{BAD_MIN, slow_ms};
 use crate::judge::system::{Operation, Operations};
+use crate::judge::tally::BAD_MIN;
 use crate::version::ENVIRONMENT_OF_SPAN;
 use metlog_model::time::SECOND;
 use std::collections::BTreeMap;
@@ -46,7 +47,7 @@ pub(super) fn sql(rows: &str, keys: &[&str], chosen: &Chosen, bucket: Micros) ->
     };
     format!(
         "select {keys}, span_name, at, {sums}, \
-           string_agg(concat(round(mean, 6), ':', n), ' ') filter (where bin is not null) as bins \
+           string_agg(concat(round(mean, 6), ':', n, ':', errors), ' ') filter (where bin is not null) as bins \
          from ({by_operation}) group by {keys}, span_name, at"
     )
 }
@@ -64,8 +65,10 @@ pub(super) struct Counted {
 impl Counted {
     pub(super) fn from_row(row: &Row<'_>, chosen: &Chosen) -> Result<Counted, Error> {
         let bin = |text: &str| {
-            let (ms, count) = text.split_once(':')?;
-            Some(Bin { ms: ms.parse().ok()?, count: count.parse().ok()? })
+            let (ms, counts) = text.split_once(':')?;
+            let (count, failed) = counts.split_once(':')?;
+            let failed = if failed.is_empty() { 0.0 } else { failed.parse().ok()? };
+            Some(Bin { ms: ms.parse().ok()?, count: count.parse().ok()?, failed })
         };
         let figures = Figures {
             count: row.number("n")?,
@@ -100,7 +103,7 @@ pub(super) fn separate_slow_names<'r>(requests: impl Iterator<Item = &'r mut Cou
         for row in &pool {
             minutes.entry(row.at).or_default().add(&row.figures);
         }
-        let Some(limit) = slow_ms(&minutes, Micros::MIN) else { continue };
+        let Some(limit) = Durations::from_recent(&minutes, Micros::MIN).map(Durations::limit) else { continue };
         pool.sort_unstable_by(|one, two| one.rare_name.cmp(&two.rare_name));
         for rows in pool.chunk_by_mut(|one, two| one.rare_name == two.rare_name) {
             let all = Figures::sum(rows.iter().map(|row| &row.figures));

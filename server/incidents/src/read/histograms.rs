@@ -1,48 +1,19 @@
-//! The requests of services that only Prometheus's histograms show. PromQL reads them, since it knows of counters that
+//! The requests of services as Prometheus's histograms show them. PromQL reads them, since it knows of counters that
 //! begin anew and of samples that arrived twice.
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, select};
-use crate::judge::figures::{Bin, Figures, Micros, Minutes};
-use crate::judge::findings::PROBES;
-use crate::judge::system::{Charts, Operation, Operations, Source, System};
+use crate::conventions::{self, COUNTERS, HISTOGRAMS};
+use crate::judge::figures::{Bin, Figures, Micros, Minutes, during};
+use crate::judge::system::{Charts, Operation, Operations, Sent, Source, System};
+use crate::requests::{PROBES, is_more_complete};
+use futures::future::try_join_all;
 use futures::try_join;
-use metlog_model::time::{MINUTE, minute_of};
+use metlog_model::time::{HOUR, MINUTE, minute_of};
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// The histograms of common libraries and proxies. A job's first one counts. Unlike a pattern, a list of names lets a
-/// query skip all other samples.
-const HISTOGRAMS: [&str; 16] = [
-    "http_server_request_duration_seconds",
-    "http_server_duration_milliseconds",
-    "http_server_duration_seconds",
-    "http_server_requests_seconds",
-    "http_request_duration_seconds",
-    "http_requests_duration_seconds",
-    "flask_http_request_duration_seconds",
-    "starlette_request_duration_seconds",
-    "django_http_requests_latency_seconds_by_view_method",
-    "grpc_server_handling_seconds",
-    "rpc_server_duration_milliseconds",
-    "caddy_http_request_duration_seconds",
-    "traefik_service_request_duration_seconds",
-    "nginx_ingress_controller_request_duration_seconds",
-    "request_duration_seconds",
-    "request_latency_seconds",
-];
-/// Where statuses are counted if a histogram has none.
-const COUNTERS: [&str; 4] = [
-    "http_requests_total",
-    "http_server_requests_total",
-    "django_http_responses_total_by_status_total",
-    "grpc_server_handled_total",
-];
-const STATUS_LABELS: &str = "http_response_status_code, http_status_code, status_code, status, code, grpc_code";
 const ROUTE_LABELS: [&str; 6] = ["http_route", "route", "handler", "uri", "path", "endpoint"];
-/// The codes for which gRPC's server is at fault.
-const GRPC_FAILURES: [&str; 6] =
-    ["Unknown", "DeadlineExceeded", "Unimplemented", "Internal", "Unavailable", "DataLoss"];
 
 static LABEL: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"(\w+)=("(?:[^"\\]|\\.)*")"#).expect("a constant pattern is valid"));
@@ -51,7 +22,7 @@ static LABEL: LazyLock<Regex> =
 pub(super) type Names = BTreeMap<String, Vec<String>>;
 
 pub(super) async fn names(warehouse: &dyn Warehouse, time: &str) -> Result<Names, Error> {
-    let wanted = HISTOGRAMS.map(|name| format!("{name}_count")).into_iter().chain(COUNTERS.map(str::to_owned));
+    let wanted = HISTOGRAMS.iter().map(|name| format!("{name}_count")).chain(COUNTERS.map(str::to_owned));
     let sql = format!("select job, name from samples where {time} and {} group by 1, 2", one_of("name", wanted));
     let mut names = Names::new();
     for (job, name) in select(warehouse, sql, |row| Ok((row.text("job")?, row.text("name")?))).await? {
@@ -60,71 +31,164 @@ pub(super) async fn names(warehouse: &dyn Warehouse, time: &str) -> Result<Names
     Ok(names)
 }
 
-/// Gives each job without other requests those of its histogram, up to the time `end`.
+/// The series that show a job's requests.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Series {
+    histogram: String,
+    /// Where statuses are counted if the histogram has none.
+    counter: Option<&'static str>,
+}
+
+/// The jobs whose requests the same series show.
+type Jobs<'j> = BTreeMap<Series, Vec<&'j str>>;
+
+fn group<'j>(names: &'j Names, is_wanted: impl Fn(&str) -> bool) -> Jobs<'j> {
+    let mut jobs = Jobs::new();
+    for (job, own) in names.iter().filter(|(job, _)| !job.is_empty() && is_wanted(job)) {
+        if let Some(histogram) = HISTOGRAMS.iter().find(|name| own.contains(name)) {
+            let counter = COUNTERS.into_iter().find(|name| own.iter().any(|it| it == name));
+            jobs.entry(Series { histogram: histogram.clone(), counter }).or_default().push(job);
+        }
+    }
+    jobs
+}
+
+/// Offers each job the requests of its histogram, up to the time `end`. `kept` keeps its results for an hour.
 pub(super) async fn add(
     warehouse: &dyn Warehouse,
+    kept: &dyn Warehouse,
     system: &mut System,
     names: &Names,
     end: Micros,
     is_present: bool,
 ) -> Result<(), Error> {
-    let mut alike: BTreeMap<(&str, Option<&str>), Vec<&str>> = BTreeMap::new();
-    for (job, own) in names {
-        let has = |name: &&str| own.iter().any(|it| it == name);
-        let lacks_requests = !job.is_empty() && system.services.get(job).is_none_or(|sent| sent.requests.is_empty());
-        if let Some(histogram) = HISTOGRAMS.into_iter().find(has).filter(|_| lacks_requests) {
-            alike.entry((histogram, COUNTERS.into_iter().find(has))).or_default().push(job);
+    let has_all_spans = fully_traced(kept, system, names, end).await?;
+    let may_be_better = |job: &str| {
+        let is_complete = |sent: &Sent| sent.source != Source::Spans || has_all_spans.iter().any(|it| it == job);
+        system.services.get(job).is_none_or(|sent| sent.requests.is_empty() || !is_complete(sent))
+    };
+    let last = minute_of(end - 1);
+    for (series, jobs) in group(names, may_be_better) {
+        for (job, mut sent) in series.read(warehouse, &jobs, system.read_from..last + MINUTE).await? {
+            if let Some(figures) = sent.requests.values_mut().find_map(|minutes| minutes.get_mut(&last)) {
+                // In the past, the last minute also has the samples after the end.
+                let part = if is_present { 1.0 } else { (end - last) as f64 / MINUTE as f64 };
+                *figures = Figures { last: end - 1, ..figures.scaled(part) };
+            }
+            system.services.entry(job).or_default().offer(sent);
         }
     }
-    let last = minute_of(end - 1);
-    let time = system.read_from + MINUTE..last + MINUTE;
-    for ((histogram, counter), jobs) in alike {
-        let wanted = matchers(&jobs);
-        let (counts, buckets) = try_join!(
-            points(warehouse, increases(&format!("{histogram}_count{wanted}")), &time),
-            points(warehouse, format!("sum by (job, le) (rate({histogram}_bucket{wanted}[2m]))"), &time),
-        )?;
-        let statuses = match counter.filter(|_| !counts.values().all(has_statuses)) {
-            Some(counter) => points(warehouse, increases(&format!("{counter}{wanted}")), &time).await?,
-            None => BTreeMap::new(),
-        };
-        let unit_ms = if histogram.ends_with("milliseconds") { 1.0 } else { 1e3 };
+    Ok(())
+}
+
+/// The traced jobs whose histogram counted no more than their spans in the last whole hour. Such a histogram would only
+/// add queries to each judgement.
+async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end: Micros) -> Result<Vec<String>, Error> {
+    let hour = end.div_euclid(HOUR) * HOUR;
+    let traced = |job: &str| system.services.get(job).filter(|sent| sent.is_traced && sent.source == Source::Spans);
+    let mut complete = Vec::new();
+    for (Series { histogram, .. }, jobs) in group(names, |job| traced(job).is_some()) {
+        let expression = format!("sum by (job) (increase({histogram}_count{}[1h]))", matchers(&jobs));
+        let counted = points(kept, &histogram, expression, &(hour..hour)).await?;
         for job in jobs {
-            let key = format!("{job:?}");
-            let Some(counts) = counts.get(&key) else { continue };
-            let statuses = [Some(counts), statuses.get(&key)].into_iter().flatten().find(|it| has_statuses(it));
-            let mut minutes = Minutes::new();
-            for (&at, counted) in counts.iter().filter(|(_, counted)| total(counted.iter()) > 0.0) {
-                // In the past, the last minute also has the samples after the end.
-                let part = if at == last && !is_present { (end - at) as f64 / MINUTE as f64 } else { 1.0 };
-                let count = part * total(counted.iter());
-                let failed = statuses.and_then(|it| it.get(&at)).into_iter().flatten().filter(|it| it.has_failed());
-                let errors = count.min(part * total(failed));
-                let buckets = buckets.get(&key).and_then(|it| it.get(&at));
-                let bins = buckets.map(|buckets| bins(buckets, count, unit_ms)).unwrap_or_default();
-                let last = end.min(at + MINUTE) - 1;
-                minutes
-                    .insert(at, Figures { count, errors, stored: count, stored_errors: errors, first: at, last, bins });
+            let count = total(counted.get(&format!("{job:?}")).into_iter().flat_map(Points::values).flatten());
+            let operations = traced(job).into_iter().flat_map(|sent| sent.requests.values());
+            let spans: f64 = operations.map(|minutes| during(minutes, &(hour - HOUR..hour)).stored).sum();
+            if count > 0.0 && !is_more_complete(count, spans) {
+                complete.push(job.to_owned());
             }
-            if !minutes.is_empty() {
-                let sent = system.services.entry(job.to_owned()).or_default();
-                sent.requests = Operations::from([(Operation::default(), minutes)]);
-                sent.source = Source::Timer(histogram.to_owned());
-                sent.lacks_statuses = statuses.is_none();
-                sent.charts = Some(charts(histogram, counter, job));
+        }
+    }
+    Ok(complete)
+}
+
+/// Gives each job whose requests come from a histogram those of some earlier times, in buckets of this length.
+pub(super) async fn add_earlier(
+    warehouse: &dyn Warehouse,
+    system: &mut System,
+    names: &Names,
+    times: &[Range<Micros>],
+    bucket: Micros,
+) -> Result<(), Error> {
+    let is_used = |job: &str| system.services.get(job).is_some_and(|sent| sent.charts.is_some());
+    for (series, jobs) in group(names, is_used) {
+        let days = Vec::from_iter(times.iter().map(|time| series.read(warehouse, &jobs, time.clone())));
+        for (job, day) in try_join_all(days).await?.into_iter().flatten() {
+            let earlier = &mut system.services.entry(job).or_default().earlier;
+            let buckets = earlier.requests.entry(Operation::default()).or_default();
+            for (at, figures) in day.requests.values().flatten() {
+                buckets.entry(at - at.rem_euclid(bucket)).or_default().add(figures);
             }
         }
     }
     Ok(())
 }
 
-fn charts(histogram: &str, counter: Option<&str>, job: &str) -> Charts {
-    let wanted = matchers(&[job]);
-    let counted = counter.map_or_else(|| format!("{histogram}_count"), str::to_owned);
-    Charts {
-        rates: format!("sum by ({STATUS_LABELS}) (rate({counted}{wanted}[2m]))"),
-        p95: format!("histogram_quantile(0.95, sum by (le) (rate({histogram}_bucket{wanted}[2m])))"),
+impl Series {
+    /// The requests of some jobs in a time of whole minutes.
+    async fn read(
+        &self,
+        warehouse: &dyn Warehouse,
+        jobs: &[&str],
+        time: Range<Micros>,
+    ) -> Result<Vec<(String, Sent)>, Error> {
+        let histogram = &self.histogram;
+        let ends = time.start + MINUTE..time.end;
+        let wanted = matchers(jobs);
+        let (counts, buckets) = try_join!(
+            points(warehouse, histogram, increases(&format!("{histogram}_count{wanted}")), &ends),
+            points(warehouse, histogram, format!("sum by (job, le) (rate({histogram}_bucket{wanted}[2m]))"), &ends),
+        )?;
+        let statuses = match self.counter.filter(|_| !counts.values().all(has_statuses)) {
+            Some(counter) => points(warehouse, counter, increases(&format!("{counter}{wanted}")), &ends).await?,
+            None => BTreeMap::new(),
+        };
+        let unit_ms = if histogram.ends_with("milliseconds") { 1.0 } else { 1e3 };
+        let mut all = Vec::new();
+        for job in jobs {
+            let key = format!("{job:?}");
+            let Some(counts) = counts.get(&key) else { continue };
+            let statuses = [Some(counts), statuses.get(&key)].into_iter().flatten().find(|it| has_statuses(it));
+            let minutes = minutes(counts, statuses, buckets.get(&key), unit_ms);
+            if !minutes.is_empty() {
+                let sent = Sent {
+                    requests: Operations::from([(Operation::default(), minutes)]),
+                    source: Source::Timer(histogram.clone()),
+                    lacks_statuses: statuses.is_none(),
+                    charts: Some(self.charts(job)),
+                    ..Sent::default()
+                };
+                all.push(((*job).to_owned(), sent));
+            }
+        }
+        Ok(all)
     }
+
+    fn charts(&self, job: &str) -> Charts {
+        let histogram = &self.histogram;
+        let wanted = matchers(&[job]);
+        let counted = self.counter.map_or_else(|| format!("{histogram}_count"), str::to_owned);
+        Charts {
+            rates: format!("sum by ({}) (rate({counted}{wanted}[2m]))", conventions::status_labels()),
+            p95: format!("histogram_quantile(0.95, sum by (le) (rate({histogram}_bucket{wanted}[2m])))"),
+        }
+    }
+}
+
+/// One job's figures, from its counts, its counts by status and its buckets.
+fn minutes(counts: &Points, statuses: Option<&Points>, buckets: Option<&Points>, unit_ms: f64) -> Minutes {
+    let mut minutes = Minutes::new();
+    for (&at, counted) in counts.iter().filter(|(_, counted)| total(counted.iter()) > 0.0) {
+        let count = total(counted.iter());
+        let by_status = statuses.and_then(|it| it.get(&at)).into_iter().flatten();
+        let errors = count.min(total(by_status.filter(|it| it.has_failed == Some(true))));
+        let bins = buckets.and_then(|it| it.get(&at)).map(|buckets| bins(buckets, count, unit_ms)).unwrap_or_default();
+        let last = at + MINUTE - 1;
+        let mut figures = Figures { count, errors, stored: count, stored_errors: errors, first: at, last, bins };
+        figures.spread_failures();
+        minutes.insert(at, figures);
+    }
+    minutes
 }
 
 /// Selects the series of some jobs, without those of health checks.
@@ -141,37 +205,34 @@ fn matchers(jobs: &[&str]) -> String {
 fn increases(series: &str) -> String {
     let now = format!("last_over_time({series}[1m])");
     let before = format!("last_over_time({series}[10m] offset 1m)");
-    format!("sum by (job, {STATUS_LABELS}) (({now} - {before} >= 0) or ({now} and on (job, instance) {before}))")
+    let statuses = conventions::status_labels();
+    format!("sum by (job, {statuses}) (({now} - {before} >= 0) or ({now} and on (job, instance) {before}))")
 }
 
 /// The value of one series in one minute.
 struct Point {
-    /// Its status or its bucket's bound; may be empty.
-    label: String,
+    /// Its bucket's upper bound, if it has one.
+    bound: Option<f64>,
+    /// `None` if its labels do not say.
+    has_failed: Option<bool>,
     value: f64,
-}
-
-impl Point {
-    fn has_failed(&self) -> bool {
-        (self.label.len() == 3 && self.label.starts_with('5')) || GRPC_FAILURES.contains(&self.label.as_str())
-    }
 }
 
 /// By the start of their minute.
 type Points = BTreeMap<Micros, Vec<Point>>;
 
 fn has_statuses(points: &Points) -> bool {
-    let is_status = |label: &str| label == "OK" || label.starts_with(['1', '2', '3', '4']);
-    points.values().flatten().any(|point| point.has_failed() || is_status(&point.label))
+    points.values().flatten().any(|point| point.has_failed.is_some())
 }
 
 fn total<'p>(points: impl Iterator<Item = &'p Point>) -> f64 {
     points.map(|point| point.value).sum()
 }
 
-/// The result of an expression by job, whose name is quoted as it is there.
+/// The result of an expression about a `metric` by job, whose name is quoted as it is there.
 async fn points(
     warehouse: &dyn Warehouse,
+    metric: &str,
     expression: String,
     time: &Range<Micros>,
 ) -> Result<BTreeMap<String, Points>, Error> {
@@ -182,9 +243,11 @@ async fn points(
         let pairs = LABEL.captures_iter(&series[0].0).map(|found| found.extract::<2>().1);
         let mut labels = BTreeMap::from_iter(pairs.map(|[name, value]| (name, value)));
         let points = jobs.entry(labels.remove("job").unwrap_or_default().to_owned()).or_default();
-        let label = labels.values().next().map_or("", |value| value.trim_matches('"'));
+        let label = |name: &str| labels.get(name).map(|value| value.trim_matches('"'));
+        let bound = label("le").and_then(|bound| bound.parse().ok());
+        let has_failed = conventions::has_failed(metric, label);
         for (_, end, value) in series.iter().filter(|(.., value)| value.is_finite()) {
-            points.entry(end - MINUTE).or_default().push(Point { label: label.to_owned(), value: *value });
+            points.entry(end - MINUTE).or_default().push(Point { bound, has_failed, value: *value });
         }
     }
     Ok(jobs)
@@ -193,7 +256,7 @@ async fn points(
 /// Spreads so many requests as some cumulative buckets are. Each counts at the middle of its bucket, and those beyond
 /// the last bound at twice that.
 fn bins(buckets: &[Point], count: f64, unit_ms: f64) -> Vec<Bin> {
-    let mut bounds = Vec::from_iter(buckets.iter().filter_map(|it| Some((it.label.parse::<f64>().ok()?, it.value))));
+    let mut bounds = Vec::from_iter(buckets.iter().filter_map(|it| Some((it.bound?, it.value))));
     bounds.sort_by(|one, two| one.0.total_cmp(&two.0));
     let all = bounds.iter().map(|(_, up_to)| *up_to).fold(0.0, f64::max);
     let mut bins = Vec::new();
@@ -202,7 +265,7 @@ fn bins(buckets: &[Point], count: f64, unit_ms: f64) -> Vec<Bin> {
     for (upper, up_to) in bounds {
         let middle = if upper.is_finite() { f64::midpoint(lower, upper) } else { 2.0 * lower };
         if up_to > below && middle.is_normal() {
-            bins.push(Bin { ms: unit_ms * middle, count: count * (up_to - below) / all });
+            bins.push(Bin { ms: unit_ms * middle, count: count * (up_to - below) / all, failed: 0.0 });
         }
         lower = upper;
         below = up_to.max(below);

@@ -1,12 +1,14 @@
 //! The queries, which all go through a `warehouse`.
 //!
-//! `system` reads the `figures` of all services by minute: of their `operations`, `peers`, `queues`, `timers` and
-//! `histograms`. `traces` and `evidence` run only if something is wrong, and read only its first minutes. A `cache`
-//! keeps what was read of `spans`.
+//! `system` reads the `figures` of all services by minute: of their `operations`, `peers`, `messages`, `queues`,
+//! `timers` and `histograms`. `earlier` adds the same hours of earlier days. `traces` and `evidence` run only if
+//! something is wrong, and read only its first minutes. A `cache` keeps results about `spans` and earlier days.
 pub(crate) mod cache;
+mod earlier;
 pub(crate) mod evidence;
 mod figures;
 mod histograms;
+mod messages;
 mod operations;
 pub(crate) mod peers;
 mod queues;

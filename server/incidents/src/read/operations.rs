@@ -12,7 +12,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
 /// An operation with fewer spans has too little of a past.
-const SPANS_MIN: u64 = 40;
+pub(super) const SPANS_MIN: u64 = 40;
 /// The busiest operations are chosen until they may have so many rows of figures, or take so much of a query's text.
 const ROWS_MAX: u64 = 40_000;
 const TEXT_BYTES_MAX: usize = 24_000;

@@ -1,10 +1,11 @@
 //! How long jobs waited in queues: from the start of a producer's span to that of the consumer's span, which links
 //! to it or is its child.
-use super::warehouse::{Error, Warehouse, select, some_traces, within};
+use super::warehouse::{Error, Warehouse, select, some_traces, union};
 use crate::judge::figures::{Figures, Micros};
-use crate::judge::system::{Operation, System};
+use crate::judge::series::WAIT_MIN;
+use crate::judge::system::{Operation, Operations, Sent, System};
 use crate::version::ENVIRONMENT_OF_SPAN;
-use metlog_model::time::minute_of;
+use metlog_model::time::MINUTE;
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -32,14 +33,41 @@ pub(super) async fn add_waits(
     time: &Range<Micros>,
     spans: f64,
 ) -> Result<(), Error> {
+    add(warehouse, system, std::slice::from_ref(time), spans, MINUTE, |sent| &mut sent.waits).await
+}
+
+/// The same for earlier days. Waits are in no stored tally, so they are read only if a recent one was long.
+pub(super) async fn add_earlier_waits(
+    warehouse: &dyn Warehouse,
+    system: &mut System,
+    days: &[Range<Micros>],
+    spans: f64,
+    bucket: Micros,
+) -> Result<(), Error> {
+    let is_long = |figures: &Figures| figures.slower_than(WAIT_MIN) > 0.0;
+    if !system.services.values().flat_map(|sent| sent.waits.values()).any(|minutes| minutes.values().any(is_long)) {
+        return Ok(());
+    }
+    add(warehouse, system, days, days.len() as f64 * spans, bucket, |sent| &mut sent.earlier.waits).await
+}
+
+async fn add(
+    warehouse: &dyn Warehouse,
+    system: &mut System,
+    times: &[Range<Micros>],
+    spans: f64,
+    bucket: Micros,
+    waits: fn(&mut Sent) -> &mut Operations,
+) -> Result<(), Error> {
     // A job that is delivered again has waited only until its first delivery.
-    let sql = format!(
-        "select concat({PRODUCER_TRACE}, {PRODUCER_SPAN}) as job, \
-           kind = 'consumer' as is_consumer, service, {ENVIRONMENT_OF_SPAN} as environment, name, min(timestamp) as at \
-         from spans where {} and kind in ('producer', 'consumer') and {} group by 1, 2, 3, 4, 5",
-        within(time),
-        some_traces(PRODUCER_TRACE, SPANS_MAX, spans)
-    );
+    let sql = union(times, |time| {
+        format!(
+            "select concat({PRODUCER_TRACE}, {PRODUCER_SPAN}) as job, kind = 'consumer' as is_consumer, service, \
+               {ENVIRONMENT_OF_SPAN} as environment, name, min(timestamp) as at \
+             from spans where {time} and kind in ('producer', 'consumer') and {} group by 1, 2, 3, 4, 5",
+            some_traces(PRODUCER_TRACE, SPANS_MAX, spans)
+        )
+    });
     let passages = select(warehouse, sql, |row| {
         let operation = Operation { environment: row.text("environment")?, name: row.text("name")? };
         Ok(Passage {
@@ -58,7 +86,7 @@ pub(super) async fn add_waits(
             operation.name.clear();
         }
         let wait = Figures::from_row(at, (at - sent_at).max(0) as f64 / 1e3, false);
-        service.waits.entry(operation).or_default().entry(minute_of(at)).or_default().add(&wait);
+        waits(service).entry(operation).or_default().entry(at - at.rem_euclid(bucket)).or_default().add(&wait);
     }
     Ok(())
 }

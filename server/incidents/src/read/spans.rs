@@ -3,11 +3,10 @@
 //! The engine's cache saves reading rows, but it would still merge the figures of every operation and minute each time.
 //! A judgement begins by counting the spans of each operation and hour anyway. A result is used again only while its
 //! hours have the same counts and times, so late and erased spans show at once.
-use super::cache::Cache;
+use super::cache::{Cache, copy};
 use super::warehouse::{Error, Warehouse, normalised, within};
 use crate::judge::figures::Micros;
-use arrow::array::{AsArray, RecordBatch, UInt32Array};
-use arrow::compute::take_record_batch;
+use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
 use metlog_model::time::HOUR;
 use std::collections::BTreeMap;
@@ -42,8 +41,8 @@ impl Spans<'_> {
         }
         let batches = self.read(sql.clone()).await?;
         if !self.warehouse.is_partial() {
-            let copies = batches.iter().map(|batch| copy(batch, |_| true)).collect::<Result<_, _>>()?;
-            cache.put(sql, digest, copies);
+            let copies: Result<_, _> = batches.iter().map(|batch| copy(batch, |_| true)).collect();
+            cache.put(sql, digest, copies.map_err(Error::new)?);
         }
         Ok(batches)
     }
@@ -84,11 +83,5 @@ impl Spans<'_> {
 fn in_hour(batch: &RecordBatch, hour: Micros) -> Result<RecordBatch, Error> {
     let minutes = batch.column_by_name("at").and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
     let minutes = minutes.ok_or_else(|| Error::from_column("at"))?;
-    copy(batch, |row| (hour..hour + HOUR).contains(&minutes.value(row)))
-}
-
-/// A result's columns share the buffer in which it arrived. Those of a copy take only their own memory.
-fn copy(batch: &RecordBatch, is_wanted: impl Fn(usize) -> bool) -> Result<RecordBatch, Error> {
-    let rows = (0..batch.num_rows()).filter(|row| is_wanted(*row)).map(|row| row as u32);
-    take_record_batch(batch, &UInt32Array::from_iter_values(rows)).map_err(Error::new)
+    copy(batch, |row| (hour..hour + HOUR).contains(&minutes.value(row))).map_err(Error::new)
 }

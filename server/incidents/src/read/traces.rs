@@ -5,9 +5,9 @@ use super::warehouse::{Error, Row, condition, one_of, rows, within};
 use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure};
 use crate::judge::onsets::{Onset, Suspect};
-use crate::judge::rules::Bad;
 use crate::judge::sample::{Role, Sample, Span};
 use crate::judge::system::{System, Target};
+use crate::judge::tally::Bad;
 use crate::requests::{CALLS, REQUESTS};
 use crate::version::ENVIRONMENT_OF_SPAN;
 use futures::try_join;
@@ -84,7 +84,7 @@ fn spans_of(system: &System, Suspect { finding, operation }: Suspect<'_>) -> Str
         Measure::Calls(peer) => format!("is_call and ({})", system.peers[peer].condition()),
         _ => "is_request".to_owned(),
     });
-    terms.extend(finding.environment.as_ref().map(|environment| format!("environment = {}", string(environment))));
+    terms.extend(finding.named_environment().map(|environment| format!("environment = {}", string(environment))));
     terms.extend(operation.map(|name| has_name(finding, name)));
     terms.join(" and ")
 }
@@ -119,7 +119,7 @@ async fn last_requests(
     services: &str,
     suspects: &[Suspect<'_>],
 ) -> Result<BTreeSet<String>, Error> {
-    let environments = BTreeSet::from_iter(suspects.iter().filter_map(|it| it.finding.environment.as_ref()));
+    let environments = BTreeSet::from_iter(suspects.iter().filter_map(|it| it.finding.named_environment()));
     let names = BTreeSet::from_iter(suspects.iter().filter_map(|it| it.operation));
     let keys = [(ENVIRONMENT_OF_SPAN, environments), ("name", names)].map(|(key, values)| {
         if values.is_empty() { String::new() } else { format!(", case when {} then {key} end", one_of(key, values)) }

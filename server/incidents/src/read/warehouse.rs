@@ -48,8 +48,11 @@ pub trait Warehouse: Sync {
     fn promql(&self, expression: String, first: Micros, last: Micros)
     -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
 
-    /// Where this reader's results may be kept.
+    /// Where the results of a reader who sees all rows may be kept.
     fn cache(&self) -> Option<&Cache>;
+
+    /// Where any reader's results about earlier days may be kept, and a text that only readers of the same rows have.
+    fn cache_of_past(&self) -> Option<(&Cache, String)>;
 
     /// True if any result so far lacked rows.
     fn is_partial(&self) -> bool;
@@ -95,8 +98,13 @@ impl Row<'_> {
         Ok(self.optional_number(name)?.unwrap_or_default())
     }
 
+    pub(super) fn optional_flag(&self, name: &str) -> Result<Option<bool>, Error> {
+        Ok(self.column(name, |column| column.as_boolean_opt())?.map(|column| column.value(self.at)))
+    }
+
+    /// False for a null.
     pub(super) fn flag(&self, name: &str) -> Result<bool, Error> {
-        Ok(self.column(name, |column| column.as_boolean_opt())?.is_some_and(|column| column.value(self.at)))
+        Ok(self.optional_flag(name)?.unwrap_or_default())
     }
 
     pub(super) fn optional_time(&self, name: &str) -> Result<Option<Micros>, Error> {
@@ -160,6 +168,16 @@ pub(super) fn timestamp(at: Micros) -> String {
 /// The SQL condition for the rows of a time.
 pub(super) fn within(time: &Range<Micros>) -> String {
     format!("timestamp >= {} and timestamp < {}", timestamp(time.start), timestamp(time.end))
+}
+
+/// The rows of a query for each of some times. `sql` writes the query, given a condition on the time. One condition for
+/// all times would make the engine list and read all that lies between them.
+pub(super) fn union(times: &[Range<Micros>], sql: impl Fn(&str) -> String) -> String {
+    match times {
+        [only] => sql(&within(only)),
+        _ => Vec::from_iter(times.iter().map(|time| format!("select * from ({})", sql(&within(time)))))
+            .join(" union all "),
+    }
 }
 
 /// A filter as an SQL condition.

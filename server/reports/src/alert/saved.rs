@@ -86,9 +86,7 @@ impl SavedRules {
         if !self.has_incident_rule.load(Ordering::Relaxed) || rules.names().any(|name| name == incidents::RULE) {
             return;
         }
-        let alert = "threshold = 'any'\nwindow = '5m'\nevery = '30s'";
-        let text = format!("title = 'Incidents'\nsql = {:?}\n[alert]\n{alert}", incidents::RULE_SQL);
-        match Rule::read(incidents::RULE, &text) {
+        match incident_rule() {
             Ok(rule) => rules.valid.extend(rule),
             Err(error) => rules.errors.push(error),
         }
@@ -179,6 +177,12 @@ impl SavedRules {
     pub(super) fn is_visible(&self, rule: &str, user: &Permissions) -> bool {
         user.covers(self.loaded().grants.get(rule).and_then(|grant| grant.loggers.as_ref()))
     }
+}
+
+/// The rule that `alert.incidents` turns on.
+pub(super) fn incident_rule() -> Result<Option<Rule>, RuleError> {
+    let alert = "threshold = 'any'\nwindow = '5m'\nevery = '30s'";
+    Rule::read(incidents::RULE, &format!("title = 'Incidents'\nsql = {:?}\n[alert]\n{alert}", incidents::RULE_SQL))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Which alerts are pending, firing or resolved, and what their receivers know of them.
 mod findings;
+mod incidents;
 mod inherited;
 mod outage;
 
@@ -93,6 +94,9 @@ pub struct Tracked {
     /// When it stopped being pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) fired: Option<Micros>,
+    /// `None` unless the rule for incidents raised it, and in files from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    course: Option<incidents::Course>,
 }
 
 /// What a notification says besides an alert's value and labels.
@@ -153,6 +157,7 @@ impl Tracked {
             seen_until: now,
             found_late: None,
             fired: None,
+            course: None,
         }
     }
 

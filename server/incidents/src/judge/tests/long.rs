@@ -2,9 +2,9 @@
 use super::recording::{Recording, record};
 use super::requests;
 use crate::judge::figures::Micros;
-use crate::judge::findings;
 use crate::judge::memory::Memory;
 use crate::judge::rules::Symptom;
+use crate::judge::search;
 use metlog_model::time::{HOUR, MINUTE, SECOND};
 use std::ops::Range;
 
@@ -56,7 +56,7 @@ impl Server {
         let memory: Memory = serde_json::from_str(&self.stored).unwrap();
         assert!(memory.recall(&mut system, &|service| service != "api").is_empty());
         let recalled = memory.recall(&mut system, &|_| true);
-        let found = findings::find(&system, &recalled);
+        let found = search::find(&system, &recalled);
         self.stored = serde_json::to_string(&memory.after(&system, &found)).unwrap();
         assert!(found.iter().all(|it| it.episode.symptom == self.symptom), "{found:?}");
         let minutes = |at: Micros| (at - ONSET + MINUTE / 2) / MINUTE;

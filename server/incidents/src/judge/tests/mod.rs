@@ -57,7 +57,9 @@ impl Random {
 /// The requests to one operation of the service `api`.
 fn requests<'r>(recording: &'r mut Recording, name: &str) -> &'r mut Minutes {
     let operation = Operation { name: name.to_owned(), ..Operation::default() };
-    recording.system.services.entry("api".to_owned()).or_default().requests.entry(operation).or_default()
+    let sent = recording.system.services.entry("api".to_owned()).or_default();
+    sent.is_traced = true;
+    sent.requests.entry(operation).or_default()
 }
 
 fn deploy(service: &str, at: Micros) -> Deploy {

@@ -1,10 +1,10 @@
 //! Turns spans into figures and samples as the queries do, so that the rules can be tested without an engine.
 use crate::judge::blame::{Comparison, Verdict};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes};
-use crate::judge::findings;
 use crate::judge::incidents::{self, Diagnosis, Explained};
 use crate::judge::onsets::{self, Suspect};
 use crate::judge::sample::{Role, Sample, Span};
+use crate::judge::search;
 use crate::judge::system::{Operation, Peer, System};
 use metlog_model::time::minute_of;
 use std::collections::BTreeSet;
@@ -14,12 +14,15 @@ use std::rc::Rc;
 /// Adds a request to a bin that is about as wide as those of the query.
 pub(super) fn record(minutes: &mut Minutes, at: Micros, ms: f64, has_failed: bool) {
     let ms = ((10.0 * ms.ln()).round() / 10.0).exp();
+    let errors = f64::from(u8::from(has_failed));
     let minute = minutes.entry(minute_of(at)).or_default();
     match minute.bins.binary_search_by(|bin| bin.ms.total_cmp(&ms)) {
-        Ok(place) => minute.bins[place].count += 1.0,
-        Err(place) => minute.bins.insert(place, Bin { ms, count: 1.0 }),
+        Ok(place) => {
+            minute.bins[place].count += 1.0;
+            minute.bins[place].failed += errors;
+        }
+        Err(place) => minute.bins.insert(place, Bin { ms, count: 1.0, failed: errors }),
     }
-    let errors = f64::from(u8::from(has_failed));
     minute.add(&Figures {
         count: 1.0,
         errors,
@@ -51,7 +54,9 @@ impl Recording {
         for span in &trace {
             let operations = match span.role {
                 Role::Request | Role::Job => {
-                    &mut self.system.services.entry(span.service.clone()).or_default().requests
+                    let sent = self.system.services.entry(span.service.clone()).or_default();
+                    sent.is_traced = true;
+                    &mut sent.requests
                 }
                 Role::Call(peer) => self.system.peers[peer].calls.entry(span.service.clone()).or_default(),
                 Role::Step => continue,
@@ -82,7 +87,7 @@ impl Recording {
 
     pub(super) fn incidents(&self) -> Vec<Diagnosis> {
         let system = &self.system;
-        let findings = findings::find(system, &[]);
+        let findings = search::find(system, &[]);
         let unexplained = findings.iter().cloned().map(|finding| Explained { finding, verdict: Verdict::default() });
         let mut explained = Vec::from_iter(unexplained);
         for onset in onsets::choose(system, &findings) {

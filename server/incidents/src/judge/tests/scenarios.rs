@@ -4,9 +4,10 @@ use super::recording::{Recording, record};
 use super::shop::Fault::{Dead, Fails, LacksCpu, Repeated, Slow, SlowNetwork};
 use super::shop::{Fault, Shop};
 use super::{Random, deploy, in_words, requests, second, seeds};
-use crate::judge::figures::Micros;
+use crate::judge::figures::{Figures, Micros};
 use crate::judge::incidents::Diagnosis;
-use metlog_model::time::{MINUTE, SECOND, minute_of};
+use crate::judge::system::Operation;
+use metlog_model::time::{DAY, MINUTE, SECOND, minute_of};
 
 const PASSING_MIN: f64 = 0.98;
 
@@ -109,8 +110,32 @@ impl Trial {
     /// A single service with this rate at each time, of which a share fails. Nothing may be found at any time.
     #[track_caller]
     fn expect_calm(&mut self, rate: impl Fn(Micros) -> f64, failing: f64, ms: impl Fn(&mut Random, Micros) -> f64) {
-        let mut random = Random(self.seed);
+        self.expect_calm_in(Recording::default(), rate, failing, ms);
+    }
+
+    /// The same for a service that had this rate yesterday too.
+    #[track_caller]
+    fn expect_daily_calm(&mut self, rate: impl Fn(Micros) -> f64, ms: impl Fn(&mut Random, Micros) -> f64) {
         let mut recording = Recording::default();
+        let earlier = &mut recording.system.services.entry("api".to_owned()).or_default().earlier;
+        let buckets = earlier.requests.entry(Operation::default()).or_default();
+        let mut random = Random(!self.seed);
+        for at in (0..240 * MINUTE).step_by(SECOND as usize).filter(|at| rate(*at) > 0.0) {
+            let request = Figures::from_row(at - DAY, ms(&mut random, at), random.chance(0.01));
+            buckets.entry(at - DAY - at % (10 * MINUTE)).or_default().add(&request.scaled(rate(at)));
+        }
+        self.expect_calm_in(recording, rate, 0.01, ms);
+    }
+
+    #[track_caller]
+    fn expect_calm_in(
+        &mut self,
+        mut recording: Recording,
+        rate: impl Fn(Micros) -> f64,
+        failing: f64,
+        ms: impl Fn(&mut Random, Micros) -> f64,
+    ) {
+        let mut random = Random(self.seed);
         let mut at = 0;
         for end in (7 * MINUTE..180 * MINUTE).step_by(433 * SECOND as usize) {
             let minutes = requests(&mut recording, "");
@@ -132,10 +157,12 @@ impl Trial {
         self.expect_calm(|_| 1.0, 0.0, |random, _| if random.chance(0.05) { 900.0 } else { 5.0 });
         // Bursts and batches.
         let ms = |random: &mut Random, _| random.ms(30.0, 0.7);
-        for (busy, every) in [(1, 7), (10, 60), (20, 30)] {
-            self.expect_calm(|at| if (at / MINUTE + 2) % every >= every - busy { 5.0 } else { 0.0 }, 0.01, ms);
-        }
-        self.expect_calm(|at| if (70..110).contains(&(at / MINUTE)) { 2.0 } else { 0.0 }, 0.01, ms);
+        let bursts =
+            |busy: i64, every: i64| move |at: Micros| if (at / MINUTE + 2) % every >= every - busy { 5.0 } else { 0.0 };
+        self.expect_calm(bursts(1, 7), 0.01, ms);
+        self.expect_daily_calm(bursts(10, 60), ms);
+        self.expect_daily_calm(bursts(20, 30), ms);
+        self.expect_daily_calm(|at| if (70..110).contains(&(at / MINUTE)) { 2.0 } else { 0.0 }, ms);
         self.expect_calm(|at| if at / MINUTE % 20 == 9 { 5.0 } else { 0.1 }, 0.01, ms);
         // The steepest hours of a day whose night has a hundredth of its peak, and half its latency.
         for direction in [-1.0, 1.0] {

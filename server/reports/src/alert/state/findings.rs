@@ -1,8 +1,10 @@
 //! What the result of one window does to a rule's alerts.
+use super::incidents::named;
 use super::{BROKEN, Context, Phase, RuleState, Tracked};
 use crate::alert::details::Details;
 use crate::alert::instances::Evaluation;
 use crate::alert::rule::{Comparison, Rule};
+use crate::incidents::is_paging_rule;
 use crate::range::Micros;
 use metlog_engine::Measure;
 use metlog_incidents::Incident;
@@ -59,8 +61,14 @@ impl RuleState {
         let mut kept = BTreeSet::new();
         let receivers = Vec::from_iter(self.route.receivers().cloned());
         let copies = evaluation.breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
+        let pages = is_paging_rule(&rule.sql);
         for ((labels, &value), receiver) in copies {
-            let new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
+            let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
+            let incident = named(&incidents, labels);
+            if let Some(incident) = incident.filter(|_| pages) {
+                let Some(own) = self.alert_for(new, rule, incident, &incidents) else { continue };
+                new = own;
+            }
             kept.insert(new.key());
             let tracked = self.alerts.entry(new.key()).or_insert(new);
             if tracked.is_newer_than(end, now) {
@@ -69,10 +77,6 @@ impl RuleState {
             tracked.seen_until = end;
             let alert = &mut tracked.alert;
             alert.value = Some(value);
-            let incident = incidents.iter().find(|incident| {
-                let is_there = alert.labels.get("environment").is_none_or(|it| *it == incident.environment);
-                is_there && alert.labels.get("cause") == Some(&incident.cause)
-            });
             alert.summary = incident
                 .map_or_else(|| format!("{}: {}", rule.title, compared.format_value(value)), Incident::text)
                 + &caveat;
@@ -92,9 +96,13 @@ impl RuleState {
             }
             tracked.found_late.take_if(|_| !was_missed);
         }
+        if pages && certainty == Certainty::Complete {
+            self.await_calm(&mut kept, &incidents, end);
+        }
         let lasting =
             self.alerts.iter().filter(|(key, it)| !is_of_failure(key, it) && it.outlasts(certainty, end, now));
         kept.extend(lasting.map(|(key, _)| key.clone()));
+        self.keep_predecessors(&mut kept);
         self.resolve_all_but(&kept, now);
     }
 }

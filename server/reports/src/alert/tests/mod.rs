@@ -1,9 +1,11 @@
 //! Rules over fake results, and a webhook that listens on a real socket.
 mod gaps;
+mod incidents;
 mod notifications;
 mod receivers;
 mod saved;
 mod servers;
+mod week;
 
 use super::instances::{Evaluation, instances};
 use super::rule::Rule;

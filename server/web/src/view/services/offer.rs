@@ -31,6 +31,10 @@ pub(super) fn of_chart(
     subject: Subject,
     title: &str,
 ) -> Result<Markup, ViewError> {
+    // No kind of chart divides one metric by another.
+    if subject == Subject::ErrorRate && matches!(source, Some(Source::Timer(_))) {
+        return Ok(html! {});
+    }
     let title = format!("{title} of {}", service.name);
     let fields = |percentiles: &str| {
         let keys = describe(service, source, subject, percentiles);

@@ -51,21 +51,22 @@ pub(super) struct Data {
 }
 
 impl Data {
-    /// The timer in the URL, or else the request spans, or else the access log, or else the likeliest timer.
+    /// The timer in the URL, or else the most complete of the request spans, the access log and the likeliest timer.
     pub(super) async fn requests(&self) -> Result<Option<Requests>, ViewError> {
+        let (metrics, has_spans) = try_join!(self.metrics.get(), self.has_spans())?;
+        let mut timers = metrics.of_kind("timer");
+        let counters = metrics.of_kind("counter");
         if let Some(name) = self.service.request.get("timer") {
-            let totals = self.metrics("timer").await?.remove(name).unwrap_or_default();
-            return Ok(Some(Requests { source: Source::Timer(name.to_owned()), totals }));
+            return Ok(Some(Requests::from_timer(name, timers.remove(name).unwrap_or_default(), &counters)));
         }
-        if self.has_spans().await?
-            && let Some((_, totals)) = self.request_spans.get().await?.by_name().pop_first()
-        {
-            return Ok(Some(Requests::from_spans(totals)));
+        let timed = Requests::from_timers(&timers, &counters);
+        if has_spans && let Some((_, totals)) = self.request_spans.get().await?.by_name().pop_first() {
+            return Ok(Some(Requests::from_spans(totals).or_more_complete(timed)));
         }
         if let Some((_, totals)) = self.access_log.get().await?.by_name().pop_first() {
-            return Ok(Some(Requests { source: Source::AccessLog, totals }));
+            return Ok(Some(Requests::new(Source::AccessLog, totals)));
         }
-        Ok(Requests::from_timers(&self.metrics("timer").await?))
+        Ok(timed)
     }
 
     pub(super) async fn metrics(&self, kind: &str) -> Result<ByName, ViewError> {

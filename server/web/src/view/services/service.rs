@@ -44,6 +44,12 @@ impl Service {
         self.rows(&format!("{} {}", term("kind", "=", kind), term("name", "=", name)))
     }
 
+    /// The filter for its counters with these names.
+    pub(super) fn counters(&self, names: &[String]) -> String {
+        let names = Vec::from_iter(names.iter().map(|name| term("name", "=", name)));
+        self.rows(&format!("kind=counter ({})", names.join(" or ")))
+    }
+
     /// A view's URL for each period.
     pub(super) fn links(&self, path: &str, more: &[(&str, &str)]) -> Periods<String> {
         self.periods.each_ref().map(|range| measure::link(&self.request, range, path, more))

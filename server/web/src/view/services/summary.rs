@@ -2,14 +2,13 @@
 //!
 //! *Error rate* always means the share of requests that failed. Messages are only counted.
 use super::service::{ERRORS, Service, Source};
-use super::totals::Totals;
+use super::totals::{ByName, Totals};
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::text::visible;
 use maud::{Markup, html};
+use metlog_incidents::conventions::{is_of_callee, is_of_requests};
+use metlog_incidents::requests::is_more_complete;
 use metlog_reports::number::counted;
-use regex::Regex;
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 /// The titles of [`Requests::measures`].
 pub(super) const REQUEST_TITLES: [&str; 7] =
@@ -18,39 +17,60 @@ pub(super) const REQUEST_TITLES: [&str; 7] =
 pub(super) const TITLES: [&str; 7] =
     ["requests", "request rate", "error rate", "p95", "p99", "messages", "error messages"];
 
-/// The names of the timers of calls to others, and of those of requests. The report `request-time` has the same patterns.
-static TIMER_NAMES: LazyLock<[Regex; 2]> = LazyLock::new(|| {
-    ["[._](cache|client|db|redis|sql|upstream)[._]", "request|response|(http|rpc).server"]
-        .map(|pattern| Regex::new(pattern).expect("a constant pattern is valid"))
-});
-
 /// A service's requests: its request spans, or else the lines of its access log, or else the samples of a timer.
+/// A timer also takes the place of spans that are only a sample.
 #[derive(Debug, Clone)]
 pub(super) struct Requests {
     pub(super) source: Source,
     pub(super) totals: Periods<Totals>,
+    /// The counters that tell how many requests failed, if the timer does not.
+    pub(super) counters: Vec<String>,
 }
 
 impl Requests {
+    pub(super) fn new(source: Source, totals: Periods<Totals>) -> Requests {
+        Requests { source, totals, counters: Vec::new() }
+    }
+
     pub(super) fn from_spans(totals: Periods<Totals>) -> Requests {
-        Requests { source: Source::Spans, totals }
+        Requests::new(Source::Spans, totals)
     }
 
     /// The timer that most likely measures requests: the busiest of those named so, or else of all.
-    pub(super) fn from_timers(timers: &BTreeMap<String, Periods<Totals>>) -> Option<Requests> {
+    pub(super) fn from_timers(timers: &ByName, counters: &ByName) -> Option<Requests> {
         let rank = |(name, totals): &(&String, &Periods<Totals>)| {
-            let name = name.to_ascii_lowercase();
-            let [is_of_calls, is_named_so] = TIMER_NAMES.each_ref().map(|names| names.is_match(&name));
-            (
-                totals.iter().any(|of| of.p95().is_some()),
-                !is_of_calls,
-                is_named_so,
-                (totals[0].count + totals[1].count) as u64,
-            )
+            let has_durations = totals.iter().any(|of| of.p95().is_some());
+            (has_durations, !is_of_callee(name), is_of_requests(name), (totals[0].count + totals[1].count) as u64)
         };
         // Reversed, so that the first name wins a tie.
         let (name, totals) = timers.iter().rev().max_by_key(rank)?;
-        Some(Requests { source: Source::Timer(name.clone()), totals: *totals })
+        Some(Requests::from_timer(name, *totals, counters))
+    }
+
+    /// `counters` are all of the service's.
+    pub(super) fn from_timer(name: &str, totals: Periods<Totals>, counters: &ByName) -> Requests {
+        let mut requests = Requests::new(Source::Timer(name.to_owned()), totals);
+        if requests.tells_failures() || !is_of_requests(name) {
+            return requests;
+        }
+        for (counter, counted) in counters.iter().filter(|(name, it)| is_of_requests(name) && has_statuses(it)) {
+            requests.counters.push(counter.clone());
+            add_failures(&mut requests.totals, counted);
+        }
+        requests
+    }
+
+    /// These requests, or those of a timer that has far more samples than they have spans.
+    pub(super) fn or_more_complete(self, timed: Option<Requests>) -> Requests {
+        let is_better = |timed: &Requests| {
+            let is_named_so = matches!(&timed.source, Source::Timer(name) if is_of_requests(name));
+            is_named_so && timed.tells_failures() && is_more_complete(timed.totals[0].stored, self.totals[0].stored)
+        };
+        timed.filter(|timed| self.source == Source::Spans && is_better(timed)).unwrap_or(self)
+    }
+
+    pub(super) fn tells_failures(&self) -> bool {
+        !matches!(self.source, Source::Timer(_)) || has_statuses(&self.totals) || !self.counters.is_empty()
     }
 
     /// Where the numbers come from.
@@ -67,7 +87,7 @@ impl Requests {
     pub(super) fn measures(&self, service: &Service, more: &str) -> [Option<Measure>; 7] {
         let seconds = (service.request.range.end - service.request.range.start) as f64 / 1e6;
         let measure = |unit, value: &dyn Fn(Totals) -> Option<f64>, are_failed: bool, sort| {
-            let is_known = !(are_failed && matches!(self.source, Source::Timer(_)));
+            let is_known = !are_failed || self.tells_failures();
             let links = service.request_links(&self.source, more, are_failed, sort);
             is_known.then(|| Measure { unit, values: self.totals.map(value), links })
         };
@@ -81,6 +101,17 @@ impl Requests {
             p95,
             p99,
         ]
+    }
+}
+
+fn has_statuses(totals: &Periods<Totals>) -> bool {
+    totals.iter().any(|of| of.has_statuses)
+}
+
+/// Adds the failures that a counter has counted to the samples of a timer.
+pub(super) fn add_failures(timed: &mut Periods<Totals>, counted: &Periods<Totals>) {
+    for (timed, counted) in timed.iter_mut().zip(counted) {
+        timed.errors = timed.count.min(timed.errors + counted.errors);
     }
 }
 

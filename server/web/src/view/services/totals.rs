@@ -7,6 +7,7 @@ use crate::part::window;
 use crate::query::ViewError;
 use crate::query::periods::over;
 use crate::request::RequestContext;
+use metlog_incidents::conventions::has_failed_sql;
 use metlog_incidents::figures::percent_of;
 use metlog_model::table::Table;
 use metlog_reports::calendar::Calendar;
@@ -21,13 +22,16 @@ fn percentiles(of: impl Fn(f64) -> String) -> String {
     PERCENTILES.map(|(name, fraction)| format!("{} as {name}", of(fraction))).join(", ")
 }
 
-/// The totals of rows with the columns `count`, `sketch` and `unit`. They get percentiles only if all have the same unit
-/// of time.
+/// The totals of rows with the columns `count`, `samples`, `sketch`, `unit` and `has_failed`. They get percentiles only
+/// if all have the same unit of time.
 pub(super) fn of_sketches() -> String {
     let each = "coalesce(unit_ms(unit), 0.0)";
     let ms = format!("case when min({each}) = max({each}) then nullif(max({each}), 0.0) end");
     let durations = percentiles(|fraction| format!("sketch_quantile(sketch_merge(sketch), {fraction}) * {ms}"));
-    format!("sum(count) as n, 0.0 as errors, 0.0 as stored, {durations}")
+    format!(
+        "sum(count) as n, sum(count) filter (where has_failed) as errors, count(has_failed) > 0 as has_statuses, \
+         cast(sum(samples) as double) as stored, {durations}"
+    )
 }
 
 /// A group of rows.
@@ -37,7 +41,9 @@ pub(super) struct Totals {
     pub(super) count: f64,
     /// How many of them are errors.
     pub(super) errors: f64,
-    /// How many spans `count` was estimated from.
+    /// For metrics, true if they tell which requests failed.
+    pub(super) has_statuses: bool,
+    /// How many spans or samples `count` was estimated from.
     pub(super) stored: f64,
     /// The [`PERCENTILES`] of the duration, in ms.
     pub(super) durations: [Option<f64>; 3],
@@ -100,11 +106,12 @@ impl Rows {
             }
             Rows::Metrics(text) => {
                 let wanted = filter(Table::Metrics, text)?.to_sql();
+                let has_failed = has_failed_sql();
                 let parts = window::over(ranges, |time| {
                     format!(
-                        "select {by} as subject, kind, tags['unit'] as unit, max(window_seconds) as seconds, \
-                         sum(count) as count, sketch_merge(sketch) as sketch \
-                         from metrics where {time} and ({wanted}) group by 1, 2, 3"
+                        "select {by} as subject, kind, tags['unit'] as unit, {has_failed} as has_failed, \
+                         max(window_seconds) as seconds, sum(count) as count, sum(samples) as samples, \
+                         sketch_merge(sketch) as sketch from metrics where {time} and ({wanted}) group by 1, 2, 3, 4"
                     )
                 });
                 format!(
@@ -139,6 +146,7 @@ pub(super) struct Group {
     seconds: Option<f64>,
     n: Option<f64>,
     errors: Option<f64>,
+    has_statuses: bool,
     stored: Option<f64>,
     p50: Option<f64>,
     p95: Option<f64>,
@@ -156,7 +164,7 @@ impl Group {
 
     pub(super) fn totals(&self) -> Totals {
         let [count, errors, stored] = [self.n, self.errors, self.stored].map(Option::unwrap_or_default);
-        Totals { count, errors, stored, durations: [self.p50, self.p95, self.p99] }
+        Totals { count, errors, has_statuses: self.has_statuses, stored, durations: [self.p50, self.p95, self.p99] }
     }
 }
 
@@ -192,8 +200,9 @@ impl Groups {
             for back in 0..(buckets as i64).min(SPREAD_MAX) {
                 let slot = &mut groups.entry(calendar.shifted(bucket_seconds, end, -back)).or_default()[row.period];
                 let count = slot.count + totals.count / buckets;
+                let errors = slot.errors + totals.errors / buckets;
                 // A bucket's own percentiles take precedence.
-                *slot = Totals { count, ..if back == 0 || slot.count == 0.0 { totals } else { *slot } };
+                *slot = Totals { count, errors, ..if back == 0 || slot.count == 0.0 { totals } else { *slot } };
             }
         }
         groups

@@ -3,6 +3,7 @@ use super::mean;
 use super::offer::{self, Subject};
 use super::one::Data;
 use super::service::{ERRORS, REQUESTS, Service, Source};
+use super::summary::add_failures;
 use super::totals::{Rows, Totals};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series};
@@ -40,6 +41,8 @@ struct Buckets {
     requests: BTreeMap<i64, Periods<Totals>>,
     /// Where the requests are from, if there are any.
     source: Option<Source>,
+    /// True if that source tells which requests failed.
+    tells_failures: bool,
 }
 
 /// A line: its name, its rows, and its value for a bucket's totals and the seconds that they cover.
@@ -69,11 +72,7 @@ const CHARTS: [(&str, &str, Subject, &[Line]); 4] = [
         "Error rate",
         "%",
         Subject::ErrorRate,
-        &[(
-            "requests",
-            |all| (!matches!(all.source, Some(Source::Timer(_)))).then_some(&all.requests),
-            |of, _| of.error_percent(),
-        )],
+        &[("requests", |all| all.tells_failures.then_some(&all.requests), |of, _| of.error_percent())],
     ),
     ("Error messages", "", Subject::ErrorMessages, &[(MESSAGES, |all| Some(&all.messages), |of, _| Some(of.errors))]),
 ];
@@ -153,10 +152,13 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
     if let Some(requests) = requests {
         buckets.requests = match &requests.source {
             Source::Timer(name) => {
-                let by = bucket(request, "timestamp - interval '1 microsecond'");
-                let groups =
-                    Rows::Metrics(service.metric("timer", name)).totals(request, &service.periods, &by).await?;
-                groups.by_window(request.calendar(), bucket_seconds(request))
+                let mut timed = by_window(service, service.metric("timer", name)).await?;
+                if !requests.counters.is_empty() {
+                    for (at, counted) in by_window(service, service.counters(&requests.counters)).await? {
+                        timed.entry(at).and_modify(|timed| add_failures(timed, &counted));
+                    }
+                }
+                timed
             }
             source => {
                 let rows = match source {
@@ -166,9 +168,18 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
                 rows.totals(request, &service.periods, &bucket(request, "timestamp")).await?.by_time()
             }
         };
+        buckets.tells_failures = requests.tells_failures();
         buckets.source = Some(requests.source);
     }
     Ok(buckets)
+}
+
+/// The totals of the series that match a filter, by bucket.
+async fn by_window(service: &Service, filter: String) -> Result<BTreeMap<i64, Periods<Totals>>, ViewError> {
+    let request = &service.request;
+    let by = bucket(request, "timestamp - interval '1 microsecond'");
+    let groups = Rows::Metrics(filter).totals(request, &service.periods, &by).await?;
+    Ok(groups.by_window(request.calendar(), bucket_seconds(request)))
 }
 
 /// The chart, and how many of its series are of the time range. The same of the previous period follow, if it has data.

@@ -9,6 +9,7 @@ use crate::view::services::summary::{Requests, Summary};
 use crate::view::services::totals::{ByName, Group, Rows, of_sketches};
 use futures::try_join;
 use metlog_incidents::activity::Sender;
+use metlog_incidents::conventions::has_failed_sql;
 use metlog_model::window::LOSS_COUNTERS;
 use metlog_read::service::{OF_MESSAGE, OWNER_TAGS, prefixes, rules};
 use metlog_reports::range::Range;
@@ -57,7 +58,7 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<Strin
     }
     if services.values().any(|summary| summary.requests.is_none() && summary.messages.is_some()) {
         for (name, totals) in Rows::AccessLog(String::new()).totals(request, &periods, OF_MESSAGE).await?.by_name() {
-            services.entry(name).or_default().requests.get_or_insert(Requests { source: Source::AccessLog, totals });
+            services.entry(name).or_default().requests.get_or_insert(Requests::new(Source::AccessLog, totals));
         }
     }
     add_series(&mut services, &series)?;
@@ -69,11 +70,12 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<Strin
 /// Each series counts once for each of its services, the `owner`.
 fn series_sql(periods: &[Range]) -> String {
     let tags = OWNER_TAGS.map(|tag| format!("coalesce(tags['{tag}'], '')")).join(", ");
+    let has_failed = has_failed_sql();
     let parts = window::over(periods, |time| {
         format!(
             "select name, kind, services_of(name, tags) as owners, [{tags}] as tagged, tags['unit'] as unit, \
-             sum(count) as count, sketch_merge(sketch) as sketch from metrics where {time} \
-             group by 1, 2, 3, 4, 5"
+             {has_failed} as has_failed, sum(count) as count, sum(samples) as samples, sketch_merge(sketch) as sketch \
+             from metrics where {time} group by 1, 2, 3, 4, 5, 6"
         )
     });
     format!(
@@ -84,7 +86,7 @@ fn series_sql(periods: &[Range]) -> String {
     )
 }
 
-/// Adds the services that only series name, and a timer to each service without request spans.
+/// Adds the services that only series name, and a timer to each service that has no better source.
 fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> Result<(), ViewError> {
     let mut rows = Vec::from_iter(series.parse::<Owned>()?.into_iter().zip(series.parse::<Group>()?));
     // The listener writes these, not a service.
@@ -106,12 +108,18 @@ fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> R
     services
         .extend(firsts.into_iter().map(|first| (first.to_owned(), Summary { is_prefix: true, ..Summary::default() })));
 
-    let mut timers: BTreeMap<&str, ByName> = BTreeMap::new();
-    for (Owned { name, owner, .. }, group) in rows.iter().filter(|(owned, _)| owned.kind == "timer") {
-        timers.entry(owner).or_default().entry(name.clone()).or_default()[group.period] = group.totals();
+    let mut owned: BTreeMap<(&str, &str), ByName> = BTreeMap::new();
+    for (Owned { name, owner, kind, .. }, group) in &rows {
+        owned.entry((owner, kind)).or_default().entry(name.clone()).or_default()[group.period] = group.totals();
     }
-    for (name, summary) in services.iter_mut().filter(|(_, summary)| summary.requests.is_none()) {
-        summary.requests = timers.get(name.as_str()).and_then(Requests::from_timers);
+    let none = ByName::new();
+    for (name, summary) in services {
+        let [timers, counters] = ["timer", "counter"].map(|kind| owned.get(&(name.as_str(), kind)).unwrap_or(&none));
+        let timed = Requests::from_timers(timers, counters);
+        summary.requests = match summary.requests.take() {
+            Some(requests) => Some(requests.or_more_complete(timed)),
+            None => timed,
+        };
     }
     Ok(())
 }

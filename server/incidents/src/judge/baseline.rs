@@ -1,0 +1,147 @@
+//! What is usual: the successful requests at the same time of day on earlier days, or else those of the recent hours.
+use super::figures::{Figures, Micros, Minutes, during};
+use super::tally::{DIFFERS, FACTOR, SAMPLES_MIN, Tally, surprise};
+use metlog_model::time::{DAY, HOUR};
+use std::ops::Range;
+
+/// How many days ago the earlier days are. One of the first two is always a working day, and the last is the same day
+/// of the week. So weekends are respected without knowing the time zone.
+pub const DAYS: [i64; 3] = [1, 3, 7];
+/// What happens daily happens up to this much earlier or later on other days, as after a change to summer time.
+pub const SLACK: Micros = HOUR;
+/// The recent hours are cut into at most so many periods, so that a fault of some minutes spoils only a few.
+const PERIODS: usize = 12;
+/// A request is slow only if it also takes this much longer than the usual p95, in ms. Nobody notices less.
+const SLOWER_MIN: f64 = 20.0;
+
+/// A value for each of the [`DAYS`] that has one.
+pub(super) type Daily<T> = [Option<T>; DAYS.len()];
+
+/// The day that is the measure. A fault on one of the last days must not hide today's, so the better of these counts.
+/// But whatever was as bad a week ago is usual.
+pub(super) fn typical<T>(days: Daily<T>, badness: impl Fn(&T) -> f64) -> Option<T> {
+    let [yesterday, earlier, week_ago] = days;
+    let order = |one: &T, two: &T| badness(one).total_cmp(&badness(two));
+    let better = yesterday.into_iter().chain(earlier).min_by(order);
+    better.into_iter().chain(week_ago).max_by(order)
+}
+
+/// A time with its [`SLACK`], on each of the [`DAYS`].
+pub fn on_earlier_days(time: &Range<Micros>) -> [Range<Micros>; DAYS.len()] {
+    DAYS.map(|days| time.start - SLACK - days * DAY..time.end + SLACK - days * DAY)
+}
+
+/// How long successful requests take, in ms.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Durations {
+    pub(super) median: f64,
+    p95: f64,
+}
+
+impl Durations {
+    fn from_figures(figures: &Figures) -> Option<Durations> {
+        let has_enough = figures.stored - figures.stored_errors >= SAMPLES_MIN;
+        let [median, p95] = figures.quantiles_of_successes([0.5, 0.95]).filter(|_| has_enough)?;
+        Some(Durations { median, p95 })
+    }
+
+    /// Those of the median period in the first half of the minutes from a time on. An incident that lasts is at the
+    /// end, and so does not become its own baseline.
+    pub(crate) fn from_recent(minutes: &Minutes, from: Micros) -> Option<Durations> {
+        let minutes = Vec::from_iter(minutes.range(from..).map(|(_, figures)| figures));
+        let mut periods = periods(minutes.iter().map(|figures| figures.stored - figures.stored_errors));
+        periods.truncate(periods.len().div_ceil(2));
+        let sums = periods.into_iter().map(|period| Figures::sum(minutes[period].iter().copied()));
+        median(sums.filter_map(|figures| Durations::from_figures(&figures)).collect(), |it| it.p95)
+    }
+
+    /// The duration beyond which a request is slow.
+    pub(crate) fn limit(self) -> f64 {
+        (FACTOR * self.p95).max(self.p95 + SLOWER_MIN)
+    }
+}
+
+/// What one operation is compared with.
+#[derive(Debug, Default)]
+pub(super) struct Baseline {
+    /// Its requests on the earlier days, at the time that is judged.
+    pub(super) days: Daily<Figures>,
+    /// `None` if too few requests have a duration.
+    pub(super) durations: Option<Durations>,
+    /// The requests that the durations come from, if these are from an earlier hour of the last day.
+    pub(super) earlier_hour: Option<Figures>,
+}
+
+impl Baseline {
+    /// `earlier` has the figures from before the `recent` minutes. `time` is what is judged.
+    pub(super) fn new(recent: &Minutes, earlier: Option<&Minutes>, time: &Range<Micros>) -> Baseline {
+        let Some(earlier) = earlier else {
+            return Baseline { durations: Durations::from_recent(recent, Micros::MIN), ..Baseline::default() };
+        };
+        let times = on_earlier_days(time);
+        let days = times.each_ref().map(|time| Some(during(earlier, time)).filter(|day| day.stored >= SAMPLES_MIN));
+        let daily = typical(days.each_ref().map(|day| Durations::from_figures(day.as_ref()?)), |it| it.p95);
+        if daily.is_some() {
+            return Baseline { days, durations: daily, earlier_hour: None };
+        }
+        let durations = Durations::from_recent(recent, Micros::MIN);
+        // A slowdown may fill all recent hours. Another time of day has another load, so only a far quicker one counts.
+        for hour in earlier.range(times[0].end..).map(|(_, figures)| figures).rev() {
+            let once = Durations::from_figures(hour);
+            if once.zip(durations).is_some_and(|(once, now)| now.median > FACTOR * once.limit()) {
+                return Baseline { days, durations: once, earlier_hour: Some(hour.clone()) };
+            }
+        }
+        Baseline { days, durations, earlier_hour: None }
+    }
+}
+
+/// The samples of the [typical] day, and of the other days that are not clearly worse.
+pub(super) fn of_days(days: Daily<Tally>) -> Option<Tally> {
+    let measure = typical(days, |day| day.share())?;
+    Some(pooled(measure, days.into_iter().flatten()))
+}
+
+/// The samples of the median period in the first half of some minutes, and of all periods that are not clearly worse.
+pub(super) fn of_recent(minutes: &[Tally]) -> Option<Tally> {
+    let periods = periods(minutes.iter().map(|tally| tally.all));
+    let periods = Vec::from_iter(periods.into_iter().map(|period| Tally::sum(&minutes[period])));
+    let measure = median(periods[..periods.len().div_ceil(2)].to_vec(), |period| period.share())?;
+    Some(pooled(measure, periods))
+}
+
+/// `measure` is among `all`, and is known by the time of its first sample.
+fn pooled(measure: Tally, all: impl IntoIterator<Item = Tally>) -> Tally {
+    let mut pool = measure;
+    for other in all.into_iter().filter(|other| other.first != measure.first) {
+        let common = pool.and(other).share();
+        let differs = surprise(pool, common) + surprise(other, common) >= DIFFERS;
+        if !differs || other.share() < FACTOR * pool.expected_share() {
+            pool = pool.and(other);
+        }
+    }
+    pool
+}
+
+/// Of an even number, the lower of the two in the middle.
+fn median<T: Copy>(mut values: Vec<T>, key: impl Fn(&T) -> f64) -> Option<T> {
+    values.sort_by(|one, two| key(one).total_cmp(&key(two)));
+    values.get(values.len().checked_sub(1)? / 2).copied()
+}
+
+/// Cuts minutes with these numbers of samples into periods. The last few samples may be left out.
+fn periods(counts: impl ExactSizeIterator<Item = f64>) -> Vec<Range<usize>> {
+    let length = counts.len().div_ceil(PERIODS);
+    let mut periods = Vec::new();
+    let mut start = 0;
+    let mut samples = 0.0;
+    for (at, count) in counts.enumerate() {
+        samples += count;
+        if at + 1 - start >= length && samples >= SAMPLES_MIN {
+            periods.push(start..at + 1);
+            start = at + 1;
+            samples = 0.0;
+        }
+    }
+    periods
+}

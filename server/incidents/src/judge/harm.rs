@@ -1,0 +1,107 @@
+//! How much a finding harms requests or jobs, and whether that is certain enough to wake somebody.
+use super::figures::Micros;
+use super::rules::{Episode, Judged, MINUTES_MAX, OUTAGE, Shares, Symptom};
+use super::tally::{BAD_MIN, CLUMP_MINUTES, DIFFERS, FACTOR, SAMPLES_MIN, Tally, surprise};
+use metlog_model::time::{MINUTE, SECOND, minute_of};
+use serde::{Deserialize, Serialize};
+
+/// What is over sooner needed nobody, and late spans have arrived by then. An incident is also explained by this much
+/// of its beginning, so its cause stays the same afterwards.
+pub(crate) const LASTING: Micros = 5 * MINUTE;
+/// An outage is clear once it has cost as many requests as come in this time. A restart or a failover costs fewer.
+pub(super) const CLEAR_OUTAGE: Micros = 90 * SECOND;
+
+/// How urgent an incident is, the mildest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Requests are served, but late.
+    Warning,
+    /// Some requests are not served.
+    Error,
+    /// Most requests of a service are not served.
+    Critical,
+}
+
+impl Severity {
+    /// Its name in labels, in JSON and in SQL.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Severity::Warning => "warning",
+            Severity::Error => "error",
+            Severity::Critical => "critical",
+        }
+    }
+}
+
+/// What requests or jobs suffer now.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Harm {
+    /// How urgent it is.
+    pub severity: Severity,
+    /// The share of a service's requests that are not served. For a warning, how many times its limit a bad request
+    /// takes, or the share of error messages.
+    pub size: f64,
+    /// True once it has lasted, or is a clear outage.
+    pub pages: bool,
+}
+
+impl Harm {
+    /// The harm of a lasting episode; `None` if about as many requests are bad as ever. `part` is the share of its
+    /// service's requests that were judged.
+    pub(super) fn new(episode: &Episode, judged: &Judged, shares: Shares, part: f64) -> Option<Harm> {
+        let start = minute_of(episode.since);
+        let own = &judged.minutes[judged.minutes.partition_point(|minute| minute.first < start)..];
+        let minutes = &own[own.len().saturating_sub(MINUTES_MAX)..];
+        let all = Tally::sum(minutes);
+        let harmful = (FACTOR * shares.least.max(judged.usual)).min(OUTAGE);
+        let outage = clear_outage(minutes).filter(|_| episode.symptom == Symptom::Failing);
+        if all.share() < (FACTOR * judged.usual).min(OUTAGE) && outage.is_none() {
+            return None;
+        }
+        let is_late = |minute: &Tally| minute.first >= start + LASTING && minute.share() >= harmful;
+        let rest = without_worst(minutes);
+        let is_spread = all.share() >= harmful && rest.bad >= BAD_MIN && FACTOR * rest.share() >= harmful;
+        let is_certain = surprise(rest, judged.usual.min(OUTAGE / FACTOR)) / judged.clump_size >= DIFFERS;
+        let pages = outage.is_some() || (minutes.iter().any(is_late) && is_spread && is_certain);
+        let unserved = part * all.share().max(outage.unwrap_or_default());
+        let (severity, size) = match episode.symptom {
+            Symptom::Failing if unserved >= OUTAGE => (Severity::Critical, unserved),
+            Symptom::Failing => (Severity::Error, unserved),
+            Symptom::MoreErrors => (Severity::Warning, all.share()),
+            _ => (Severity::Warning, 1.0 + all.excess / all.bad),
+        };
+        Some(Harm { severity, size, pages })
+    }
+
+    /// True if whoever was told of the `earlier` harm must be told again. A share that wavers around the limit of a
+    /// severity is no news.
+    pub fn is_clearly_worse_than(&self, earlier: &Harm) -> bool {
+        let has_doubled = self.size >= (FACTOR * earlier.size).min(f64::midpoint(earlier.size, 1.0));
+        match self.severity.cmp(&earlier.severity) {
+            std::cmp::Ordering::Greater => earlier.severity == Severity::Warning || has_doubled,
+            std::cmp::Ordering::Equal => self.size >= FACTOR * FACTOR * earlier.size,
+            std::cmp::Ordering::Less => false,
+        }
+    }
+}
+
+/// The share of failures in the last minutes, if they amount to a [`CLEAR_OUTAGE`].
+fn clear_outage(minutes: &[Tally]) -> Option<f64> {
+    let latest = &minutes[minutes.len().saturating_sub(CLUMP_MINUTES + 1)..];
+    let mut lost = 0.0;
+    let mut reached = Micros::MIN;
+    for minute in latest {
+        lost += minute.share() * MINUTE.min(minute.last.saturating_sub(reached)) as f64;
+        reached = minute.last;
+    }
+    let all = Tally::sum(latest);
+    (lost >= CLEAR_OUTAGE as f64 && all.bad >= SAMPLES_MIN).then(|| all.share())
+}
+
+/// All samples but those of the worst minutes, which one clump could explain.
+fn without_worst(minutes: &[Tally]) -> Tally {
+    let mut minutes = minutes.to_vec();
+    minutes.sort_by(|one, two| two.bad.total_cmp(&one.bad));
+    Tally::sum(minutes.get(CLUMP_MINUTES..).unwrap_or_default())
+}

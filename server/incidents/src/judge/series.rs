@@ -1,0 +1,214 @@
+//! Judges the operations of one service, measure and environment for failures and slowness: together, and one by one.
+use super::baseline::{self, Baseline};
+use super::figures::{Figures, Micros, Minutes, during, merged, quantiles};
+use super::findings::{Extent, Finding, Measure, Outcome, Usually};
+use super::harm::Harm;
+use super::rules::{self, Episode, Judged, Known, MINUTES_MAX, Past, Shares, Symptom};
+use super::silence;
+use super::system::{Operation, Operations, System};
+use super::tally::{Bad, Tally};
+use crate::requests::is_probe;
+use metlog_model::time::{MINUTE, minute_of};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The limit of an operation with too short a past, in ms. It is stored, and JSON has no infinity.
+const NO_LIMIT: f64 = 1e15;
+/// An episode is forgotten if no request has come for this long, since nothing says whether it lasts.
+const FORGOTTEN: Micros = 30 * MINUTE;
+/// Queues exist to absorb bursts, so a shorter wait is never a symptom. In ms.
+pub(crate) const WAIT_MIN: f64 = 10_000.0;
+
+/// One operation.
+struct Member<'s> {
+    name: &'s String,
+    minutes: &'s Minutes,
+    is_probe: bool,
+    baseline: Baseline,
+}
+
+pub(super) struct Series<'s> {
+    system: &'s System,
+    service: &'s str,
+    measure: Measure,
+    environment: &'s String,
+    members: Vec<Member<'s>>,
+}
+
+/// What is asked of a series.
+struct Question<'q> {
+    symptom: Symptom,
+    /// `None` for all but the health checks.
+    operation: Option<&'q String>,
+    /// The finding whose episode and baseline are continued.
+    earlier: Option<&'q Finding>,
+}
+
+impl Question<'_> {
+    fn criterion(&self, member: &Member<'_>) -> Bad {
+        let kept = self.earlier.and_then(|finding| finding.outcomes.get(member.name)).map(|it| it.criterion);
+        let limit = member.baseline.durations.map_or(NO_LIMIT, baseline::Durations::limit);
+        kept.filter(|criterion| *criterion != Bad::SlowerThan(NO_LIMIT)).unwrap_or(match self.symptom {
+            Symptom::Slow => Bad::SlowerThan(limit),
+            Symptom::Behind => Bad::SlowerThan(limit.max(WAIT_MIN)),
+            _ => Bad::Failed,
+        })
+    }
+}
+
+impl<'s> Series<'s> {
+    /// One for each environment of a service's measure, which is not its messages.
+    pub(super) fn all(system: &'s System, service: &'s str, measure: Measure) -> Vec<Series<'s>> {
+        let sent = system.services.get(service);
+        let (recent, earlier): (Option<&Operations>, _) = match measure {
+            Measure::Calls(peer) => (system.peers[peer].calls.get(service), None),
+            Measure::Waits => sent.map(|sent| (&sent.waits, &sent.earlier.waits)).unzip(),
+            _ => sent.map(|sent| (&sent.requests, &sent.earlier.requests)).unzip(),
+        };
+        let mut environments: BTreeMap<&String, Vec<Member<'s>>> = BTreeMap::new();
+        for (operation @ Operation { environment, name }, minutes) in recent.into_iter().flatten() {
+            let baseline = Baseline::new(minutes, earlier.and_then(|it| it.get(operation)), &system.judged());
+            let member = Member { name, minutes, is_probe: is_probe(name), baseline };
+            environments.entry(environment).or_default().push(member);
+        }
+        let series = |(environment, members)| Series { system, service, measure, environment, members };
+        environments.into_iter().map(series).collect()
+    }
+
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let symptoms: &[Symptom] =
+            if self.measure == Measure::Waits { &[Symptom::Behind] } else { &[Symptom::Failing, Symptom::Slow] };
+        let mut findings = Vec::new();
+        for &symptom in symptoms {
+            // Together they show a fault that is spread too thinly to show in any one.
+            findings.extend(self.judge(&Question { symptom, operation: None, earlier: None }));
+            for member in self.members.iter().filter(|_| self.members.len() > 1) {
+                findings.extend(self.judge(&Question { symptom, operation: Some(member.name), earlier: None }));
+            }
+        }
+        findings
+    }
+
+    /// An earlier finding as it is now, and those after it, all by its baseline; `None` in another environment.
+    pub(super) fn resume(&self, earlier: &Finding) -> Option<Vec<Finding>> {
+        let operation = earlier.operation.as_ref();
+        let question = Question { symptom: earlier.episode.symptom, operation, earlier: Some(earlier) };
+        (earlier.environment.as_ref() == Some(self.environment)).then(|| self.judge(&question))
+    }
+
+    fn shares(&self, question: &Question<'_>) -> Shares {
+        match (question.symptom, self.measure) {
+            (Symptom::Slow, Measure::Calls(peer)) if self.system.peers[peer].is_dependency() => {
+                Shares::for_slow_dependency()
+            }
+            _ if question.operation.is_some() => Shares::for_operation(),
+            (Symptom::Failing, Measure::Calls(_)) => Shares::for_failing_calls(),
+            (symptom, _) => Shares::for_service(symptom),
+        }
+    }
+
+    fn judge(&self, question: &Question<'_>) -> Vec<Finding> {
+        let has_only_probes = self.members.iter().all(|member| member.is_probe);
+        let members = Vec::from_iter(self.members.iter().filter(|member| match question.operation {
+            Some(name) => name == member.name,
+            None => has_only_probes || !member.is_probe,
+        }));
+        let operations = Vec::from_iter(members.iter().map(|member| (member.minutes, question.criterion(member))));
+        let shares = self.shares(question);
+        let known = question.earlier.map(|finding| Known { episode: finding.episode, usual: finding.usual });
+        if known.is_none() && !rules::may_have_episodes(&operations, shares) {
+            return Vec::new();
+        }
+        let end = self.system.observed.end;
+        let past = Past { known, earlier: earlier_samples(&members, question) };
+        let mut judged = rules::judge(question.symptom, &operations, shares, end, past);
+        if let Some(lasting) = judged.episodes.last_mut().filter(|episode| episode.until.is_none()) {
+            let minutes = merged(members.iter().map(|member| member.minutes));
+            // A call or an operation may be given up, as by a rollback. A service without requests has not recovered.
+            if question.operation.is_some() || self.measure != Measure::Requests {
+                lasting.until = silence::given_up(&minutes, lasting.since, end);
+            }
+            if lasting.until.is_none() && minutes.values().all(|figures| end - figures.last > FORGOTTEN) {
+                judged.episodes.pop();
+            }
+        }
+        judged.episodes.iter().map(|episode| self.finding(question, &members, &judged, *episode)).collect()
+    }
+
+    /// `members` are those that were judged.
+    fn finding(&self, question: &Question<'_>, members: &[&Member<'_>], judged: &Judged, episode: Episode) -> Finding {
+        let mut finding = Finding::new(self.service, self.measure, episode);
+        finding.environment = Some(self.environment.clone());
+        finding.operation = question.operation.cloned();
+        finding.usual = judged.usual;
+        for member in &self.members {
+            let figures = during(member.minutes, &finding.first_minutes());
+            let criterion = question.criterion(member);
+            let outcome =
+                Outcome { criterion, all: figures.count, bad: criterion.count(&figures), stored: figures.stored };
+            finding.outcomes.insert(member.name.clone(), outcome);
+            finding.weight += match criterion {
+                _ if !finding.is_about(member.name) => 0.0,
+                Bad::Failed => figures.errors,
+                Bad::SlowerThan(limit) => figures.bins.iter().map(|bin| bin.count * (bin.ms - limit).max(0.0)).sum(),
+            };
+        }
+        let time = counted_time(&episode, &judged.minutes);
+        let (extent, usual_ms) = extent(members, question, &time);
+        finding.extent = extent;
+        finding.usually = match question.earlier {
+            Some(earlier) => earlier.usually,
+            None => Usually { share: judged.measured, ms: usual_ms, per_minute: None },
+        };
+        // Calls are only evidence, and no user waits for a health check.
+        let is_of_users =
+            !matches!(self.measure, Measure::Calls(_)) && question.operation.is_none_or(|it| !is_probe(it));
+        if episode.until.is_none() && is_of_users && extent.all > 0.0 {
+            let users = self.members.iter().filter(|member| !member.is_probe);
+            let all: f64 = users.map(|member| during(member.minutes, &time).count).sum();
+            finding.harm = Harm::new(&episode, judged, self.shares(question), extent.all / all.max(extent.all));
+        }
+        finding
+    }
+}
+
+/// The samples of some operations' baselines, if these lie before the recent minutes.
+fn earlier_samples(members: &[&Member<'_>], question: &Question<'_>) -> Option<Tally> {
+    let tally = |pick: &dyn Fn(&Baseline) -> Option<&Figures>| {
+        let own = members.iter().filter_map(|member| Some((pick(&member.baseline)?, question.criterion(member))));
+        Some(Tally::new(&Vec::from_iter(own))).filter(|tally| tally.all > 0.0)
+    };
+    let of_days = baseline::of_days(std::array::from_fn(|day| tally(&|it| it.days[day].as_ref())));
+    of_days.or_else(|| tally(&|it| it.earlier_hour.as_ref().filter(|_| question.symptom == Symptom::Slow)))
+}
+
+/// The time of an episode's [`Extent`]. Its first minute may be only partly bad, and is left out if others follow.
+pub(super) fn counted_time(episode: &Episode, minutes: &[Tally]) -> Range<Micros> {
+    let time = minute_of(episode.since)..episode.until.map_or(Micros::MAX, minute_of);
+    let own = Vec::from_iter(minutes.iter().map(|minute| minute_of(minute.first)).filter(|at| time.contains(at)));
+    let skipped = if episode.until.is_none() { own.len().saturating_sub(MINUTES_MAX) } else { 0 };
+    own.get(skipped.max(usize::from(own.len() > 2))).copied().unwrap_or(time.start)..time.end
+}
+
+/// The requests of a time, and the usual duration of the operation that has most of the bad ones.
+fn extent(members: &[&Member<'_>], question: &Question<'_>, time: &Range<Micros>) -> (Extent, Option<f64>) {
+    let mut extent = Extent::default();
+    let mut usual_ms = None;
+    let mut most = 0.0;
+    for member in members {
+        let mut figures = during(member.minutes, time);
+        let criterion = question.criterion(member);
+        let bad = criterion.count(&figures);
+        extent.all += figures.count;
+        extent.bad += bad;
+        if let Bad::SlowerThan(limit) = criterion
+            && bad > most
+        {
+            most = bad;
+            figures.bins.retain(|bin| bin.ms > limit);
+            extent.slow_ms = quantiles(figures.bins, [0.5]).map(|[ms]| ms);
+            usual_ms = member.baseline.durations.map(|usual| usual.median);
+        }
+    }
+    (extent, usual_ms)
+}

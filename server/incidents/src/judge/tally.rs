@@ -1,0 +1,168 @@
+//! Samples of requests, how many of them were bad, and how surprising that is.
+use super::figures::{Figures, Micros, Minutes};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A share or a duration is unusual once it has grown by this factor. Load alone moves both by less.
+pub(super) const FACTOR: f64 = 2.0;
+/// Fewer bad samples may be one client's request and its retry.
+pub(crate) const BAD_MIN: f64 = 3.0;
+/// Fewer samples have no 95th percentile, and too uncertain a rate.
+pub(super) const SAMPLES_MIN: f64 = 20.0;
+/// The [`surprise`] from which two shares differ: chance explains it less than once in a thousand times.
+pub(super) const DIFFERS: f64 = 7.0;
+/// A clump of bad requests is over within a minute, so it touches at most this many minutes of the clock.
+pub(super) const CLUMP_MINUTES: usize = 2;
+
+/// What makes a request bad.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Bad {
+    Failed,
+    /// In ms.
+    SlowerThan(f64),
+}
+
+impl Bad {
+    pub(crate) fn count(self, figures: &Figures) -> f64 {
+        match self {
+            Bad::Failed => figures.errors,
+            Bad::SlowerThan(ms) => figures.slower_than(ms),
+        }
+    }
+}
+
+/// The samples of some minutes, and how many of them were bad.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Tally {
+    /// The times of the first and of the last sample.
+    pub(super) first: Micros,
+    pub(super) last: Micros,
+    pub(super) all: f64,
+    pub(super) bad: f64,
+    /// By how much the slow samples exceeded their limits, in multiples of the limits.
+    pub(super) excess: f64,
+    /// The duration of the longest sample.
+    pub(super) longest: Micros,
+}
+
+impl Tally {
+    /// The share of bad requests is weighted by sampling probability, but only samples count as evidence.
+    pub(super) fn new(operations: &[(&Figures, Bad)]) -> Tally {
+        let mut weighted = Tally { first: Micros::MAX, last: Micros::MIN, ..Tally::default() };
+        let mut samples = 0.0;
+        let mut bad_samples = 0.0;
+        for &(figures, criterion) in operations {
+            weighted.first = weighted.first.min(figures.first);
+            weighted.last = weighted.last.max(figures.last);
+            weighted.all += figures.count;
+            samples += figures.stored;
+            let limit = if let Bad::SlowerThan(ms) = criterion { ms } else { f64::INFINITY };
+            for bin in &figures.bins {
+                weighted.longest = weighted.longest.max((bin.ms * 1e3) as Micros);
+                if bin.ms > limit {
+                    weighted.bad += bin.count;
+                    weighted.excess += bin.count * (bin.ms / limit - 1.0);
+                    bad_samples += bin.count * figures.stored / figures.count;
+                }
+            }
+            if criterion == Bad::Failed {
+                weighted.bad += figures.errors;
+                bad_samples += figures.stored_errors;
+            }
+        }
+        // A bad sample may weigh more than the others do, and is still only one sample.
+        let scale = if weighted.all > 0.0 { samples / weighted.all } else { 0.0 };
+        let scale = if weighted.bad * scale > bad_samples { bad_samples / weighted.bad } else { scale };
+        Tally { all: weighted.all * scale, bad: weighted.bad * scale, excess: weighted.excess * scale, ..weighted }
+    }
+
+    /// `later` follows this tally in time.
+    pub(super) fn and(self, later: Tally) -> Tally {
+        Tally {
+            first: self.first,
+            last: later.last,
+            all: self.all + later.all,
+            bad: self.bad + later.bad,
+            excess: self.excess + later.excess,
+            longest: self.longest.max(later.longest),
+        }
+    }
+
+    pub(super) fn sum(tallies: &[Tally]) -> Tally {
+        tallies.iter().copied().reduce(Tally::and).unwrap_or_default()
+    }
+
+    pub(super) fn share(self) -> f64 {
+        if self.all > 0.0 { self.bad / self.all } else { 0.0 }
+    }
+
+    /// The share to expect of further requests. Few samples do not prove that the share is 0 or 1.
+    pub(super) fn expected_share(self) -> f64 {
+        (self.bad + 0.5) / (self.all + 1.0)
+    }
+}
+
+/// A tally for each minute with requests, from a time on.
+pub(super) fn by_minute(operations: &[(&Minutes, Bad)], from: Micros) -> Vec<Tally> {
+    if let [(minutes, bad)] = operations {
+        return minutes.range(from..).map(|(_, figures)| Tally::new(&[(figures, *bad)])).collect();
+    }
+    let mut minutes: BTreeMap<Micros, Vec<(&Figures, Bad)>> = BTreeMap::new();
+    for (own, bad) in operations {
+        for (at, figures) in own.range(from..) {
+            minutes.entry(*at).or_default().push((figures, *bad));
+        }
+    }
+    minutes.values().map(|operations| Tally::new(operations)).collect()
+}
+
+/// How unlikely a tally is if each sample is bad with the probability `expected`, independently of the others. By the
+/// Chernoff bound, the chance of a share so far from `expected` is at most e to the minus this.
+pub(super) fn surprise(tally: Tally, expected: f64) -> f64 {
+    let term = |share: f64, expected: f64| if share > 0.0 { share * (share / expected).ln() } else { 0.0 };
+    tally.all * (term(tally.share(), expected) + term(1.0 - tally.share(), 1.0 - expected))
+}
+
+/// How many bad samples usually come together; 1 if they come one by one. A [`surprise`] is divided by this.
+///
+/// This is the median clump, and not the variance between minutes, which one brief outage would inflate for hours.
+pub(super) fn clump_size(minutes: &[Tally], usual: f64) -> f64 {
+    let mut clumps = Vec::new();
+    for around in minutes.windows(2 * CLUMP_MINUTES + 1) {
+        let middle = around[CLUMP_MINUTES];
+        let is_alone = || FACTOR * (around[0].bad + around[2 * CLUMP_MINUTES].bad) < middle.bad;
+        let is_peak = || around[CLUMP_MINUTES - 1].bad < middle.bad && around[CLUMP_MINUTES + 1].bad <= middle.bad;
+        if middle.bad >= BAD_MIN && middle.share() > usual && is_alone() && is_peak() {
+            clumps.extend((surprise(middle, usual) >= DIFFERS).then_some(middle.bad));
+        }
+    }
+    clumps.sort_by(f64::total_cmp);
+    if clumps.len() as f64 >= BAD_MIN { clumps[clumps.len() / 2] } else { 1.0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_counts_once_whatever_it_weighs() {
+        let sampled = Figures { count: 4_000.0, errors: 100.0, stored: 40.0, stored_errors: 1.0, ..Figures::default() };
+        let tally = Tally::new(&[(&sampled, Bad::Failed)]);
+        assert_eq!([tally.all, tally.bad], [40.0, 1.0]);
+
+        let among_unsampled = Figures { count: 200.0, stored: 101.0, ..sampled };
+        let tally = Tally::new(&[(&among_unsampled, Bad::Failed)]);
+        assert_eq!([tally.share(), tally.bad], [0.5, 1.0]);
+    }
+
+    #[test]
+    fn only_repeated_brief_bursts_are_clumps() {
+        let size = |bad: fn(usize) -> bool| {
+            let minute = |at| Tally { all: 600.0, bad: if bad(at) { 12.0 } else { 0.0 }, ..Tally::default() };
+            clump_size(&Vec::from_iter((0..60).map(minute)), 0.001)
+        };
+        assert_eq!(size(|at| at % 15 == 7), 12.0);
+        assert_eq!(size(|at| at == 7), 1.0);
+        assert_eq!(size(|at| at % 15 > 7), 1.0);
+    }
+}

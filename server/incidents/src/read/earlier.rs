@@ -1,0 +1,188 @@
+//! Reads what the services sent at the same time of day on earlier days.
+//!
+//! Each query covers whole hours and all days, in coarse buckets. Its result is kept until the hour is over, so most
+//! judgements run none of these queries.
+use super::cache::Cache;
+use super::figures::{self, Counted};
+use super::histograms::Names;
+use super::operations::{Chosen, SPANS_MIN};
+use super::warehouse::{Error, NewException, Warehouse, condition, normalised, select, union};
+use super::{histograms, messages, queues, timers};
+use crate::judge::baseline::{DAYS, on_earlier_days};
+use crate::judge::figures::Micros;
+use crate::judge::system::{Sent, Source, System};
+use crate::requests::REQUESTS;
+use arrow::array::RecordBatch;
+use futures::future::BoxFuture;
+use futures::try_join;
+use metlog_model::table::Table;
+use metlog_model::time::{HOUR, MINUTE};
+use std::ops::Range;
+
+/// The length of a bucket. It divides the slack around a time of day.
+const BUCKET: Micros = 10 * MINUTE;
+/// A service without earlier days gets a bucket from so long before the recent minutes, to notice a slowdown that fills
+/// them all.
+const EARLIER_HOURS: [Micros; 2] = [3 * HOUR, 12 * HOUR];
+/// An earlier day may have had IDs in its spans' names. The fullest rows are then enough.
+const ROWS_MAX: usize = 40_000;
+
+/// A warehouse whose results are kept for an hour, for queries about the past.
+pub(super) struct Kept<'w> {
+    warehouse: &'w dyn Warehouse,
+    /// Changes when old rows arrive, as when a history is imported.
+    digest: u64,
+}
+
+impl<'w> Kept<'w> {
+    /// `first` is the time of the first recent row.
+    pub(super) fn new(warehouse: &'w dyn Warehouse, first: Micros) -> Kept<'w> {
+        Kept { warehouse, digest: first.cast_unsigned() }
+    }
+
+    fn keep<'k>(
+        &'k self,
+        query: String,
+        run: impl FnOnce() -> BoxFuture<'k, Result<Vec<RecordBatch>, Error>> + Send + 'k,
+    ) -> BoxFuture<'k, Result<Vec<RecordBatch>, Error>> {
+        Box::pin(async move {
+            let Some((cache, reader)) = self.warehouse.cache_of_past() else { return run().await };
+            let key = format!("{reader}\n{query}");
+            if let Some(batches) = cache.get(&key, self.digest) {
+                return Ok(batches);
+            }
+            let batches: Vec<RecordBatch> = run().await?.iter().map(normalised).collect::<Result<_, _>>()?;
+            if !self.warehouse.is_partial() {
+                cache.put_past(key, self.digest, &batches).map_err(Error::new)?;
+            }
+            Ok(batches)
+        })
+    }
+}
+
+impl Warehouse for Kept<'_> {
+    fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>> {
+        self.keep(sql.clone(), move || self.warehouse.query(sql))
+    }
+
+    fn promql(
+        &self,
+        expression: String,
+        first: Micros,
+        last: Micros,
+    ) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>> {
+        self.keep(format!("{first} {last} {expression}"), move || self.warehouse.promql(expression, first, last))
+    }
+
+    fn cache(&self) -> Option<&Cache> {
+        None
+    }
+
+    fn cache_of_past(&self) -> Option<(&Cache, String)> {
+        None
+    }
+
+    fn is_partial(&self) -> bool {
+        self.warehouse.is_partial()
+    }
+
+    fn may_see(&self, service: &str) -> bool {
+        self.warehouse.may_see(service)
+    }
+
+    fn new_exception(
+        &self,
+        service: String,
+        time: Range<Micros>,
+        start: Micros,
+    ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
+        self.warehouse.new_exception(service, time, start)
+    }
+}
+
+/// The times that are read: from the start of the recent minutes to the end of their last hour, on each earlier day.
+fn times(system: &System) -> [Range<Micros>; DAYS.len()] {
+    on_earlier_days(&(system.read_from..(system.observed.end - 1).div_euclid(HOUR) * HOUR + HOUR))
+}
+
+/// Gives each service its earlier days, and adds the services that sent only then. `jobs` is the number of recent
+/// producers' and consumers' spans.
+pub(super) async fn add(kept: &Kept<'_>, system: &mut System, chosen: &Chosen, jobs: f64) -> Result<(), Error> {
+    let days = times(system);
+    let has = |is_meant: fn(&Sent) -> bool| if system.services.values().any(is_meant) { &days[..] } else { &[] };
+    let (spans, timed, accesses, logged) = try_join!(
+        requests(kept, &days, chosen),
+        timers::read(kept, &days, BUCKET),
+        messages::accesses(kept, has(|sent| sent.source == Source::AccessLog), BUCKET),
+        messages::counts(kept, has(|sent| sent.requests.is_empty() && !sent.messages.is_empty()), BUCKET),
+    )?;
+    add_spans(system, spans);
+    for (service, other) in timers::requests(kept, &system.services, &timed, Micros::MAX) {
+        let sent = system.services.entry(service).or_default();
+        if sent.requests.is_empty() && sent.earlier.requests.is_empty() {
+            sent.source = other.source.clone();
+            sent.lacks_statuses = other.lacks_statuses;
+        }
+        if sent.source == other.source {
+            sent.earlier.requests = other.requests;
+        }
+    }
+    for row in accesses {
+        if let Some(sent) = system.services.get_mut(&row.service).filter(|sent| sent.source == Source::AccessLog) {
+            row.add_to(&mut sent.earlier.requests);
+        }
+    }
+    for row in logged {
+        if let Some(sent) = system.services.get_mut(&row.service) {
+            sent.earlier.messages.entry(row.at).or_default().add(&row.figures);
+        }
+    }
+    if system.services.values().any(|sent| sent.source == Source::Spans && lacks_days(sent)) {
+        let hours = EARLIER_HOURS.map(|ago| system.read_from - ago..system.read_from - ago + BUCKET);
+        let mut rows = requests(kept, &hours, chosen).await?;
+        rows.retain(|row| system.services.get(&row.service).is_some_and(lacks_days));
+        add_spans(system, rows);
+    }
+    queues::add_earlier_waits(kept, system, &days, jobs, BUCKET).await
+}
+
+/// Like [`add`], for the services whose requests come from Prometheus's histograms.
+pub(super) async fn add_histograms(kept: &Kept<'_>, system: &mut System, names: &Names) -> Result<(), Error> {
+    let days = times(system);
+    histograms::add_earlier(kept, system, names, &days, BUCKET).await
+}
+
+fn lacks_days(sent: &Sent) -> bool {
+    !sent.requests.is_empty() && sent.earlier.requests.is_empty()
+}
+
+/// The request spans of some times. Like the query for the recent minutes, this one is answered from stored tallies.
+async fn requests(kept: &Kept<'_>, times: &[Range<Micros>], chosen: &Chosen) -> Result<Vec<Counted>, Error> {
+    let is_request = condition(Table::Spans, REQUESTS)?;
+    let columns = figures::of_span("true", chosen);
+    let all = union(times, |time| {
+        figures::sql(&format!("select {columns} from spans where {time} and {is_request}"), &[], chosen, BUCKET)
+    });
+    let sql = format!("select * from ({all}) order by stored desc limit {ROWS_MAX}");
+    select(kept, sql, |row| Counted::from_row(row, &Chosen::default())).await
+}
+
+/// A name is an operation if it is one now, or was busy then. The others are the rare ones, as they are now.
+fn add_spans(system: &mut System, mut rows: Vec<Counted>) {
+    rows.sort_unstable_by(|one, two| (&one.service, &one.rare_name).cmp(&(&two.service, &two.rare_name)));
+    for alike in rows.chunk_by_mut(|one, two| one.service == two.service && one.rare_name == two.rare_name) {
+        let sent = system.services.entry(alike[0].service.clone()).or_default();
+        if sent.source != Source::Spans {
+            continue;
+        }
+        sent.is_traced = true;
+        let is_current = sent.requests.keys().any(|operation| operation.name == alike[0].rare_name);
+        let spans: f64 = alike.iter().map(|row| row.figures.stored).sum();
+        for row in alike {
+            if is_current || spans >= (DAYS.len() as u64 * SPANS_MIN) as f64 {
+                row.operation.name = std::mem::take(&mut row.rare_name);
+            }
+            row.add_to(&mut sent.earlier.requests);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The figures of messages: of all, and of those that are the lines of an access log.
+use super::figures::{self, Counted};
+use super::operations::Chosen;
+use super::warehouse::{Error, Warehouse, condition, select, union};
+use crate::judge::figures::Micros;
+use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, access_nanos};
+use crate::version;
+use metlog_filter::service::OF_MESSAGE;
+use metlog_model::table::Table;
+use metlog_model::time::SECOND;
+use std::ops::Range;
+
+/// The query for the messages of some times by version. It has the columns of [`figures::sql`], but needs only one
+/// aggregate, since messages have no durations.
+pub(super) fn sql(times: &[Range<Micros>], bucket: Micros) -> Result<String, Error> {
+    let is_error = condition(Table::Messages, ERRORS)?;
+    Ok(union(times, |time| {
+        format!(
+            "select *, n as stored, errors as stored_errors, '' as span_name, '' as bins, false as is_request from ( \
+               select {OF_MESSAGE} as service, {} as environment, {} as version, \
+                 time_bucket(interval '{} seconds', timestamp) as at, count(*) as n, \
+                 count(*) filter (where {is_error}) as errors, min(timestamp) as earliest, max(timestamp) as latest \
+               from messages where {time} group by 1, 2, 3, 4)",
+            version::environment_of_message(),
+            version::of_message(),
+            bucket / SECOND
+        )
+    }))
+}
+
+pub(super) async fn counts(
+    warehouse: &dyn Warehouse,
+    times: &[Range<Micros>],
+    bucket: Micros,
+) -> Result<Vec<Counted>, Error> {
+    if times.is_empty() {
+        return Ok(Vec::new());
+    }
+    select(warehouse, sql(times, bucket)?, |row| Counted::from_row(row, &Chosen::default())).await
+}
+
+/// The requests in access logs. They are in no stored tally.
+pub(super) async fn accesses(
+    warehouse: &dyn Warehouse,
+    times: &[Range<Micros>],
+    bucket: Micros,
+) -> Result<Vec<Counted>, Error> {
+    if times.is_empty() {
+        return Ok(Vec::new());
+    }
+    let has_failed = condition(Table::Messages, FAILED_ACCESSES)?;
+    let is_access = condition(Table::Messages, ACCESSES)?;
+    let sql = union(times, |time| {
+        let rows = format!(
+            "select {OF_MESSAGE} as service, '' as environment, '' as span_name, timestamp, 1.0 as weight, \
+               {has_failed} as is_error, {} as duration_nanos, true as is_timed \
+             from messages where {time} and {is_access}",
+            access_nanos()
+        );
+        figures::sql(&rows, &[], &Chosen::default(), bucket)
+    });
+    select(warehouse, sql, |row| Counted::from_row(row, &Chosen::default())).await
+}

@@ -1,0 +1,154 @@
+//! The alerts of the rule for incidents, from made-up incidents to what a receiver gets.
+use crate::alert::details::Details;
+use crate::alert::instances::{Evaluation, Labels};
+use crate::alert::rule::Rule;
+use crate::alert::saved::incident_rule;
+use crate::alert::state::{Audience, Finding, Phase, State, Tracked};
+use crate::range::Micros;
+use metlog_incidents::{Harm, Incident, Member, Phrase, Severity, Symptom};
+use metlog_model::time::MINUTE;
+
+/// A rule's state, and a receiver that accepts everything and needs no reminders.
+pub(super) struct Pager {
+    rule: Rule,
+    state: State,
+}
+
+impl Pager {
+    pub(super) fn new() -> Pager {
+        Pager { rule: incident_rule().unwrap().unwrap(), state: State::new() }
+    }
+
+    /// Records the rows that the rule's query makes of some incidents, and returns the alerts that are news.
+    pub(super) fn evaluate(&mut self, incidents: Vec<Incident>, now: Micros) -> Vec<Tracked> {
+        let row = |incident: &Incident| {
+            let labels = [("cause", &incident.cause), ("environment", &incident.environment)];
+            (Labels::from(labels.map(|(name, value)| (name.to_owned(), value.clone()))), incident.members.len() as f64)
+        };
+        let breaches = incidents.iter().filter(|incident| incident.until.is_none()).map(row).collect();
+        let evaluation = Evaluation { breaches, worst: None };
+        let finding = Finding { end: now, evaluation, incidents, ..Finding::default() };
+        let name = &self.rule.name;
+        self.state.rules.entry(name.clone()).or_default().record(&self.rule, &Details::default(), finding, now);
+        self.state.silence(|_, _, _| false);
+        if self.state.due(Audience { receiver: "default", repeat: Micros::MAX, expires: false }, now).is_empty() {
+            return Vec::new();
+        }
+        let group = self.state.prepare(name, "default").unwrap();
+        self.state.accepted(&group, now);
+        group.alerts.into_values().filter(|tracked| tracked.alert.told.is_none()).collect()
+    }
+
+    pub(super) fn open(&self) -> usize {
+        let alerts = self.state.rules.values().flat_map(|known| known.alerts.values());
+        alerts.filter(|tracked| tracked.alert.phase == Phase::Firing).count()
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.state = serde_json::from_str(&serde_json::to_string(&self.state).unwrap()).unwrap();
+    }
+
+    /// The news at a minute, each as its phase, its severity and its summary.
+    fn news(&mut self, minute: i64, incidents: &[Incident]) -> Vec<String> {
+        let line = |it: Tracked| format!("{:?} {}: {}", it.alert.phase, it.severity(), it.alert.summary);
+        self.restart();
+        self.evaluate(incidents.to_vec(), minute * MINUTE).into_iter().map(line).collect()
+    }
+}
+
+const NOTHING: [&str; 0] = [];
+
+/// The first of its `members` is the cause.
+fn incident(members: &[&str], began: i64, harm: Option<(Severity, f64)>) -> Incident {
+    let since = began * MINUTE;
+    let symptom = Symptom::Failing;
+    Incident {
+        cause: members[0].to_owned(),
+        environment: String::new(),
+        symptom,
+        since,
+        began: since,
+        until: None,
+        harm: harm.map(|(severity, size)| Harm { severity, size, pages: true }),
+        members: members.iter().map(|name| Member { name: (*name).to_owned(), symptom, since, until: None }).collect(),
+        deploy: None,
+        rollback: None,
+        sentence: vec![Phrase { text: format!("{} suffers.", members[0]), ..Phrase::default() }],
+        in_past_tense: format!("{} suffered.", members[0]),
+        losses: Vec::new(),
+        comparison: None,
+    }
+}
+
+fn web(began: i64, severity: Severity, size: f64) -> [Incident; 1] {
+    [incident(&["web"], began, Some((severity, size)))]
+}
+
+#[test]
+fn nobody_is_woken_without_harm_that_has_lasted() {
+    let mut pager = Pager::new();
+    let [mut young] = web(0, Severity::Critical, 1.0);
+    young.harm = young.harm.map(|harm| Harm { pages: false, ..harm });
+    assert_eq!(pager.news(1, &[young, incident(&["Redis"], 0, None)]), NOTHING);
+    assert_eq!(pager.news(2, &[]), NOTHING);
+}
+
+#[test]
+fn a_crash_loop_is_told_once_and_resolves_after_a_calm() {
+    let mut pager = Pager::new();
+    assert_eq!(pager.news(2, &web(0, Severity::Critical, 1.0)), ["Firing critical: web suffers."]);
+    assert_eq!(pager.news(12, &[]), NOTHING);
+    assert_eq!(pager.news(16, &web(14, Severity::Critical, 1.0)), NOTHING);
+    let over = Incident { until: Some(17 * MINUTE), ..incident(&["web"], 14, None) };
+    assert_eq!(pager.news(19, &[over]), NOTHING);
+    assert_eq!(pager.news(30, &[]), NOTHING);
+    assert_eq!(pager.news(31, &[]), ["Resolved critical: From 00:00 UTC to 00:17 UTC, for 17 min, web suffered."]);
+}
+
+#[test]
+fn a_fault_is_told_again_only_when_it_is_clearly_worse() {
+    let mut pager = Pager::new();
+    assert_eq!(pager.news(5, &web(0, Severity::Warning, 2.0)), ["Firing warning: web suffers."]);
+    assert_eq!(pager.news(6, &web(0, Severity::Warning, 5.0)), NOTHING);
+    assert_eq!(pager.news(7, &web(0, Severity::Warning, 20.0)), ["Firing warning: web suffers."]);
+    assert_eq!(pager.news(8, &web(0, Severity::Error, 0.45)), ["Firing error: web suffers."]);
+    assert_eq!(pager.news(9, &web(0, Severity::Critical, 0.52)), NOTHING);
+    assert_eq!(pager.news(10, &web(0, Severity::Critical, 1.0)), ["Firing critical: web suffers."]);
+    assert_eq!(pager.news(11, &web(0, Severity::Warning, 2.0)), NOTHING);
+    let resolution = |severity| format!("Resolved {severity}: From 00:00 UTC to 00:11 UTC, for 11 min, web suffered.");
+    assert_eq!(pager.news(26, &[]), ["critical", "error", "warning"].map(resolution));
+}
+
+#[test]
+fn an_alert_that_slowness_keeps_open_hides_no_second_outage() {
+    let mut pager = Pager::new();
+    assert_eq!(pager.news(2, &web(0, Severity::Critical, 1.0)).len(), 1);
+    for minute in [10, 20, 30] {
+        assert_eq!(pager.news(minute, &web(0, Severity::Warning, 2.0)), NOTHING);
+    }
+    assert_eq!(pager.news(32, &web(30, Severity::Critical, 1.0)), ["Firing critical: web suffers."]);
+}
+
+#[test]
+fn another_cause_is_news_only_if_it_is_another_fault() {
+    let mut pager = Pager::new();
+    let outage = Some((Severity::Critical, 1.0));
+    assert_eq!(pager.news(2, &[incident(&["web"], 0, outage)]).len(), 1);
+    assert_eq!(pager.news(3, &[incident(&["Redis", "web"], 1, outage)]), NOTHING);
+    assert_eq!(pager.news(30, &[incident(&["Redis", "web"], 1, outage)]), NOTHING);
+    assert_eq!(pager.news(35, &[incident(&["cart", "web"], 33, outage)]), ["Firing critical: cart suffers."]);
+}
+
+#[test]
+fn a_rule_keeps_its_own_severity_and_another_query_alerts_on_each_row() {
+    let mut pager = Pager::new();
+    pager.rule.severity = "page".to_owned();
+    assert_eq!(pager.news(5, &web(0, Severity::Warning, 2.0)), ["Firing page: web suffers."]);
+    assert_eq!(pager.news(9, &web(0, Severity::Critical, 1.0)), ["Firing page: web suffers."]);
+    assert_eq!(pager.open(), 1);
+
+    let mut pager = Pager::new();
+    pager.rule.sql = "select cause, environment, affected from :incidents where state = 'failing'".to_owned();
+    assert_eq!(pager.news(1, &[incident(&["Redis"], 0, None)]), ["Firing warning: Redis suffers."]);
+    assert_eq!(pager.news(2, &[]), ["Resolved warning: Redis suffers."]);
+}

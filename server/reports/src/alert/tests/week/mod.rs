@@ -1,0 +1,124 @@
+//! A week of healthy, untidy traffic with some faults in it: who is woken, how soon, and how often.
+//!
+//! The `story` of each of the `applications` becomes `traffic`, which the `pager` judges. `METLOG_WEEK_SEEDS`, as in
+//! `100..110`, chooses other weeks. With `--nocapture`, the test prints its figures and each mistake.
+mod applications;
+mod chance;
+mod pager;
+mod story;
+mod traffic;
+
+use crate::range::Micros;
+use chance::Chance;
+use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
+use metlog_test_libraries::random_cases;
+use pager::Page;
+use story::{Fault, Kind, Story};
+use traffic::Traffic;
+
+const WEEK: Micros = 7 * DAY;
+/// Each kind of fault is planted so many times in a week.
+const FAULTS_PER_KIND: usize = 3;
+const KINDS: [Kind; 7] =
+    [Kind::Outage, Kind::SomeFail, Kind::Slow, Kind::Death, Kind::CrashLoop, Kind::SlowThenOutage, Kind::Leak];
+/// A busy service has so many samples a minute.
+const BUSY: f64 = 30.0;
+
+#[derive(Debug, Default)]
+struct Score {
+    days: usize,
+    needless: usize,
+    faults: usize,
+    told: usize,
+    /// Of the faults that were told, those whose first alert had the right cause.
+    rightly_named: usize,
+    /// The faults that were told more often than once, or than twice if they got worse.
+    repeated: usize,
+    /// The faults that were told as slowness, and not again when all requests failed.
+    hidden: usize,
+    /// For each time that all requests of a busy service failed, the seconds until that was told.
+    outage_seconds: Vec<i64>,
+    /// The same for a busy service that stopped.
+    death_seconds: Vec<i64>,
+    /// The alerts that were still open at the end, hours after the last fault.
+    left_open: usize,
+}
+
+impl Score {
+    fn add(&mut self, seed: u64, story: &Story, mut pages: Vec<Page>) {
+        for fault in &story.faults {
+            let time = fault.time.start..fault.time.end + 5 * MINUTE;
+            let own = Vec::from_iter(pages.extract_if(.., |page| time.contains(&page.at)));
+            if !self.add_fault(fault, &own) {
+                println!("seed {seed}, day {}: {fault:?} gave {own:#?}", (time.start - story.time.start) / DAY);
+            }
+        }
+        for page in &pages {
+            println!("seed {seed}, day {}: needless: {}", (page.at - story.time.start) / DAY, page.summary);
+        }
+        self.needless += pages.len();
+    }
+
+    /// Returns false if anything about its pages is wrong.
+    fn add_fault(&mut self, fault: &Fault, pages: &[Page]) -> bool {
+        self.faults += 1;
+        let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);
+        match fault.kind {
+            Kind::Outage | Kind::CrashLoop if fault.samples >= BUSY => self.outage_seconds.push(seconds),
+            Kind::Death if fault.samples >= BUSY => self.death_seconds.push(seconds),
+            _ => (),
+        }
+        let Some(first) = pages.first() else { return false };
+        let gets_worse = matches!(fault.kind, Kind::SlowThenOutage | Kind::Leak);
+        let is_repeated = pages.len() > 1 + usize::from(gets_worse);
+        let is_hidden = fault.kind == Kind::SlowThenOutage && !pages.iter().any(|page| page.summary.contains(" fail"));
+        self.told += 1;
+        self.rightly_named += usize::from(first.cause == fault.node);
+        self.repeated += usize::from(is_repeated);
+        self.hidden += usize::from(is_hidden);
+        first.cause == fault.node && !is_repeated && !is_hidden
+    }
+}
+
+/// With an even seed, metlog is installed as the week begins. With an odd one, it already has the week before.
+fn examine(seed: u64, score: &mut Score) {
+    let mut chance = Chance(seed);
+    let start = (20_000 + seed as Micros % 7) * DAY + chance.time(0..DAY) / HOUR * HOUR;
+    let stored = start - seed as Micros % 2 * WEEK..start + WEEK;
+    let zone = chance.pick(&[-8, 0, 1, 10]) * HOUR;
+    let stories = applications::all().into_iter().map(|it| Story::new(it, stored.clone(), zone, &mut chance));
+    let mut stories = Vec::from_iter(stories);
+    // An application gets faults in proportion to its paths.
+    let places = Vec::from_iter(stories.iter().enumerate().flat_map(|(at, it)| vec![at; it.application.paths.len()]));
+    for kind in KINDS.repeat(FAULTS_PER_KIND) {
+        while !stories[*chance.pick(&places)].plant(kind, start + 2 * HOUR..stored.end - 10 * HOUR, &mut chance) {}
+    }
+    for story in &stories {
+        let (pages, open) = pager::pages(story, &Traffic::new(story, &mut chance), start..stored.end - HOUR);
+        score.add(seed, story, pages);
+        score.left_open += open;
+    }
+    score.days += 7;
+}
+
+fn seeds() -> std::ops::Range<u64> {
+    let Ok(named) = std::env::var("METLOG_WEEK_SEEDS") else { return 0..random_cases(2, 4) };
+    let (first, end) = named.split_once("..").unwrap();
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
+#[test]
+fn random_weeks_wake_somebody_once_for_each_fault_and_rarely_otherwise() {
+    let mut score = Score::default();
+    for seed in seeds() {
+        examine(seed, &mut score);
+    }
+    println!("{score:?}");
+    assert!(score.needless <= score.days, "more than one needless alert a day");
+    assert!(10 * score.told >= 9 * score.faults, "less than 90 % of the faults were told");
+    assert!(10 * score.rightly_named >= 9 * score.told, "less than 90 % had the right cause");
+    assert!(20 * score.repeated <= score.told, "more than one fault in twenty was told too often");
+    assert!(score.left_open <= score.needless, "the alert of a fault did not resolve");
+    assert_eq!(score.hidden, 0, "an open alert hid an outage");
+    assert!(score.outage_seconds.iter().all(|seconds| *seconds <= 180), "an outage was told late");
+}

@@ -1,0 +1,82 @@
+//! Steps a clock through an application's week, with the real analysis and the real states of alerts.
+//!
+//! Judging each minute would take too long. So the end of each hour is judged first, which shows the episodes of that
+//! hour. The minutes in which those begin and end are then judged in turn, as are those of faults and of late rows.
+use super::story::{Change, Event, Story};
+use super::traffic::Traffic;
+use crate::alert::state::Phase;
+use crate::alert::tests::incidents::Pager;
+use crate::range::Micros;
+use metlog_incidents::{Memory, Report};
+use metlog_model::time::{HOUR, MINUTE, SECOND, minute_of};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// How long after a minute the rule is evaluated.
+const DELAY: Micros = 5 * SECOND;
+/// For how long each minute is judged after something has begun.
+const CLOSELY: Micros = 8 * MINUTE;
+/// The step while an episode is young or an alert is open. It is also the rule's window.
+const STEP: Micros = 5 * MINUTE;
+
+/// An alert that began, or was told again.
+#[derive(Debug)]
+pub(super) struct Page {
+    pub(super) at: Micros,
+    pub(super) cause: String,
+    pub(super) summary: String,
+}
+
+/// The pages of a time, and how many alerts were still open at its end.
+pub(super) fn pages(story: &Story, traffic: &Traffic<'_>, time: Range<Micros>) -> (Vec<Page>, usize) {
+    let judge = |length: Micros, now: Micros, memory: &Memory| {
+        Report::from_figures(traffic.system(now - length, now), &|time| traffic.traces(time), memory)
+    };
+    let mut due = BTreeSet::new();
+    for event in &story.events {
+        let is_fault = story.faults.iter().any(|it| it.node == event.node && it.time.contains(&event.time.start));
+        if is_fault || matches!(event.change, Change::Late | Change::Restart) {
+            due.extend(minutes(event.time.start..event.time.start + CLOSELY, MINUTE));
+        }
+    }
+    let mut pager = Pager::new();
+    let mut memory = Memory::default();
+    let mut pages = Vec::new();
+    for hour in time.step_by(HOUR as usize) {
+        let end = hour + HOUR;
+        let ahead = Report::from_figures(traffic.system(hour, end + DELAY), &|_| Vec::new(), &memory);
+        for member in ahead.incidents.iter().flat_map(|incident| &incident.members) {
+            let until = member.until.map_or(end, |until| until + MINUTE);
+            due.extend(minutes(member.since..until.min(member.since + CLOSELY), MINUTE));
+            due.extend(minutes(member.since..until.min(member.since + HOUR), STEP));
+        }
+        due.extend(ahead.incidents.iter().any(|incident| incident.until.is_none()).then_some(end));
+        let mut last = hour;
+        while let Some(at) = due.range(last + 1..).next().copied().filter(|at| *at <= end) {
+            let restarts = |it: &Event| it.change == Change::Restart && (last..at).contains(&it.time.end);
+            if story.events.iter().any(restarts) {
+                pager.restart();
+                memory = serde_json::from_str(&serde_json::to_string(&memory).unwrap()).unwrap();
+            }
+            let report = judge(STEP, at + DELAY, &memory);
+            memory = report.memory.unwrap();
+            for tracked in pager.evaluate(report.incidents, at + DELAY) {
+                if tracked.alert.phase == Phase::Firing {
+                    let cause = tracked.alert.labels["cause"].clone();
+                    pages.push(Page { at: at + DELAY, cause, summary: tracked.alert.summary });
+                }
+            }
+            due.extend((pager.open() > 0).then_some((at + STEP) / STEP * STEP));
+            last = at;
+        }
+        if last < end {
+            memory = ahead.memory.unwrap();
+        }
+    }
+    (pages, pager.open())
+}
+
+/// The ends of the minutes of a time, with a step between them.
+fn minutes(time: Range<Micros>, step: Micros) -> impl Iterator<Item = Micros> {
+    (minute_of(time.start) + MINUTE..time.end + MINUTE).step_by(step as usize)
+}

@@ -1,0 +1,203 @@
+//! What happens to an application in its week: its habits, the untidy things that need nobody, and its faults.
+use super::applications::{Application, Hop, Path, Rhythm, Telemetry};
+use super::chance::Chance;
+use crate::range::Micros;
+use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
+use std::ops::Range;
+
+/// What is different about a node for a while.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Change {
+    /// This share of its requests fails at once.
+    Fails(f64),
+    /// All that it serves takes so many times as long.
+    Slow(f64),
+    /// The same, but it gets there steadily by the end.
+    Creeps(f64),
+    Dead,
+    /// This share of the calls to it are errors, although no request fails: a 404, or an attempt that is repeated.
+    CallsFail(f64),
+    /// The calls to it wait for work, as `BRPOP` does.
+    CallsWait,
+    /// It gets no work.
+    Idle,
+    /// Its rows arrive four minutes late. Without a node, those of all services do.
+    Late,
+    /// Only this share of all traces is kept from now on. They may or may not say so.
+    Sampled(f64, bool),
+    /// metlog restarts, and loses the datagrams of this time.
+    Restart,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Event {
+    /// Empty for the whole application.
+    pub(super) node: &'static str,
+    pub(super) time: Range<Micros>,
+    pub(super) change: Change,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Kind {
+    Outage,
+    SomeFail,
+    Slow,
+    Death,
+    CrashLoop,
+    SlowThenOutage,
+    Leak,
+}
+
+/// Something that somebody must be told of.
+#[derive(Debug, Clone)]
+pub(super) struct Fault {
+    pub(super) kind: Kind,
+    pub(super) node: &'static str,
+    pub(super) time: Range<Micros>,
+    /// The samples of its requests in a minute, at its beginning.
+    pub(super) samples: f64,
+}
+
+pub(super) struct Story {
+    pub(super) application: Application,
+    /// From the first row to the last.
+    pub(super) time: Range<Micros>,
+    /// How far local time is ahead of UTC.
+    zone: Micros,
+    /// For each day, how much busier it is than others, and how much later its work begins and ends.
+    days: Vec<(f64, [Micros; 2])>,
+    pub(super) events: Vec<Event>,
+    pub(super) faults: Vec<Fault>,
+}
+
+impl Story {
+    pub(super) fn new(application: Application, time: Range<Micros>, zone: Micros, chance: &mut Chance) -> Story {
+        let day = |_| (chance.factor(0.15), [0; 2].map(|_| chance.time(-20 * MINUTE..20 * MINUTE)));
+        let days = (0..=(time.end - time.start) / DAY + 2).map(day).collect();
+        let mut story = Story { application, time, zone, days, events: Vec::new(), faults: Vec::new() };
+        story.add_untidiness(chance);
+        story
+    }
+
+    /// The requests of a path in a minute, on average.
+    pub(super) fn rate(&self, path: &Path, at: Micros) -> f64 {
+        let local = at + self.zone;
+        let (size, [opens, closes]) = self.days[(local / DAY - (self.time.start + self.zone) / DAY) as usize];
+        let of_day = local % DAY;
+        let is_weekend = matches!(local / DAY % 7, 2 | 3);
+        let only_if = |is_busy: bool| if is_busy { size } else { 0.0 };
+        path.per_minute
+            * match path.rhythm {
+                Rhythm::Public => size * self.load(at) * if is_weekend { 0.6 } else { 1.0 },
+                Rhythm::Office => only_if(!is_weekend && (8 * HOUR + opens..18 * HOUR + closes).contains(&of_day)),
+                Rhythm::Nightly => only_if((2 * HOUR + opens / 4..220 * MINUTE + closes).contains(&of_day)),
+                Rhythm::Cron(every) => only_if(at / MINUTE % every == 0),
+                Rhythm::Batches => size,
+                Rhythm::Probes => 1.0,
+            }
+    }
+
+    /// From a twelfth at night to 1 in the afternoon.
+    pub(super) fn load(&self, at: Micros) -> f64 {
+        let phase = ((at + self.zone - 3 * HOUR) % DAY) as f64 / DAY as f64;
+        0.54 - 0.46 * (std::f64::consts::TAU * phase).cos()
+    }
+
+    /// Adds about so many events a day.
+    fn scatter(&mut self, chance: &mut Chance, node: &'static str, daily: f64, length: Range<Micros>, change: Change) {
+        let days = (self.time.end - self.time.start) as f64 / DAY as f64;
+        for _ in 0..chance.poisson(daily * days) as usize {
+            let start = chance.time(self.time.clone());
+            self.events.push(Event { node, time: start..start + chance.time(length.clone()), change });
+        }
+    }
+
+    fn add_untidiness(&mut self, chance: &mut Chance) {
+        let mut hops = Vec::from_iter(self.application.paths.iter().flat_map(|path| path.hops.clone()));
+        hops.sort_by_key(|hop| hop.node);
+        hops.dedup_by_key(|hop| hop.node);
+        for &Hop { node, .. } in &hops {
+            // The warm-up after a deploy, waiting for more instances, and a few seconds of failures.
+            self.scatter(chance, node, 0.5, 20 * SECOND..90 * SECOND, Change::Slow(5.0));
+            self.scatter(chance, node, 1.0, 3 * MINUTE..10 * MINUTE, Change::Slow(1.7));
+            self.scatter(chance, node, 0.7, 2 * SECOND..40 * SECOND, Change::Fails(1.0));
+            match node {
+                // Failures that come in clumps.
+                "search" | "mobile" => self.scatter(chance, node, 60.0, SECOND..4 * SECOND, Change::Fails(1.0)),
+                // A crawler.
+                "catalog" => self.scatter(chance, node, 2.0, 10 * MINUTE..40 * MINUTE, Change::CallsFail(0.4)),
+                "psp" => self.scatter(chance, node, 1.0, 5 * MINUTE..30 * MINUTE, Change::CallsFail(0.2)),
+                "smtp" => self.scatter(chance, node, 1.0, 10 * MINUTE..HOUR, Change::CallsWait),
+                "encoder" => self.scatter(chance, node, 24.0, 5 * MINUTE..50 * MINUTE, Change::Idle),
+                "PostgreSQL" => self.add_backups(node),
+                _ => (),
+            }
+        }
+        if self.application.telemetry == Telemetry::Spans {
+            let service = chance.pick(&hops).node;
+            self.scatter(chance, service, 0.3, 10 * MINUTE..30 * MINUTE, Change::Late);
+            self.scatter(chance, "", 0.3, 10 * MINUTE..30 * MINUTE, Change::Late);
+            let (kept, is_said) = *chance.pick(&[(1.0, true), (1.0, true), (0.1, true), (0.25, false)]);
+            let time = chance.time(self.time.clone())..self.time.end;
+            self.events.push(Event { node: "", time, change: Change::Sampled(kept, is_said) });
+        }
+        self.scatter(chance, "", 0.3, 10 * SECOND..90 * SECOND, Change::Restart);
+    }
+
+    /// Each night, a backup makes a database slow.
+    fn add_backups(&mut self, node: &'static str) {
+        for day in self.time.start / DAY..=self.time.end / DAY {
+            let start = day * DAY + HOUR - self.zone;
+            self.events.push(Event { node, time: start..start + 25 * MINUTE, change: Change::Slow(4.0) });
+        }
+    }
+
+    /// The samples that a path has in a minute, on average.
+    fn samples(&self, path: &Path, at: Micros) -> f64 {
+        let mut kept = if let Telemetry::Statsd(rate) = self.application.telemetry { rate } else { 1.0 };
+        for event in self.events.iter().filter(|event| event.time.contains(&at)) {
+            match event.change {
+                Change::Sampled(share, _) => kept *= share,
+                Change::Idle => kept = 0.0,
+                _ => (),
+            }
+        }
+        kept * self.rate(path, at)
+    }
+
+    /// Plants a fault in a random node, unless too few requests would meet it or another fault is near. Returns true if
+    /// it did.
+    pub(super) fn plant(&mut self, kind: Kind, within: Range<Micros>, chance: &mut Chance) -> bool {
+        let path = chance.pick(&self.application.paths).clone();
+        let hop = *chance.pick(&path.hops);
+        let start = chance.time(within);
+        let end = start
+            + match kind {
+                Kind::Leak => 8 * HOUR,
+                Kind::CrashLoop | Kind::SlowThenOutage => HOUR,
+                _ => chance.time(15 * MINUTE..50 * MINUTE),
+            };
+        let minutes = Vec::from_iter((start..end).step_by(MINUTE as usize).map(|at| self.samples(&path, at)));
+        let is_met = minutes.chunks(10).all(|some| some.iter().sum::<f64>() >= 2.0 * some.len() as f64);
+        let is_near = |other: &Fault| other.time.start < end + HOUR && start < other.time.end + HOUR;
+        let is_possible = path.rhythm != Rhythm::Probes && (kind != Kind::Death || hop.operation.is_some());
+        if !is_met || !is_possible || self.faults.iter().any(is_near) {
+            return false;
+        }
+        let slow = Change::Slow(chance.between(6.0, 15.0));
+        let bouts = (start..end).step_by(12 * MINUTE as usize);
+        let changes = match kind {
+            Kind::Outage => vec![(start..end, Change::Fails(1.0))],
+            Kind::SomeFail => vec![(start..end, Change::Fails(chance.between(0.05, 0.35)))],
+            Kind::Slow => vec![(start..end, slow)],
+            Kind::Death => vec![(start..end, Change::Dead)],
+            Kind::CrashLoop => bouts.map(|at| (at..at + 8 * MINUTE, Change::Fails(1.0))).collect(),
+            Kind::SlowThenOutage => vec![(start..end, slow), (end - 20 * MINUTE..end, Change::Fails(1.0))],
+            Kind::Leak => vec![(start..end, Change::Creeps(10.0))],
+        };
+        self.events.extend(changes.into_iter().map(|(time, change)| Event { node: hop.node, time, change }));
+        let samples = minutes[..4].iter().copied().fold(f64::INFINITY, f64::min);
+        self.faults.push(Fault { kind, node: hop.node, time: start..end, samples });
+        true
+    }
+}
