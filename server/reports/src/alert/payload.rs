@@ -1,7 +1,7 @@
 //! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; as a message for Slack,
 //! Teams or mail; and as an event for PagerDuty.
-use super::silence::Silence;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
+use super::urgency::Urgency;
 use crate::exceptions::PAGE;
 use crate::number::iso;
 use crate::range::Micros;
@@ -140,17 +140,6 @@ pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
     group.alerts.values().map(one).collect()
 }
 
-/// The body for Alertmanager's `/api/v2/silences`.
-pub fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
-    let labels = silence.labels.iter().map(|(name, value)| (name.as_str(), value)).chain([("rule", &silence.rule)]);
-    let matchers: Vec<Value> =
-        labels.map(|(name, value)| json!({ "name": name, "value": value, "isRegex": false })).collect();
-    json!({
-        "matchers": matchers, "startsAt": rfc3339(now), "endsAt": rfc3339(silence.until),
-        "createdBy": silence.author, "comment": silence.reason,
-    })
-}
-
 /// True for control characters, and for those that change the direction of the text after them.
 fn is_unprintable(c: char) -> bool {
     c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -174,10 +163,11 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     if tracked.alert.phase == Phase::Resolved {
         return json!({ "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "resolve" });
     }
-    let severity = match tracked.severity() {
-        "page" | "critical" => "critical",
-        known @ ("warning" | "info") => known,
-        _ => "error",
+    let severity = match Urgency::from_severity(tracked.severity()) {
+        Urgency::Page => "critical",
+        Urgency::Error => "error",
+        Urgency::Warning => "warning",
+        Urgency::Info => "info",
     };
     let summary = headline(tracked);
     let named = ["hostname", "instance", "service"].iter().filter_map(|name| tracked.alert.labels.get(*name));
@@ -193,7 +183,19 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     })
 }
 
-/// What people read: a line for each alert, what has changed first, and their descriptions. A link comes with them.
+/// A group's alerts in the order for people: new ones by their severity, resolved ones, and then the known ones. The
+/// first becomes a subject or a preview, so it is a firing alert if there is any.
+fn in_reading_order(group: &Group) -> Vec<&Tracked> {
+    let is_resolved = |tracked: &Tracked| tracked.alert.phase == Phase::Resolved;
+    let mut alerts = Vec::from_iter(group.alerts.values());
+    alerts.sort_by_key(|it| (it.alert.told.is_some(), is_resolved(it), Urgency::from_severity(it.severity())));
+    if let Some(first_firing) = alerts.iter().position(|tracked| !is_resolved(tracked)) {
+        alerts[..=first_firing].rotate_right(1);
+    }
+    alerts
+}
+
+/// What people read: a line for each alert, and their descriptions. The link leads to what has changed.
 fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
     let line = |tracked: &&Tracked| {
         let state = match tracked.alert.phase {
@@ -202,8 +204,7 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
         };
         format!("[{state}] {}", headline(tracked)).chars().take(CHARACTERS_MAX).collect::<String>()
     };
-    let mut alerts: Vec<&Tracked> = group.alerts.values().collect();
-    alerts.sort_by_key(|tracked| tracked.alert.told.is_some());
+    let alerts = in_reading_order(group);
     let mut lines: Vec<String> = alerts.iter().take(LINES_MAX).map(line).collect();
     if alerts.len() > LINES_MAX {
         lines.push(format!("and {} more", alerts.len() - LINES_MAX));
@@ -217,8 +218,8 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
             }
         }
     }
-    let changed = alerts.iter().take_while(|tracked| tracked.alert.told.is_none()).count();
-    (lines, link(url, group, if changed == 0 { &alerts } else { &alerts[..changed] }))
+    let changed = Vec::from_iter(alerts.iter().copied().filter(|tracked| tracked.alert.told.is_none()));
+    (lines, link(url, group, if changed.is_empty() { &alerts } else { &changed }))
 }
 
 /// The body for Slack's incoming webhook.
@@ -257,7 +258,7 @@ pub struct Mail {
     pub text: String,
 }
 
-/// The mail for a notification. Its subject is the first alert that has changed.
+/// The mail for a notification. Its subject is the first line, and how many alerts follow.
 pub fn for_mail(url: &str, group: &Group) -> Mail {
     let (lines, link) = lines_and_link(url, group);
     let mut subject: String = lines.first().unwrap_or(&group.title).chars().take(SUBJECT_CHARACTERS_MAX).collect();
