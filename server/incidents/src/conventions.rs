@@ -114,8 +114,9 @@ pub(crate) fn of_requests_sql() -> String {
     format!("(name in ({}){words}) and name not like 'http.client.%'", standard_names())
 }
 
-/// SQL for a row of `metrics`: true if its requests failed, false if they were served, and null if it does not say.
-/// Without a tag, the end of its name may, as in `response.503`. A standard histogram has a tag whenever one failed.
+/// SQL for a row of `metrics`: true if its requests failed, false if they were served, and null if it does not say or
+/// is not about requests. Without a tag, the end of its name may say, as in `response.503`. A standard histogram has a
+/// tag whenever a request failed.
 pub fn has_failed_sql() -> String {
     let outcome = |value: &str, Statuses { failed, served }: &Statuses| {
         format!("case when {value} ~ '^({failed})$' then true when {value} ~ '^({served})$' then false end")
@@ -125,7 +126,8 @@ pub fn has_failed_sql() -> String {
         format!("when {value} != '' then {} ", outcome(&value, statuses))
     });
     format!(
-        "case {}when name in ({}) then false else {} end",
+        "case when not ({}) then null {}when name in ({}) then false else {} end",
+        of_requests_sql(),
         String::from_iter(tagged),
         standard_names(),
         outcome("split_part(name, '.', -1)", &CODES)

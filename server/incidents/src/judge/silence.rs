@@ -110,13 +110,17 @@ impl<'t> Traffic<'t> {
         silences
     }
 
-    /// The silence before its first recent row, which began before what was read.
+    /// The silence before its first recent row, which began before what was read. What sent nothing a week ago,
+    /// while other services did, has the day off.
     pub(super) fn absence(&self) -> Option<Silence> {
-        // Without the same day a week ago, today may be a day off.
-        let is_weekend = matches!(self.system.observed.end.div_euclid(DAY).rem_euclid(7), 2 | 3);
         let [.., week_ago] = &self.days;
-        let is_due = self.has_days() && (week_ago.is_some() || !(is_weekend || self.system.has_rows_of(DAYS[2])));
-        is_due.then(|| self.judge(0, self.system.read_from, 0)).flatten()
+        if !self.has_days() || (week_ago.is_none() && self.system.has_rows_of(DAYS[2])) {
+            return None;
+        }
+        let silence = self.judge(0, self.system.read_from, 0)?;
+        // Until there is a week, only the calendar tells that today may be a day off. 1970 began on a Thursday.
+        let is_weekend = matches!(self.system.observed.end.div_euclid(DAY).rem_euclid(7), 2 | 3);
+        Some(Silence { is_unusual: week_ago.is_some() || !is_weekend, ..silence })
     }
 
     fn has_days(&self) -> bool {

@@ -245,7 +245,7 @@ fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<G
             state.rules.get_mut(due.rule)?.alerts.remove(&key);
             continue;
         }
-        let is_of_this_breach = phase == Phase::Firing || at >= alert.since;
+        let is_of_this_breach = if phase == Phase::Firing { !tracked.is_outdated(at) } else { at >= alert.since };
         if phase == alert.phase && is_of_this_breach && alert.told.is_none_or(|(_, own)| own < at) {
             let one = Group { rule: group.rule.clone(), alerts: [(key, tracked)].into(), ..Group::default() };
             state.accepted(&one, at.min(due.now));

@@ -1,5 +1,6 @@
 //! The rules' tests, and what they share.
 mod changes;
+mod days;
 mod long;
 mod quiet;
 mod recording;

@@ -30,6 +30,8 @@ pub(super) struct Course {
     /// The harm that the receiver was last told of, and when the fault was last about as bad.
     told: Harm,
     as_bad_until: Micros,
+    /// When the receiver accepted the last notification from before the fault got worse.
+    outdated: Option<Micros>,
     /// The highest severity that it has been told with.
     peak: Severity,
     in_past_tense: String,
@@ -46,6 +48,7 @@ impl Course {
             members: BTreeSet::new(),
             told,
             as_bad_until: now,
+            outdated: None,
             peak: told.severity,
             in_past_tense: String::new(),
             successor: None,
@@ -99,6 +102,11 @@ pub(super) fn named<'i>(incidents: &'i [Incident], labels: &Labels) -> Option<&'
 }
 
 impl Tracked {
+    /// True if a notification that was accepted at this time did not say how bad its fault has become.
+    pub(in crate::alert) fn is_outdated(&self, told_at: Micros) -> bool {
+        self.course.as_ref().and_then(|course| course.outdated).is_some_and(|outdated| told_at <= outdated)
+    }
+
     /// True if it is open, and speaks for an incident.
     fn is_leading(&self) -> bool {
         let is_incident = self.context.as_ref().is_some_and(|context| context.is_incident);
@@ -153,7 +161,7 @@ impl RuleState {
                 course.successor = Some(new.key());
                 return Some(new);
             }
-            open.alert.told = None;
+            course.outdated = open.alert.told.take().map(|(_, at)| at).or(course.outdated);
         }
         Some(open.clone())
     }

@@ -3,10 +3,15 @@ use crate::alert::details::Details;
 use crate::alert::instances::{Evaluation, Labels};
 use crate::alert::rule::Rule;
 use crate::alert::saved::incident_rule;
+use crate::alert::shared::{Notification, NotificationLog, Turn};
 use crate::alert::state::{Audience, Finding, Phase, State, Tracked};
 use crate::range::Micros;
 use metlog_incidents::{Harm, Incident, Member, Phrase, Severity, Symptom};
 use metlog_model::time::MINUTE;
+use object_store::memory::InMemory;
+use std::sync::{Arc, Mutex};
+
+const RECEIVER: Audience<'_> = Audience { receiver: "default", repeat: Micros::MAX, expires: false };
 
 /// A rule's state, and a receiver that accepts everything and needs no reminders.
 pub(super) struct Pager {
@@ -19,8 +24,8 @@ impl Pager {
         Pager { rule: incident_rule().unwrap().unwrap(), state: State::new() }
     }
 
-    /// Records the rows that the rule's query makes of some incidents, and returns the alerts that are news.
-    pub(super) fn evaluate(&mut self, incidents: Vec<Incident>, now: Micros) -> Vec<Tracked> {
+    /// Records the rows that the rule's query makes of some incidents.
+    fn record(&mut self, incidents: Vec<Incident>, now: Micros) {
         let row = |incident: &Incident| {
             let labels = [("cause", &incident.cause), ("environment", &incident.environment)];
             (Labels::from(labels.map(|(name, value)| (name.to_owned(), value.clone()))), incident.members.len() as f64)
@@ -31,10 +36,15 @@ impl Pager {
         let name = &self.rule.name;
         self.state.rules.entry(name.clone()).or_default().record(&self.rule, &Details::default(), finding, now);
         self.state.silence(|_, _, _| false);
-        if self.state.due(Audience { receiver: "default", repeat: Micros::MAX, expires: false }, now).is_empty() {
+    }
+
+    /// The same, and returns the alerts that are news.
+    pub(super) fn evaluate(&mut self, incidents: Vec<Incident>, now: Micros) -> Vec<Tracked> {
+        self.record(incidents, now);
+        if self.state.due(RECEIVER, now).is_empty() {
             return Vec::new();
         }
-        let group = self.state.prepare(name, "default").unwrap();
+        let group = self.state.prepare(&self.rule.name, RECEIVER.receiver).unwrap();
         self.state.accepted(&group, now);
         group.alerts.into_values().filter(|tracked| tracked.alert.told.is_none()).collect()
     }
@@ -127,6 +137,32 @@ fn an_alert_that_slowness_keeps_open_hides_no_second_outage() {
         assert_eq!(pager.news(minute, &web(0, Severity::Warning, 2.0)), NOTHING);
     }
     assert_eq!(pager.news(32, &web(30, Severity::Critical, 1.0)), ["Firing critical: web suffers."]);
+}
+
+#[tokio::test]
+async fn of_two_servers_one_tells_that_a_fault_got_worse() {
+    let store = Arc::new(InMemory::new());
+    let log = |name: &str| NotificationLog::new(store.clone(), "warehouse".into(), name.to_owned());
+    let mut servers = ["a", "b"].map(|name| (Pager::new(), log(name)));
+    let mut notifications = Vec::new();
+    for (minute, size) in [(5, 2.0), (6, 20.0)] {
+        let now = minute * MINUTE;
+        for (pager, log) in &mut servers {
+            pager.record(web(0, Severity::Warning, size).to_vec(), now);
+            let rule = &pager.rule.name;
+            let state = Mutex::new(pager.state.clone());
+            let due = Notification { webhook: "hook", to: RECEIVER, rule, every: 0, now };
+            let turn = log.begin(&due, &state).await;
+            pager.state = state.into_inner().unwrap();
+            if let Turn::Notify(Some(claim)) = turn {
+                let group = pager.state.prepare(rule, RECEIVER.receiver).unwrap();
+                pager.state.accepted(&group, now);
+                log.end(claim, Some(&group), now).await;
+                notifications.push(minute);
+            }
+        }
+    }
+    assert_eq!(notifications, [5, 6]);
 }
 
 #[test]

@@ -1,0 +1,96 @@
+//! What earlier days make usual, and who is woken.
+use super::recording::record;
+use crate::judge::figures::{Micros, Minutes};
+use crate::{Memory, Operation, Report, Severity, System, on_earlier_days};
+use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
+
+/// Noon on a Wednesday.
+const WEDNESDAY: Micros = 20_005 * DAY + 12 * HOUR;
+const SATURDAY: Micros = WEDNESDAY + 3 * DAY;
+
+/// A request's duration in ms, and whether it failed; `None` if there is no request.
+type Request = Option<(f64, bool)>;
+const WELL: Request = Some((30.0, false));
+
+/// The lasting incidents of a service that has been stored for so many days, each as its severity and sentence.
+/// `request` gets the time before `now`, every five seconds.
+fn judged(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<(Option<Severity>, String)> {
+    let read_from = now - 2 * HOUR;
+    let figures = |time: std::ops::Range<Micros>| {
+        let mut minutes = Minutes::new();
+        for at in time.step_by(5 * SECOND as usize).filter(|at| now - at <= days * DAY + 3 * HOUR) {
+            if let Some((ms, has_failed)) = request(now - at) {
+                record(&mut minutes, at, ms, has_failed);
+            }
+        }
+        minutes
+    };
+    let mut system = System { read_from, observed: read_from..now, judged_from: now - 5 * MINUTE, ..System::default() };
+    let sent = system.services.entry("api".to_owned()).or_default();
+    let recent = figures(read_from..now);
+    sent.requests.extend((!recent.is_empty()).then_some((Operation::default(), recent)));
+    for (at, minute) in on_earlier_days(&(read_from..now)).into_iter().flat_map(figures) {
+        let buckets = sent.earlier.requests.entry(Operation::default()).or_default();
+        buckets.entry(at - at % (10 * MINUTE)).or_default().add(&minute);
+    }
+    let mut incidents = Report::from_figures(system, &|_| Vec::new(), &Memory::default()).incidents;
+    incidents.retain(|incident| incident.until.is_none());
+    incidents.iter().map(|incident| (incident.severity(), incident.text())).collect()
+}
+
+fn severities(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<Option<Severity>> {
+    judged(now, days, request).into_iter().map(|(severity, _)| severity).collect()
+}
+
+#[test]
+fn silence_pages_only_where_earlier_days_had_traffic() {
+    let dead_for = |time: Micros| move |ago: Micros| WELL.filter(|_| ago > time);
+    assert_eq!(severities(WEDNESDAY, 0, dead_for(20 * MINUTE)), [None]);
+    assert_eq!(severities(WEDNESDAY, 1, dead_for(4 * MINUTE)), [None], "its rows may be late");
+    assert_eq!(severities(WEDNESDAY, 1, dead_for(6 * MINUTE)), [Some(Severity::Critical)]);
+    assert_eq!(severities(WEDNESDAY, 1, dead_for(9 * HOUR)), [Some(Severity::Critical)]);
+    let office = |ago: Micros| WELL.filter(|_| (20 * MINUTE..10 * HOUR).contains(&(ago % DAY)));
+    assert_eq!(severities(WEDNESDAY, 1, office), []);
+}
+
+#[test]
+fn a_weekend_wakes_nobody_and_is_usual_once_there_is_a_week() {
+    let on_working_days = |ago: Micros| {
+        let is_weekend = matches!((SATURDAY - ago) / DAY % 7, 2 | 3);
+        // Somebody looks in now and then.
+        WELL.filter(|_| !is_weekend || ago == 7 * DAY)
+    };
+    assert_eq!(severities(SATURDAY, 3, on_working_days), [None]);
+    assert_eq!(severities(SATURDAY, 7, on_working_days), []);
+    assert_eq!(severities(SATURDAY, 7, |ago| WELL.filter(|_| ago > 9 * HOUR)), [Some(Severity::Critical)]);
+}
+
+#[test]
+fn one_bad_day_is_not_usual_but_every_day_is() {
+    let slow_on = |days: &'static [i64]| {
+        move |ago: Micros| {
+            if days.contains(&(ago / DAY)) && ago % DAY <= 20 * MINUTE { Some((400.0, false)) } else { WELL }
+        }
+    };
+    let sentence = "Since 11:40 UTC, api is slow. 100 % of 180 requests take about 400 ms, usually 30 ms.";
+    assert_eq!(judged(WEDNESDAY, 7, slow_on(&[0, 1])), [(Some(Severity::Warning), sentence.to_owned())]);
+    assert_eq!(severities(WEDNESDAY, 3, slow_on(&[0, 1, 3])), []);
+    assert_eq!(severities(WEDNESDAY, 7, slow_on(&[0, 7])), []);
+}
+
+#[test]
+fn quick_failures_are_not_the_usual_duration() {
+    let refused = |ago: Micros| if ago > 30 * MINUTE && ago / SECOND % 600 > 10 { (2.0, true) } else { (220.0, false) };
+    assert_eq!(severities(WEDNESDAY, 0, |ago| Some(refused(ago))), []);
+}
+
+#[test]
+fn a_clear_outage_pages_at_once_and_other_failures_once_they_have_lasted() {
+    let failing = |time: Micros, one_in: i64| {
+        severities(WEDNESDAY, 1, |ago| Some((30.0, ago <= time && ago / (5 * SECOND) % one_in == 0)))
+    };
+    assert_eq!(failing(MINUTE, 1), [None]);
+    assert_eq!(failing(2 * MINUTE, 1), [Some(Severity::Critical)]);
+    assert_eq!(failing(4 * MINUTE, 4), [None]);
+    assert_eq!(failing(6 * MINUTE, 4), [Some(Severity::Error)]);
+}
