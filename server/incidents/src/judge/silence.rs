@@ -118,9 +118,8 @@ impl<'t> Traffic<'t> {
             return None;
         }
         let silence = self.judge(0, self.system.read_from, 0)?;
-        // Until there is a week, only the calendar tells that today may be a day off. 1970 began on a Thursday.
-        let is_weekend = matches!(self.system.observed.end.div_euclid(DAY).rem_euclid(7), 2 | 3);
-        Some(Silence { is_unusual: week_ago.is_some() || !is_weekend, ..silence })
+        // Until there is a week, only the calendar tells that today may be a day off.
+        Some(Silence { is_unusual: week_ago.is_some() || !is_weekend_somewhere(self.system.observed.end), ..silence })
     }
 
     fn has_days(&self) -> bool {
@@ -206,9 +205,17 @@ impl<'t> Traffic<'t> {
         // Where other services have earlier days, one that lacks them is new, or is a job that somebody ran once.
         let is_job = before.last()?.last - before[0].first < SLACK && self.system.has_rows_of(DAYS[0]);
         let length = last_minutes.last()?.last + 1 - last_minutes[0].first;
-        let rate = last_minutes.iter().map(|rows| rows.count).sum::<f64>() / length as f64;
+        let mut counts = Vec::from_iter(last_minutes.iter().map(|rows| rows.count));
+        counts.sort_by(f64::total_cmp);
+        // A burst raises the mean, and minutes without rows are not in the median.
+        let rate = (counts.iter().sum::<f64>() / length as f64).min(counts[counts.len() / 2] / MINUTE as f64);
         (has_enough && before.len() >= BUSY_MINUTES_MIN && !is_job).then_some(rate)
     }
+}
+
+/// True if it is Saturday or Sunday in some time zone. 1970 began on a Thursday.
+fn is_weekend_somewhere(at: Micros) -> bool {
+    [at - DAY / 2, at + DAY / 2].into_iter().any(|local| matches!(local.div_euclid(DAY).rem_euclid(7), 2 | 3))
 }
 
 /// The rows per µs in the quietest of some minutes, so that neither the end of a burst nor the evening is a slump. The

@@ -62,6 +62,8 @@ fn a_weekend_wakes_nobody_and_is_usual_once_there_is_a_week() {
     };
     assert_eq!(severities(SATURDAY, 3, on_working_days), [None]);
     assert_eq!(severities(SATURDAY, 7, on_working_days), []);
+    let morning_in_sydney = SATURDAY - 13 * HOUR;
+    assert_eq!(severities(morning_in_sydney, 3, |ago| WELL.filter(|_| ago > 9 * HOUR)), [None]);
     assert_eq!(severities(SATURDAY, 7, |ago| WELL.filter(|_| ago > 9 * HOUR)), [Some(Severity::Critical)]);
 }
 

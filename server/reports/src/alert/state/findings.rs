@@ -70,7 +70,10 @@ impl RuleState {
                 new = own;
             }
             kept.insert(new.key());
+            let course = new.course.take();
             let tracked = self.alerts.entry(new.key()).or_insert(new);
+            // The resolved alert of an earlier fault may still be waiting for its receiver.
+            tracked.course = course;
             if tracked.is_newer_than(end, now) {
                 continue;
             }

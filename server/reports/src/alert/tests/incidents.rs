@@ -139,6 +139,15 @@ fn an_alert_that_slowness_keeps_open_hides_no_second_outage() {
     assert_eq!(pager.news(32, &web(30, Severity::Critical, 1.0)), ["Firing critical: web suffers."]);
 }
 
+#[test]
+fn a_new_fault_does_not_continue_a_resolution_that_was_never_accepted() {
+    let mut pager = Pager::new();
+    assert_eq!(pager.news(2, &web(0, Severity::Critical, 1.0)).len(), 1);
+    pager.record(Vec::new(), 20 * MINUTE);
+    pager.news(42, &web(40, Severity::Critical, 1.0));
+    assert_eq!(pager.news(60, &[]), ["Resolved critical: From 00:40 UTC to 00:42 UTC, for 2 min, web suffered."]);
+}
+
 #[tokio::test]
 async fn of_two_servers_one_tells_that_a_fault_got_worse() {
     let store = Arc::new(InMemory::new());

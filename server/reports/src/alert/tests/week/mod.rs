@@ -38,7 +38,7 @@ struct Score {
     hidden: usize,
     /// For each time that all requests of a busy service failed, the seconds until that was told.
     outage_seconds: Vec<i64>,
-    /// The same for a busy service that stopped.
+    /// The same for a busy service that stopped. On the first day, that is told only if its callers suffer.
     death_seconds: Vec<i64>,
     /// The alerts that were still open at the end, hours after the last fault.
     left_open: usize,
@@ -65,7 +65,7 @@ impl Score {
         let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);
         match fault.kind {
             Kind::Outage | Kind::CrashLoop if fault.samples >= BUSY => self.outage_seconds.push(seconds),
-            Kind::Death if fault.samples >= BUSY => self.death_seconds.push(seconds),
+            Kind::Death if fault.samples >= BUSY && !pages.is_empty() => self.death_seconds.push(seconds),
             _ => (),
         }
         let Some(first) = pages.first() else { return false };
