@@ -189,14 +189,18 @@ class Reader:
         expected = {}
         for events in self.by_user():
             if first := min((period(it.at) for it in events if "open" in it.tokens), default=None):
-                counts = expected.setdefault(str(first), [0] * ((period(END) - first).days // length + 1))
-                for back in {first} | {period(it.at) for it in events if "save" in it.tokens and period(it.at) > first}:
-                    counts[(back - first).days // length] += 1
+                # The cohort's size, and then its returns in each period until some time after the range.
+                last = period(END + {1: 30, 7: 84}[length] * DAY)
+                counts = expected.setdefault(str(first), [0] * ((last - first).days // length + 2))
+                counts[0] += 1
+                for back in {period(it.at) for it in events if "save" in it.tokens and period(it.at) >= first}:
+                    counts[1 + (back - first).days // length] += 1
         markup = self.show(kind="retention", first="token=open", again="token=save", every=f"{length}d")
         assert {row[:10]: [int(it) for it in row.split()[1::3]] for row in rows(markup)} == expected
         # The file has the query that can spill.
-        in_file = [int(row["users"]) for row in table_in_file(self.metlog, markup)]
-        assert in_file == [count for first in sorted(expected) for count in expected[first] if count]
+        in_file = [(int(row["users"]), int(row["returned"])) for row in table_in_file(self.metlog, markup)]
+        cells = [[tuple(it[:2])] + [(count, count) for count in it[2:] if count] for _, it in sorted(expected.items())]
+        assert in_file == list(itertools.chain(*cells))
 
 
 def test_numbers_equal_plain_python_for_each_reader(start_metlog):
@@ -251,7 +255,7 @@ def test_a_relative_range_has_all_of_its_first_day(start_metlog):
     midnight = int(time.time()) // DAY * DAY - 2 * DAY
     send(metlog, [midnight - 1, midnight, midnight + DAY - 1])
     markup = result(metlog, every="1d", **{"from": f"-{int(time.time()) - midnight - DAY // 2}s"})
-    assert chart(markup)["values"][0][0] == 2 and [it["count"] for it in table_in_file(metlog, markup)] == ["2"]
+    assert chart(markup)["values"][0][0] == 2 and [it["count"] for it in table_in_file(metlog, markup)][:2] == ["2", "0"]
 
 
 def test_a_group_without_the_field_takes_no_line(start_metlog):
@@ -284,7 +288,9 @@ def test_saved_charts_reopen_in_their_controls_and_mistakes_are_named(start_metl
         {"kind": "measure", "filter": 'fields.a="<b> :x"', "measure": "p97", "field": "ms", "by": "a", "by.2": "token"},
         {"kind": "ratio", "part": "type=a", "whole": "type=b", "every": "2h", "top": "4", "previous": "true"},
         {"kind": "funnel", "step": "type=a", "step.2": "type=b", "step.3": "type=a", "user": "id", "within": "5m"},
-        {"kind": "retention", "first": "type=a", "again": "type=b", "every": "7d"},
+        {"kind": "retention", "first": "type=a", "again": "type=b", "every": "1mo", "new": "true"},
+        {"kind": "measure", "only": "type=a", "measure3": "sum", "field3": "ms", "divide": "3/1", "sort": "2"},
+        {"kind": "histogram", "field": "ms", "width": "0.5"},
     ]:
         address = dict(links(result(metlog, **keys, **{"from": "-3d"})))["Save as report"]
         path = save(metlog, address, query_of(address))
@@ -297,6 +303,9 @@ def test_saved_charts_reopen_in_their_controls_and_mistakes_are_named(start_metl
     for keys, message in [
         ({"measure": "p101", "field": "ms"}, "measure: must be count"),
         ({"measure": "sum"}, "enter the field to measure"),
+        ({"measure2": "count"}, "measure2: repeats an earlier measure"),
+        ({"divide": "2/1"}, "divide: must name two measures"),
+        ({"kind": "histogram", "field": "ms", "width": "-1"}, "width: must be a positive number"),
         ({"every": "0"}, "every: must be a duration"),
         ({"kind": "funnel", "step": "type=a", "step.2": "(type=b"}, "step 2: "),
     ]:

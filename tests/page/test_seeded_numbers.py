@@ -267,7 +267,7 @@ def check_metrics(reader):
     found = {
         seconds(it["time"]): it["rate"] for it in json.loads(reader.page("/explore/export", format="json", sql=saved))
     }
-    assert found == pytest.approx(dict(list(rates.items())[1:-1]))
+    assert found == pytest.approx(rates)
 
 
 def check_logs(reader):

@@ -157,9 +157,9 @@ def test_saved_total_keeps_its_bucket_in_a_shorter_range(metlog):
     page = metlog.get("/series?name=hits&stat=count&from=-8h").decode()
     button = dict(links(page))["Save as report"]
     report = save(metlog, button, dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(button).query)))
-    # Its buckets are still the chart's five minutes, and the incomplete one is left out.
+    # Its buckets are still the chart's five minutes.
     shorter = metlog.get(f"{report}?from={start}&to={start + 400}").decode()
-    assert [bucket["count"] for bucket in export(metlog, dict(links(shorter))["Show SQL"])] == [3]
+    assert [bucket["count"] for bucket in export(metlog, dict(links(shorter))["Show SQL"])] == [3, 4]
 
 
 def test_range_includes_the_windows_that_it_overlaps(metlog):

@@ -48,8 +48,8 @@ pub fn declared(sql: &str, times: &[i64]) -> Option<i64> {
 
 /// True if the starts of two buckets of this length can be so far apart.
 fn is_multiple(gap: i64, length: i64) -> bool {
-    // A day is up to an hour longer or shorter when the clocks change.
-    let slack = if length % (DAY * SECOND) == 0 { 3_600 * SECOND } else { 0 };
+    // A bucket of several hours is up to an hour longer or shorter when the clocks change.
+    let slack = if length > 2 * 3_600 * SECOND { 3_600 * SECOND } else { 0 };
     let longest = gap.saturating_add(slack);
     longest >= length && (longest % length <= 2 * slack || length >= MONTH)
 }

@@ -1,14 +1,46 @@
-//! The days of a time zone, and the buckets of charts, which follow them if they are whole days.
-//! Times are µs since 1970 UTC.
+//! The hours, days, weeks and months of a time zone, which the buckets of charts follow.
+//! Times are µs since 1970 UTC, and a bucket's length is in seconds.
 use arrow::array::timezone::Tz;
-use chrono::{DateTime, NaiveDateTime, TimeDelta, TimeZone};
+use chrono::{DateTime, Datelike, Months, NaiveDateTime, NaiveTime, TimeDelta, TimeZone};
 use metlog_engine::calendar_bucket;
 use metlog_model::sql::string;
-use metlog_model::time::SECOND;
+use metlog_model::time::{HOUR, SECOND};
 use std::ops::Range;
+
+pub use crate::number::MONTH_SECONDS;
 
 /// The usual length of a day.
 pub const DAY_SECONDS: i64 = 86_400;
+/// The usual length of a week, which begins on Monday.
+pub const WEEK_SECONDS: i64 = 7 * DAY_SECONDS;
+/// Every zone in use differs from UTC by a multiple of this.
+const QUARTER_HOUR_SECONDS: i64 = 900;
+
+/// True for buckets that begin at midnight.
+pub fn is_whole_days(seconds: i64) -> bool {
+    seconds % DAY_SECONDS == 0 || seconds == MONTH_SECONDS
+}
+
+/// What a bucket of this length is called, if it is a unit of the calendar.
+pub fn unit_name(seconds: i64) -> Option<&'static str> {
+    match seconds {
+        3_600 => Some("hour"),
+        DAY_SECONDS => Some("day"),
+        WEEK_SECONDS => Some("week"),
+        MONTH_SECONDS => Some("month"),
+        _ => None,
+    }
+}
+
+/// The length of a bucket in SQL.
+pub(crate) fn interval(seconds: i64) -> String {
+    if seconds == MONTH_SECONDS { "interval '1 month'".to_owned() } else { format!("interval '{seconds} seconds'") }
+}
+
+/// The seconds from a bucket's start into the next one, unless a change of clocks has made the bucket longer.
+pub(crate) fn stride(seconds: i64) -> i64 {
+    if seconds == MONTH_SECONDS { 31 * DAY_SECONDS } else { seconds }
+}
 
 /// Where days begin. The default is UTC.
 #[derive(Debug, Clone, Copy, Default)]
@@ -27,16 +59,27 @@ impl Calendar {
 
     /// The SQL for the start of the bucket that `time` is in.
     pub fn bucket_sql(self, seconds: i64, time: &str) -> String {
-        match self.0.is_some() && seconds % DAY_SECONDS == 0 {
-            true => format!("calendar_bucket(interval '{seconds} seconds', {time}, {})", string(&self.name())),
-            false => format!("time_bucket(interval '{seconds} seconds', {time})"),
+        match self.0.is_some() && QUARTER_HOUR_SECONDS % seconds != 0 {
+            true => format!("calendar_bucket({}, {time}, {})", interval(seconds), string(&self.name())),
+            false => format!("time_bucket({}, {time})", interval(seconds)),
         }
     }
 
     /// The start of the bucket that a time is in.
     pub fn start(self, seconds: i64, at: i64) -> i64 {
+        if seconds == MONTH_SECONDS {
+            let first = self.local(at).date().with_day(1);
+            return first.and_then(|day| self.instant(day.and_time(NaiveTime::MIN))).unwrap_or(at);
+        }
         let local = self.0.and_then(|zone| calendar_bucket(seconds * SECOND, at, zone));
         local.unwrap_or_else(|| crate::bucket::start(at, seconds * SECOND))
+    }
+
+    /// The end of the bucket that begins at `start`.
+    pub fn end(self, seconds: i64, start: i64) -> i64 {
+        let usual = start + stride(seconds) * SECOND;
+        let mut later = (0..=24).map(|hours| self.start(seconds, usual + hours * HOUR));
+        later.find(|next| *next > start).unwrap_or(usual)
     }
 
     /// The start of the bucket that is `count` after the one at `start`, or before it if that is negative.
@@ -47,20 +90,39 @@ impl Calendar {
 
     /// The starts of the buckets that overlap a range.
     pub fn starts(self, seconds: i64, range: Range<i64>) -> Vec<i64> {
-        let first = self.start(seconds, range.start);
-        (0..).map(|count| self.shifted(seconds, first, count)).take_while(|start| *start < range.end).collect()
+        let all =
+            std::iter::successors(Some(self.start(seconds, range.start)), |start| Some(self.end(seconds, *start)));
+        all.take_while(|start| *start < range.end).collect()
+    }
+
+    /// The same time of day, some days earlier.
+    pub(crate) fn days_before(self, at: i64, days: i64) -> Option<i64> {
+        self.instant(self.local(at).checked_sub_signed(TimeDelta::try_days(days)?)?)
+    }
+
+    /// The same day and time, some months earlier; the end of that month if it has no such day.
+    pub(crate) fn months_before(self, at: i64, months: i64) -> Option<i64> {
+        let local = self.local(at);
+        let earlier = local.checked_sub_months(Months::new(u32::try_from(months).ok()?))?;
+        if earlier.day() == local.day() {
+            return self.instant(earlier);
+        }
+        self.instant(earlier.date().succ_opt()?.and_time(NaiveTime::MIN))
     }
 
     /// The day that a time is in, as `2026-01-02`.
     pub fn date(self, at: i64) -> String {
-        let time = DateTime::from_timestamp_micros(at).unwrap_or_default();
-        self.0.map_or(time.date_naive(), |zone| time.with_timezone(&zone).date_naive()).to_string()
+        self.local(at).date().to_string()
     }
 
     /// What the zone's clocks show at a time, as `2026-01-02 03:04:05`.
     pub fn readable(self, at: i64) -> String {
-        let local = self.0.zip(DateTime::from_timestamp_micros(at)).map(|(zone, time)| time.with_timezone(&zone));
-        crate::number::readable(local.map_or(at, |time| time.naive_local().and_utc().timestamp_micros()))
+        crate::number::readable(self.local(at).and_utc().timestamp_micros())
+    }
+
+    fn local(self, at: i64) -> NaiveDateTime {
+        let time = DateTime::from_timestamp_micros(at).unwrap_or_default();
+        self.0.map_or(time.naive_utc(), |zone| time.with_timezone(&zone).naive_local())
     }
 
     /// When the zone's clocks first show a time. One that they skip is taken as an hour later.
@@ -69,5 +131,43 @@ impl Calendar {
         let first = |local: NaiveDateTime| zone.from_local_datetime(&local).earliest();
         let found = first(local).or_else(|| first(local.checked_add_signed(TimeDelta::hours(1))?));
         found.map(|time| time.timestamp_micros())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::time::{DAY, MINUTE};
+
+    #[test]
+    fn every_time_lies_in_the_bucket_that_begins_before_it() {
+        for (zone, change) in [
+            ("Europe/Berlin", "2025-03-30"),
+            ("Europe/Berlin", "2025-10-26"),
+            ("America/Los_Angeles", "2025-11-02"),
+            ("America/Santiago", "2025-09-07"),
+            ("Australia/Lord_Howe", "2025-10-05"),
+            ("Australia/Lord_Howe", "2025-04-06"),
+            ("Asia/Kathmandu", "2025-03-01"),
+        ] {
+            let calendar = Calendar::from_name(zone).unwrap();
+            let midnight = calendar.instant(format!("{change}T00:00:00").parse().unwrap()).unwrap();
+            let range = midnight - 2 * DAY..midnight + 3 * DAY;
+            for seconds in [1_800, 3_600, 7_200, 10_800, 21_600, DAY_SECONDS, WEEK_SECONDS, MONTH_SECONDS] {
+                let starts = calendar.starts(seconds, range.clone());
+                for at in range.clone().step_by(15 * MINUTE as usize) {
+                    let listed = starts[starts.partition_point(|start| *start <= at) - 1];
+                    assert_eq!(calendar.start(seconds, at), listed, "{zone}, {seconds} s, {}", calendar.readable(at));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn hours_and_months_begin_when_those_of_the_zone_do() {
+        let calendar = Calendar::from_name("Asia/Kolkata").unwrap();
+        let at = calendar.instant("2024-02-29T13:20:00".parse().unwrap()).unwrap();
+        let starts = [3_600, 21_600, MONTH_SECONDS].map(|seconds| calendar.readable(calendar.start(seconds, at)));
+        assert_eq!(starts, ["2024-02-29 13:00:00", "2024-02-29 12:00:00", "2024-02-01 00:00:00"]);
     }
 }

@@ -12,6 +12,7 @@ pub mod incidents;
 pub mod lists;
 pub mod number;
 pub mod parameter;
+pub mod period;
 pub mod range;
 pub mod saved;
 mod state_file;

@@ -1,6 +1,11 @@
 //! Human-readable numbers, sizes and times.
 use chrono::{DateTime, SecondsFormat, Utc};
 
+/// How a month is typed as the length of a bucket.
+pub(crate) const MONTH: &str = "1mo";
+/// The mean length of a month. As the length of a bucket, this number stands for the months of the calendar.
+pub const MONTH_SECONDS: i64 = 2_629_746;
+
 /// A count with a noun whose plural is regular: `1 file`, `1,200 files`.
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
@@ -19,7 +24,7 @@ pub fn grouped(number: u64) -> String {
     out
 }
 
-/// Formats any number compactly: `1.2k`, `34M`, `0.05`.
+/// Abbreviates a number, for where there is no room: `1.2k`, `34M`, `0.05`.
 pub fn short(value: f64) -> String {
     let size = value.abs();
     for (unit, suffix) in [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k")] {
@@ -30,23 +35,54 @@ pub fn short(value: f64) -> String {
     plain(value, 3)
 }
 
-/// Formats a number compactly with a unit, which may be empty. A thousand of a unit of time become the next: `1.04 s`,
-/// not `1.04k ms`. `bytes` are counted in KiB and so on, and a `ratio` in per cent.
+/// Formats a number for a table, a tooltip or a big number, with a unit that may be empty. `chart.js` does the same.
+///
+/// Counts and amounts have all their digits, and rates, times and percentages about three. A thousand of a unit of
+/// time become the next, `bytes` are counted in KiB and so on, and a `ratio` in per cent.
 pub fn with_unit(value: f64, unit: &str) -> String {
     let is_large = value.abs() >= 1e3;
-    match unit {
-        "" => short(value),
-        "ns" if is_large => with_unit(value / 1e3, "µs"),
-        "us" | "µs" if is_large => with_unit(value / 1e3, "ms"),
-        "ms" if is_large => with_unit(value / 1e3, "s"),
-        "ratio" => format!("{} %", short(100.0 * value)),
+    let digits = match unit {
+        "ns" if is_large => return with_unit(value / 1e3, "µs"),
+        "us" | "µs" if is_large => return with_unit(value / 1e3, "ms"),
+        "ms" if is_large => return with_unit(value / 1e3, "s"),
+        "ratio" => return with_unit(100.0 * value, "%"),
         "bytes" | "bytes/s" => {
             let sign = if value < 0.0 { "-" } else { "" };
-            format!("{sign}{}{}", bytes(value.abs().round() as u64), unit.trim_start_matches("bytes"))
+            return format!("{sign}{}{}", bytes(value.abs().round() as u64), unit.trim_start_matches("bytes"));
         }
-        "s" => format!("{} s", rounded(value)),
-        _ => format!("{} {unit}", short(value)),
+        "%" => percentage(value),
+        "ns" | "us" | "µs" | "ms" | "/s" => rounded(value),
+        "€" | "$" | "£" if value.abs() >= 0.1 => format!("{value:.2}").trim_end_matches(".00").to_owned(),
+        _ => decimal(value),
+    };
+    format!("{}{}{unit}", with_commas(&digits), if unit.is_empty() { "" } else { " " })
+}
+
+/// A number of events per second, without its unit.
+pub fn rate(per_second: f64) -> String {
+    with_commas(&rounded(per_second))
+}
+
+/// With every digit down to the hundredths, and with at least three: `10240.25`, `12.35`, `0.0333`.
+pub fn decimal(value: f64) -> String {
+    if value.abs() >= 1.0 && value.is_finite() { with_places(value, 2) } else { rounded(value) }
+}
+
+/// With up to three digits and two places, but never rounded to 0 or 100, which would say none or all.
+fn percentage(value: f64) -> String {
+    let margin = value.abs().min((100.0 - value).abs());
+    match margin {
+        1e-9..0.01 => with_places(value, -margin.log10().floor() as usize),
+        ..1.0 => with_places(value, 2),
+        _ => rounded(value),
     }
+}
+
+/// Separates the thousands in the digits of a number.
+fn with_commas(number: &str) -> String {
+    let (sign, digits) = number.split_at(usize::from(number.starts_with('-')));
+    let (whole, fraction) = digits.split_at(digits.find('.').unwrap_or(digits.len()));
+    whole.parse().map_or_else(|_| number.to_owned(), |whole| format!("{sign}{}{fraction}", grouped(whole)))
 }
 
 /// With three significant digits, but every digit before the point: `0.0333`, `12.3`, `12346`.
@@ -64,6 +100,11 @@ fn plain(value: f64, digits: usize) -> String {
     }
     let whole = value.abs().log10().floor() as i32 + 1;
     let places = usize::try_from((digits as i32 - whole).max(0)).unwrap_or(0).min(9);
+    with_places(value, places)
+}
+
+/// Without trailing zeros.
+fn with_places(value: f64, places: usize) -> String {
     let text = format!("{value:.places$}");
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
 }
@@ -92,8 +133,11 @@ pub fn span(seconds: f64) -> String {
     }
 }
 
-/// Seconds as they would be typed, without rounding: `90s`, `5m`, `36h`, `7d`.
+/// Seconds as they would be typed, without rounding: `90s`, `5m`, `36h`, `7d`, `1mo`.
 pub fn length(seconds: i64) -> String {
+    if seconds == MONTH_SECONDS {
+        return MONTH.to_owned();
+    }
     let units = [(86_400, "d"), (3_600, "h"), (60, "m")];
     let (size, unit) = units.into_iter().find(|(size, _)| seconds % size == 0).unwrap_or((1, "s"));
     format!("{}{unit}", seconds / size)
@@ -129,11 +173,33 @@ mod tests {
         assert_eq!([short(1_234.0), short(-5.67e7), short(1e15)], ["1.23k", "-56.7M", "1000T"]);
         assert_eq!([1.0 / 30.0, 12.345, 12_345.6, -1.234e-12].map(rounded), ["0.0333", "12.3", "12346", "-1.23e-12"]);
         let measures = [(1_040.0, "ms"), (999.0, "ms"), (2.5e6, "us"), (4e6, "ms"), (1_040.0, "€")];
-        let expected = ["1.04 s", "999 ms", "2.5 s", "4000 s", "1.04k €"];
+        let expected = ["1.04 s", "999 ms", "2.5 s", "4,000 s", "1,040 €"];
         assert_eq!(measures.map(|(value, unit)| with_unit(value, unit)), expected);
         assert_eq!([with_unit(0.25, "ratio"), with_unit(-1_536.0, "bytes/s")], ["25 %", "-1.5 KiB/s"]);
         assert_eq!([bytes(0), bytes(1_536), bytes(5 << 30)], ["0 B", "1.5 KiB", "5.0 GiB"]);
         assert_eq!([span(0.05), span(42.0), span(600.0), span(90_000.0)], ["50 ms", "42 s", "10 min", "25 h"]);
+    }
+
+    #[test]
+    fn amounts_are_exact_and_rates_have_few_digits() {
+        for (value, unit, expected) in [
+            (10_240.25, "", "10,240.25"),
+            (-1_234_567.0, "", "-1,234,567"),
+            (0.1 + 0.2, "", "0.3"),
+            (11_734.5, "€", "11,734.50 €"),
+            (1_100.0, "€", "1,100 €"),
+            (1_234.56, "/s", "1,235 /s"),
+            (46.094, "%", "46.1 %"),
+            (0.0845, "%", "0.08 %"),
+            (0.000_31, "%", "0.0003 %"),
+            (99.96, "%", "99.96 %"),
+            (99.999_2, "%", "99.9992 %"),
+            (100.0, "%", "100 %"),
+            (0.0, "%", "0 %"),
+            (f64::INFINITY, "", "inf"),
+        ] {
+            assert_eq!(with_unit(value, unit), expected);
+        }
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! A view's time range, as typed in its URL: relative or absolute.
-use crate::calendar::{Calendar, DAY_SECONDS};
+use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, WEEK_SECONDS};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime};
 use metlog_model::duration::millis;
 
@@ -13,6 +13,26 @@ pub const QUICK: [(&str, &str); 8] = [
     ("-24h", "24 hours"),
     ("-7d", "7 days"),
     ("-30d", "30 days"),
+];
+
+/// The presets that follow the calendar: start, end and label.
+pub const CALENDAR: [(&str, &str, &str); 6] = [
+    ("today", "now", "Today"),
+    ("yesterday", "today", "Yesterday"),
+    ("this week", "now", "This week"),
+    ("last week", "this week", "Last week"),
+    ("this month", "now", "This month"),
+    ("last month", "this month", "Last month"),
+];
+
+/// The words for the start of a unit of the calendar, with the unit's seconds and how many units ago that is.
+const NAMED: [(&str, i64, i64); 6] = [
+    ("today", DAY_SECONDS, 0),
+    ("yesterday", DAY_SECONDS, 1),
+    ("this week", WEEK_SECONDS, 0),
+    ("last week", WEEK_SECONDS, 1),
+    ("this month", MONTH_SECONDS, 0),
+    ("last month", MONTH_SECONDS, 1),
 ];
 
 /// The default start of a view's range.
@@ -97,10 +117,23 @@ impl Range {
         Range { from: FROM.to_owned(), to: "now".to_owned(), start: now - 3_600 * SECOND, end: now }
     }
 
-    /// Its label: `1 hour`, or its two bounds.
+    /// A range that does not move with the clock.
+    pub(crate) fn from_instants(start: Micros, end: Micros) -> Range {
+        Range { from: crate::number::iso(start), to: crate::number::iso(end), start, end }
+    }
+
+    /// Its label: `Last 14 days`, `Yesterday`, or its two bounds.
     pub fn title(&self) -> String {
-        let quick = QUICK.iter().find(|(typed, _)| self.to == "now" && *typed == self.from);
-        quick.map_or_else(|| format!("{} to {}", self.from, self.to), |(_, words)| format!("Last {words}"))
+        if let Some((.., label)) = CALENDAR.iter().find(|(from, to, _)| *from == self.from && *to == self.to) {
+            return (*label).to_owned();
+        }
+        let length = self.from.strip_prefix('-').filter(|_| self.to == "now").and_then(in_words);
+        length.map_or_else(|| format!("{} to {}", self.from, self.to), |words| format!("Last {words}"))
+    }
+
+    /// True for a range such as `-7d` to `now`.
+    pub fn is_trailing(&self) -> bool {
+        self.to == "now" && is_relative(&self.from)
     }
 
     /// A round bucket length that splits the range into about `count` buckets.
@@ -129,7 +162,7 @@ pub fn timestamp(micros: Micros) -> String {
     format!("timestamp '{}'", crate::number::iso(micros))
 }
 
-/// Reads one end of a range: `now`, `-1h`, `now-90s`, `today`, `yesterday`, a date, a date with a time, or a number of
+/// Reads one end of a range: `now`, `-1h`, `now-90s`, `today`, `last week`, a date, a date with a time, or a number of
 /// seconds, milliseconds or microseconds since 1970. Without a zone, times are UTC.
 ///
 /// # Errors
@@ -145,17 +178,43 @@ pub fn moment_in(calendar: Calendar, typed: &str, now: Micros) -> Option<Micros>
     if let Some(offset) = lower.strip_prefix("now").or_else(|| lower.strip_prefix('-').map(|_| lower.as_str())) {
         return relative(offset, now);
     }
-    let today = || calendar.start(DAY_SECONDS, now);
-    match lower.as_str() {
-        "today" => Some(today()),
-        "yesterday" => Some(calendar.shifted(DAY_SECONDS, today(), -1)),
-        _ => absolute(calendar, text).or_else(|| epoch(text)),
+    match named(text) {
+        Some((seconds, back)) => Some(calendar.shifted(seconds, calendar.start(seconds, now), -back)),
+        None => absolute(calendar, text).or_else(|| epoch(text)),
     }
+}
+
+/// For a word such as `last week`: the seconds of its unit, and how many units ago it began.
+pub(crate) fn named(typed: &str) -> Option<(i64, i64)> {
+    let found = NAMED.iter().find(|(word, ..)| word.eq_ignore_ascii_case(typed.trim()));
+    found.map(|&(_, seconds, back)| (seconds, back))
+}
+
+/// True for a time such as `-7d`, which is counted back from the present.
+pub(crate) fn is_relative(typed: &str) -> bool {
+    typed.trim_start_matches("now").starts_with('-')
+}
+
+/// The length of a range that begins at `from`, if that is the same at all times. `last week` counts as one week.
+pub(crate) fn usual_length(from: &str) -> Option<Micros> {
+    let length = match named(from) {
+        Some((seconds, back)) => back * seconds * SECOND,
+        None => -moment(from, 0).ok()?,
+    };
+    (length > 0).then_some(length)
+}
+
+/// `14d` as `14 days`.
+fn in_words(length: &str) -> Option<String> {
+    let units = [('s', "second"), ('m', "minute"), ('h', "hour"), ('d', "day"), ('w', "week")];
+    let (count, noun) = units.into_iter().find_map(|(sign, noun)| Some((length.strip_suffix(sign)?, noun)))?;
+    Some(crate::number::counted(count.parse().ok()?, noun))
 }
 
 fn unreadable(typed: &str) -> String {
     format!(
-        "invalid time `{typed}`: use -15m, -1h, -7d, now, today, 2026-01-02, 2026-01-02 03:04:05 or 2026-01-02T03:04:05Z"
+        "invalid time `{typed}`: use -15m, -1h, -7d, now, today, last week, 2026-01-02, 2026-01-02 03:04:05 or \
+         2026-01-02T03:04:05Z"
     )
 }
 
@@ -219,6 +278,10 @@ mod tests {
             ("2026-01-02", -11_045),
             ("today", -11_045),
             ("yesterday", -11_045 - 86_400),
+            ("this week", -11_045 - 4 * 86_400),
+            ("Last Week", -11_045 - 11 * 86_400),
+            ("this month", -11_045 - 86_400),
+            ("last month", -11_045 - 32 * 86_400),
             ("1767323045", 0),
             ("1767323045000", 0),
             ("1767323045000000", 0),
@@ -268,6 +331,9 @@ mod tests {
     fn a_range_begins_before_it_ends() {
         let range = Range::read("-3h", "now", NOW).unwrap();
         assert_eq!((range.end - range.start, range.title().as_str()), (10_800 * SECOND, "Last 3 hours"));
+        let title = |from, to| Range::read(from, to, NOW).unwrap().title();
+        assert_eq!([title("-14d", "now"), title("-1d", "now")], ["Last 14 days", "Last 1 day"]);
+        assert_eq!([title("yesterday", "today"), title("-1h30m", "now")], ["Yesterday", "-1h30m to now"]);
         assert!(Range::read("now", "-1h", NOW).unwrap_err().contains("not before"));
         assert_eq!(Range::usual(NOW).bucket_seconds(60), 60);
         assert_eq!(Range::read("-7d", "now", NOW).unwrap().bucket_seconds(100), 7_200);

@@ -1,8 +1,11 @@
 // Charts over time: uPlot in the place of what the server has drawn, from the numbers that the server sent with it.
+import { short, withUnit } from "./number.js";
 import { offset, readable, zone } from "./time.js";
 
 /** A drag shorter than this is a click. */
 const DRAG_MIN_PX = 6;
+/** The length that the server gives to buckets of a month. */
+const MONTH_SECONDS = 2_629_746;
 
 /** What all charts of the page mark, the latest first.
  * @type {{at: number, service: string, label: string}[]} */
@@ -27,26 +30,50 @@ function colour(name) {
 
 const faint = (rgb, share) => rgb.replace(/^rgb\((.*)\)$/, (_, parts) => `rgb(${parts.replaceAll(",", " ")} / ${share})`);
 
-/** A number in few characters: 1.2k, 34M, 0.05. */
-export function short(value) {
-  const size = Math.abs(value);
-  for (const [unit, suffix] of [[1e12, "T"], [1e9, "G"], [1e6, "M"], [1e3, "k"]]) {
-    if (size >= unit) return `${Number((value / unit).toPrecision(3))}${suffix}`;
-  }
-  return String(Number(value.toPrecision(4)));
+/** True for a series that is drawn as bars. That of an earlier period is always a line. */
+const isBar = (data, at) => data.stack && at < data.current;
+
+/** For each bucket that the time range cuts, its index and that of its neighbour. */
+function cutBuckets({ cut: [isFirstCut, isLastCut], times: { length } }) {
+  if (length === 1) return isFirstCut || isLastCut ? [[0, 0]] : [];
+  return [...(isFirstCut ? [[0, 1]] : []), ...(isLastCut ? [[length - 1, length - 2]] : [])];
 }
 
-/** The same with a unit. A thousand of a unit of time become the next: 1.04 s, not 1.04k ms. */
-function withUnit(value, unit) {
-  const next = new Map([["ns", "µs"], ["us", "ms"], ["µs", "ms"], ["ms", "s"]]).get(unit);
-  if (next && Math.abs(value) >= 1e3) return withUnit(value / 1e3, next);
-  if (unit === "ratio") return `${short(100 * value)} %`;
-  if (unit === "bytes" || unit === "bytes/s") {
-    const power = Math.min(Math.max(Math.floor(Math.log2(Math.abs(value)) / 10), 0), 4);
-    return `${Number((value / 1024 ** power).toPrecision(4))} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}${unit.slice("bytes".length)}`;
+/** Hatches the bars of incomplete buckets, which would otherwise look like a fall. */
+function hatchBars({ ctx, bbox, valToPos }, data) {
+  for (const [index] of cutBuckets(data)) {
+    const [left, right] = [data.times[index], data.times[index] + 0.9 * data.bucket].map((seconds) => valToPos(seconds, "x", true));
+    ctx.save();
+    ctx.beginPath();
+    ctx.rect(left, bbox.top, right - left, bbox.height);
+    ctx.clip();
+    ctx.beginPath();
+    for (let x = left - bbox.height; x < right; x += 8 * uPlot.pxRatio) {
+      ctx.moveTo(x, bbox.top + bbox.height);
+      ctx.lineTo(x + bbox.height, bbox.top);
+    }
+    Object.assign(ctx, { strokeStyle: colour("--card"), lineWidth: 2 * uPlot.pxRatio });
+    ctx.stroke();
+    ctx.restore();
   }
-  if (unit === "s") return `${Number(value.toPrecision(4))} s`;
-  return unit ? `${short(value)} ${unit}` : short(value);
+}
+
+/** Dashes the ends of lines that lead to an incomplete bucket. `gapsAtCuts` leaves them out of the lines themselves. */
+function dashEnds(plot, data) {
+  for (const [at, values] of data.values.slice(0, data.current).entries()) {
+    for (const ends of cutBuckets(data)) {
+      if (plot.series[plot.metlogOrder?.[at]]?.show === false || ends.some((index) => values[index] == null)) continue;
+      const [from, to] = ends.map((index) => [plot.valToPos(data.times[index], "x", true), plot.valToPos(values[index], "y", true)]);
+      drawDashed(plot.ctx, `--${data.colours[at]}`, from, to);
+    }
+  }
+}
+
+/** The gaps of a line in pixels, with those that `dashEnds` fills. */
+function gapsAtCuts(plot, data, values, gaps) {
+  const drawn = cutBuckets(data).filter((ends) => ends.every((index) => values[index] != null));
+  const more = drawn.map((ends) => ends.map((index) => Math.round(plot.valToPos(data.times[index], "x", true))).sort((one, two) => one - two));
+  return [...gaps, ...more].sort(([one], [two]) => one - two);
 }
 
 /** Shades the times at which an alert would have fired. */
@@ -119,10 +146,11 @@ function joined(values, times, reach) {
   return drawn;
 }
 
-/** Each series on top of those before it. */
-function stacked(values) {
+/** Each of the first `count` series on top of those before it. */
+function stacked(values, count) {
   const sums = [];
-  return values.map((series) => series.map((value, at) => (sums[at] = (sums[at] ?? 0) + (value ?? 0))));
+  const onTop = (series) => series.map((value, at) => (sums[at] = (sums[at] ?? 0) + (value ?? 0)));
+  return values.map((series, at) => (at < count ? onTop(series) : series));
 }
 
 /** The time range, widened so that the first bucket and the last bar are not clipped. */
@@ -135,8 +163,13 @@ function extent({ range: [from, to], times, stack, bucket }) {
  * @param {number} index */
 function endOf({ times, bucket }, index) {
   const gap = times[index + 1] - times[index];
-  if (gap > 0.95 * bucket && gap < 1.15 * bucket) return times[index + 1];
+  if (gap > 0.9 * bucket && gap < 1.15 * bucket) return times[index + 1];
   const start = times[index];
+  if (bucket === MONTH_SECONDS) {
+    const local = new Date((start + offset(start)) * 1000);
+    const next = Date.UTC(local.getUTCFullYear(), local.getUTCMonth() + 1) / 1000;
+    return next - offset(next);
+  }
   const isLocalDays = bucket % 86_400 === 0 && (start + offset(start)) % 86_400 === 0;
   return start + bucket + (isLocalDays ? offset(start) - offset(start + bucket) : 0);
 }
@@ -252,10 +285,17 @@ function tooltip(data, shownValues) {
   return { tip, draw };
 }
 
+/** The series in the order in which they are drawn. A bar that lies above comes first, so that those below cover it. */
+function drawingOrder(data) {
+  const all = [...data.names.keys()];
+  return [...all.filter((at) => isBar(data, at)).reverse(), ...all.filter((at) => !isBar(data, at))];
+}
+
 /** Stacks only the series that are shown, so that no bar stands on a hidden one. */
 function restack(data, plot) {
   const shown = data.values.map((values, at) => (plot.series[plot.metlogOrder[at]].show ? values : values.map(() => 0)));
-  plot.setData([data.times, ...stacked(shown).reverse()]);
+  const values = stacked(shown, data.current);
+  plot.setData([data.times, ...drawingOrder(data).map((at) => values[at])]);
 }
 
 function legend(figure, data, plot) {
@@ -282,10 +322,8 @@ function legend(figure, data, plot) {
 export function chart(figure, choose) {
   const data = JSON.parse(figure.dataset.chart);
   const place = figure.querySelector(".plot");
-  const values = data.stack ? stacked(data.values) : data.values.map((line, at) => joined(line, data.times, data.reach[at]));
-  // What lies above is drawn first, so that what lies below covers it.
-  const order = data.names.map((_, at) => at);
-  if (data.stack) order.reverse();
+  const values = data.stack ? stacked(data.values, data.current) : data.values.map((line, at) => joined(line, data.times, data.reach[at]));
+  const order = drawingOrder(data);
   const { tip, draw } = tooltip(data, data.values);
   // Left to itself, uPlot makes a bar as wide as the distance to the next, however many empty buckets lie between.
   const disp = { x0: { unit: 1, values: () => data.times }, size: { unit: 1, values: () => [0.9 * data.bucket] } };
@@ -298,12 +336,13 @@ export function chart(figure, choose) {
   const isLonely = (at) => data.values[at].filter((value) => value != null).length < 40;
   const series = order.map((at) => ({
     label: data.names[at],
-    stroke: () => (data.stack ? colour("--card") : colour(`--${data.colours[at]}`)),
+    stroke: () => colour(isBar(data, at) ? "--card" : data.stack ? "--ink" : `--${data.colours[at]}`),
     dash: at >= data.current ? [4, 4] : undefined,
-    fill: data.stack ? () => colour(`--${data.colours[at]}`) : () => (data.names.length === 1 ? faint(colour(`--${data.colours[at]}`), 0.12) : undefined),
-    width: data.stack ? 0 : 1.5,
+    fill: isBar(data, at) ? () => colour(`--${data.colours[at]}`) : () => (data.names.length === 1 ? faint(colour(`--${data.colours[at]}`), 0.12) : undefined),
+    width: isBar(data, at) ? 0 : 1.5,
     alpha: at >= data.current ? 0.6 : 1,
-    paths: bars,
+    paths: isBar(data, at) ? bars : undefined,
+    gaps: (plot, _, __, ___, gaps) => (at < data.current ? gapsAtCuts(plot, data, data.values[at], gaps) : gaps),
     points: {
       show: !data.stack && isLonely(at),
       filter: (_, __, show) => (show || data.stack ? null : isolated(data.values[at])),
@@ -314,7 +353,7 @@ export function chart(figure, choose) {
   const axis = () => ({
     stroke: () => colour("--soft"),
     grid: { stroke: () => colour("--line"), width: 1 },
-    ticks: { stroke: () => colour("--line"), width: 1 },
+    ticks: { stroke: () => colour("--line"), width: 1, size: 4 },
     font: "11px system-ui, sans-serif",
   });
   const isBytes = data.unit.startsWith("bytes");
@@ -334,15 +373,15 @@ export function chart(figure, choose) {
       },
     },
     axes: [
-      { ...axis(), space: 90, values: ticks },
-      { ...axis(), size: isBytes ? 76 : 56, values: (_, ticks) => ticks.map((tick) => withUnit(tick, axisUnit)) },
+      { ...axis(), size: 36, gap: 2, space: 90, values: ticks },
+      { ...axis(), size: isBytes ? 76 : 56, values: (_, ticks) => ticks.map((tick) => withUnit(tick, axisUnit, short)) },
     ],
     series: [{}, ...series],
     cursor: { drag: { x: true, y: false, setScale: false }, points: { size: data.stack ? 0 : 6 }, sync: { key: "time" }, ...(data.stack && { dataIdx: barAt }) },
     legend: { show: false },
     hooks: {
       drawAxes: [(plot) => drawFiring(plot, data)],
-      draw: [(plot) => drawThresholds(plot, data), (plot) => { figure.dataset.marked = drawDeploys(plot).join(", "); }],
+      draw: [(plot) => (data.stack ? hatchBars : dashEnds)(plot, data), (plot) => drawThresholds(plot, data), (plot) => { figure.dataset.marked = drawDeploys(plot).join(", "); }],
       setCursor: [draw],
       setSelect: [(plot) => {
         const { left, width } = plot.select;

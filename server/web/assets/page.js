@@ -1,6 +1,7 @@
 // What every view needs: times in the reader's zone, charts, the time range, light and dark, and loading again.
 import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
+import { redrawOnChange } from "./redraw.js";
 import { refreshEvery } from "./refresh.js";
 import "./search.js";
 import { localise, offerAges, rememberZone } from "./time.js";
@@ -95,11 +96,12 @@ offerAges();
 picker();
 theme();
 document.addEventListener("keydown", (event) => {
-  const box = document.querySelector("main input[type=search]");
+  const box = document.querySelector("main :is(input[type=search], [data-search])");
   if (event.key !== "/" || !box || event.composedPath().some((it) => it.matches?.("input, textarea, select, [contenteditable]"))) return;
   event.preventDefault();
   box.focus();
 });
 enliven(document);
+redrawOnChange(enliven);
 const seconds = Number(document.querySelector('meta[name="refresh-seconds"]')?.content);
 if (seconds > 0) refreshEvery(seconds, enliven);

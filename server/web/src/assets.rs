@@ -48,6 +48,8 @@ assets! {
     "page.js",
     "time.js",
     "calendar.js",
+    "number.js",
+    "redraw.js",
     "search.js",
     "chart.js",
     "live.js",

@@ -76,11 +76,11 @@ impl Cell {
         }
     }
 
-    /// Renders a readable table cell: fractions show three significant digits, and the rest on demand.
+    /// Renders a readable table cell: a fraction has two places or three digits, and the rest on demand.
     pub fn show_rounded(&self) -> Markup {
         match self {
             Cell::Number(digits, number) if digits.contains('.') => {
-                html! { span title=(digits) { (number::rounded(*number)) } }
+                html! { span title=(digits) { (number::decimal(*number)) } }
             }
             other => other.show(),
         }

@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, FutureExt};
 use metlog_engine::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::incidents::Reader;
+use metlog_reports::period::Shift;
 use metlog_reports::range::{Micros, Range, Zone};
 use metlog_reports::statement::{Language, Prepared, Statement};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -108,6 +109,11 @@ impl RequestContext {
         self.get("zone").and_then(Calendar::from_name).unwrap_or_default()
     }
 
+    /// The way from the time range to its previous period.
+    pub(crate) fn shift(&self) -> Shift {
+        Shift::new(&self.range, self.calendar(), self.now)
+    }
+
     /// The starts of the buckets that overlap the time range.
     pub(crate) fn bucket_starts(&self, seconds: i64) -> Vec<Micros> {
         self.calendar().starts(seconds, self.range.start..self.range.end)
@@ -148,6 +154,19 @@ impl RequestContext {
         {
             self.range = range;
             self.range_error = None;
+        }
+    }
+
+    /// Sets the time range that a report or a dashboard was saved with, unless the URL gives one.
+    pub(crate) fn open_saved(&mut self, from: Option<&str>, to: Option<&str>) {
+        let from = from.unwrap_or(metlog_reports::range::FROM);
+        if self.get("from").is_some() || self.get("to").is_some() {
+            self.begin_at(from);
+            return;
+        }
+        match Range::read_in(self.calendar(), from, to.unwrap_or("now"), self.now) {
+            Ok(range) => self.range = range,
+            Err(error) => self.range_error = Some(error.to_string()),
         }
     }
 

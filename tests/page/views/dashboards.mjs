@@ -49,7 +49,7 @@ async function edit(browser, page) {
   for (const key of ["ArrowLeft", "ArrowLeft", "ArrowLeft", "ArrowUp"]) await button(page, "Resize: Errors").press(key);
   assert.deepEqual(await layout(page), ["Errors 3×3", "By logger 6×4"]);
   const column = (await page.locator(".panels").boundingBox()).width / 12;
-  await drag(page, button(page, "Resize: By logger"), (x, y) => [x + 3 * column, y + 65]);
+  await drag(page, button(page, "Resize: By logger"), (x, y) => [x + 3 * column, y + 82]);
   await drag(page, button(page, "Move: By logger"), (_, y) => [column, y + 40]);
   assert.deepEqual(await layout(page), ["By logger 9×5", "Errors 3×3"]);
   await browser.judge(page, "dashboard-editing");
@@ -76,6 +76,7 @@ async function choose(browser, page) {
 async function refresh(page, server) {
   await follow(page, link(page, "5s"));
   await page.locator(".legend button").first().click();
+  await page.locator(".more summary").first().press("Enter");
   await page.locator(".numbers summary").press("Enter");
   await page.evaluate(() => {
     const look = () => {

@@ -17,7 +17,7 @@ const OWN: [(&str, &str, &str); 46] = [
     (
         "calendar_bucket",
         "calendar_bucket(interval, timestamp, zone)",
-        "Like time_bucket, but intervals of whole days begin at midnight in the time zone.",
+        "Like time_bucket, but by the clocks and the calendar of the time zone.",
     ),
     ("cohorts", "cohorts(hash, period, is_first, is_again)", "The users of each first period, and their return."),
     ("date_add", "date_add(date, days)", "The date that many days later."),

@@ -5,7 +5,7 @@ use super::instances::label_name;
 use crate::chart::Template;
 use crate::number::rounded;
 use crate::parameter::{INTERVAL, RATE_INTERVAL, Value as Literal, bucket_seconds};
-use crate::range::{Micros, Range, moment};
+use crate::range::{Micros, Range, usual_length};
 use crate::statement::{Language, Prepared, Statement};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -171,8 +171,7 @@ impl Rule {
         };
         let time = |key: &str, default: Duration| duration(alert, key, default).map_err(invalid);
         // The window defaults to the report's time range.
-        let shown =
-            report.get("from").and_then(Value::as_str).and_then(|from| moment(from, 0).ok()).filter(|at| *at < 0);
+        let shown = report.get("from").and_then(Value::as_str).and_then(usual_length);
         let shown = shown.map_or(WINDOW, |at| Duration::from_micros(at.unsigned_abs()));
         let every = time("every", EVERY)?;
         let hold = time("for", Duration::ZERO)?;

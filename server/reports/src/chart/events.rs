@@ -1,5 +1,7 @@
 //! The rows that a chart is made of: a table and a search.
 use super::keys::{InvalidChart, Keys};
+use crate::calendar::{interval, stride};
+use metlog_engine::trace::find::span_weight;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, term};
@@ -71,9 +73,14 @@ impl Events {
 
     /// The table and its `where`, for the rows from `start` until `:to`.
     pub(super) fn since(&self, start: &str) -> String {
+        self.between(start, ":to")
+    }
+
+    /// The table and its `where`, for the rows between two times.
+    pub(super) fn between(&self, start: &str, end: &str) -> String {
         let within = match self.source {
-            Source::Counters => format!("timestamp > {start} and timestamp <= :to and kind in ('counter', 'timer')"),
-            _ => format!("timestamp >= {start} and timestamp < :to"),
+            Source::Counters => format!("timestamp > {start} and timestamp <= {end} and kind in ('counter', 'timer')"),
+            _ => format!("timestamp >= {start} and timestamp < {end}"),
         };
         let search = if self.filter.is_all() { String::new() } else { format!(" and ({})", self.filter.to_sql()) };
         format!("{}\n      where {within}{search}", self.source.table().name())
@@ -85,14 +92,47 @@ impl Events {
         format!("calendar_bucket({length}, {time}, :time_zone)")
     }
 
+    /// The SQL for how many a row stands for, unless that is always one. `is_scaled` counts the spans that sampling
+    /// dropped.
+    pub(super) fn weight(&self, is_scaled: bool) -> Option<&'static str> {
+        match self.source {
+            Source::Logs => None,
+            Source::Spans => is_scaled.then_some(span_weight(true)),
+            Source::Counters => Some("count"),
+        }
+    }
+
     /// A title with the search after it.
     pub(super) fn titled(&self, title: &str) -> String {
         if self.filter.is_all() { title.to_owned() } else { format!("{title}: {}", self.filter) }
     }
 }
 
-pub(super) fn interval(seconds: i64) -> String {
-    format!("interval '{seconds} seconds'")
+/// The SQL for the length of a chart's buckets.
+#[derive(Debug, Clone)]
+pub(super) struct Buckets {
+    pub(super) length: String,
+    stride: String,
+}
+
+impl Buckets {
+    pub(super) fn from_seconds(seconds: i64) -> Buckets {
+        Buckets { length: interval(seconds), stride: interval(stride(seconds)) }
+    }
+
+    /// Buckets whose length depends on the time range.
+    pub(super) fn from_sql(length: &str) -> Buckets {
+        Buckets { length: length.to_owned(), stride: length.to_owned() }
+    }
+
+    /// The SQL for the seconds of the bucket at `start` that lie in the time range. A bucket can be an hour longer than
+    /// usual when the clocks change.
+    pub(super) fn seconds_covered(&self, start: &str) -> String {
+        let Buckets { length, stride } = self;
+        let bucket_at = |more: &str| format!("calendar_bucket({length}, {start} + {stride}{more}, :time_zone)");
+        let end = format!("coalesce(nullif({}, {start}), {})", bucket_at(""), bucket_at(" + interval '1 hour'"));
+        format!("extract(epoch from least({end}, :to) - greatest({start}, :from))")
+    }
 }
 
 /// The search for the rows that match all of these. Empty ones match every row.

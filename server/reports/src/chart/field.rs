@@ -107,6 +107,27 @@ impl Field {
         format!("try_cast({} as double)", self.value())
     }
 
+    /// Like [`Field::number`], and null for infinity and NaN too, of which one would spoil its whole group.
+    pub(super) fn finite_number(&self) -> String {
+        // Infinity times 0 is NaN.
+        format!("case when not isnan({0} * 0) then {0} end", self.number())
+    }
+
+    /// The search for the rows whose number is at least `from`, and less than `below` if that is given.
+    pub fn search_between(&self, from: f64, below: Option<f64>) -> String {
+        let between = |name: &str, factor: f64| {
+            let compared =
+                |sign: &str, bound: f64| term(name, sign, &format!("{}", (bound * factor * 1e9).round() / 1e9));
+            let upper = below.map(|below| format!(" {}", compared("<", below))).unwrap_or_default();
+            compared(">=", from) + &upper
+        };
+        match &self.place {
+            Place::Entries(entries) => Vec::from_iter(entries.iter().map(|entry| between(entry, 1.0))).join(" or "),
+            Place::Duration => between("duration_nanos", 1e6),
+            _ => between(&self.name, 1.0),
+        }
+    }
+
     /// The search for the rows that have this value, or none at all.
     pub fn search(&self, value: Option<&str>) -> String {
         let lacks = |name: &String| term(name, "!~", "");

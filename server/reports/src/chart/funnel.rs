@@ -1,14 +1,18 @@
-//! A funnel: how many users took each of several steps in order, within a time of the first.
-use super::events::{Events, interval, service_label};
+//! A funnel: how many users took each of several steps in order, within a time of the first. The time range selects
+//! who starts, so later steps are read beyond it.
+use super::events::{Events, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
-use crate::calendar::DAY_SECONDS;
+use crate::calendar::{DAY_SECONDS, interval};
+use metlog_model::sql::{identifier, string};
 use metlog_model::time::SECOND;
 use metlog_read::filter::Filter;
 
-pub(super) const KEYS: &[&str] = &["of", "filter", "user", "step", "within", "previous"];
+pub(super) const KEYS: &[&str] = &["of", "filter", "user", "step", "within", "previous", "by", "left", "group"];
 /// As many as SQL's `funnel_steps` takes.
 pub const STEPS_MAX: usize = 8;
+/// The end of the time range in µs.
+const TO: &str = "cast(extract(epoch from :to) * 1e6 as bigint)";
 
 /// The kind `funnel`.
 #[derive(Debug, Clone)]
@@ -23,6 +27,12 @@ pub struct Funnel {
     pub within: i64,
     /// True if the previous period is shown too.
     pub has_previous: bool,
+    /// The field that tells groups apart. A user has its value at their first step.
+    pub by: Option<Field>,
+    /// The step, counted from 1, after which the listed users left. The chart then is that list.
+    pub left: Option<usize>,
+    /// The value of `by` that the list is narrowed to.
+    group: Option<String>,
 }
 
 impl Funnel {
@@ -38,57 +48,105 @@ impl Funnel {
         }
         let user = Field::new(table, keys.get("user").unwrap_or("user"));
         let within = keys.seconds("within")?.unwrap_or(DAY_SECONDS);
-        Ok(Funnel { events, user, steps, within, has_previous: keys.is_set("previous")? })
+        let by = keys.get("by").map(|name| Field::new(table, name));
+        if by.as_ref().is_some_and(Field::is_list) {
+            return Err(InvalidChart::new("by", "must be a field with one value, since a user is in one group"));
+        }
+        Ok(Funnel {
+            has_previous: keys.is_set("previous")?,
+            left: keys.number("left", steps.len() - 1)?,
+            group: keys.get("group").filter(|_| by.is_some()).map(str::to_owned),
+            events,
+            user,
+            steps,
+            within,
+            by,
+        })
     }
 
-    pub(super) fn title(&self) -> String {
+    /// What it shows, in words.
+    pub fn title(&self) -> String {
         let steps = Vec::from_iter(self.steps.iter().map(Filter::to_string));
-        self.events.titled(&format!("Funnel {}", steps.join(" → ")))
+        let narrowed =
+            self.by.as_ref().zip(self.group.as_ref()).map(|(by, value)| format!(" with {} {value}", by.name));
+        let by = self.by.as_ref().map(|by| format!(" by {}", by.name));
+        self.events.titled(&match self.left {
+            Some(step) => format!("Users{} who left after {}", narrowed.unwrap_or_default(), steps[step - 1]),
+            None => format!("Funnel {}{}", steps.join(" → "), by.unwrap_or_default()),
+        })
     }
 
     /// The percentage who took all steps, of those whose time for it ran out in the alert's window. Later starters may
     /// still finish, so there is no value while they are the only ones. If nobody took the first step, it is 0.
     pub(super) fn alert_sql(&self) -> String {
+        let is_by_service = self.by.as_ref().is_some_and(|by| by.name == "service");
         format!(
-            "{histories},\nusers as (\n  select funnel_steps(history, {within}, \
-             cast(extract(epoch from :to) * 1e6 as bigint) - {within}) as steps,\n         \
+            "{histories},\nusers as (\n  select *, funnel_steps(history, {within}, {TO} - {within}) as steps,\n         \
              funnel_steps(history, {within}) > 0 as has_started from histories)\n\
-             select {service}coalesce({percent}, 0) as percent\nfrom users\n\
+             select {service}{key}coalesce({percent}, 0) as percent\nfrom users{grouping}\n\
              having {first} > 0 or count(*) filter (where has_started) = 0",
-            histories = self.histories(&format!(":from - {}", interval(self.within))),
+            histories = self.histories(&format!(":from - {}", interval(self.within)), ":to"),
             within = self.within * SECOND,
-            service = service_label(&self.events.filter),
+            service = if is_by_service { String::new() } else { service_label(&self.events.filter) },
+            key = self.named_key(),
             percent = self.percent(),
+            grouping = if self.by.is_some() { " where has_started group by key" } else { "" },
             first = reached(1),
         )
     }
 
-    /// One row, with the users of each step, and then the percentage who took all.
-    pub fn sql(&self) -> String {
-        let counts = (1..=self.steps.len()).map(|step| format!("{} as step_{step},\n       ", reached(step)));
-        format!(
-            "{histories},\nusers as (\n  select funnel_steps(history, {within}) as steps from histories)\n\
-             select {counts}{percent} as percent\nfrom users",
-            histories = self.histories(":from"),
+    /// A row for each group, the largest first: its value if there is a field, the users of each step, and the
+    /// percentage who took all. Or else a row for each user who [left](Funnel::left).
+    pub(super) fn sql(&self) -> String {
+        let users = format!(
+            "{histories},\nusers as (\n  select *, funnel_steps(history, {within}, {TO}) as steps from histories)",
+            histories = self.histories(":from", &format!(":to + {}", interval(self.within))),
             within = self.within * SECOND,
-            counts = String::from_iter(counts),
-            percent = self.percent(),
-        )
+        );
+        let key = self.named_key();
+        if let Some(step) = self.left {
+            let narrowed = self.group.as_ref().map(|value| format!(" and key = {}", string(value))).unwrap_or_default();
+            return format!(
+                "{users}\nselect name as \"user\", {key}last_seen\nfrom users where steps = {step}{narrowed}\n\
+                 order by last_seen desc, 1"
+            );
+        }
+        let counts = (1..=self.steps.len()).map(|step| format!("{} as step_{step},\n       ", reached(step)));
+        let grouping = if self.by.is_some() { " where steps > 0 group by 1 order by 2 desc, 1" } else { "" };
+        format!("{users}\nselect {key}{}{} as percent\nfrom users{grouping}", String::from_iter(counts), self.percent())
     }
 
-    /// The start of a `with`, whose table `histories` has each user's events from `start` on.
-    fn histories(&self, start: &str) -> String {
+    /// The start of a select list, with the group's value if there is a field.
+    fn named_key(&self) -> String {
+        let Some(by) = &self.by else { return String::new() };
+        let is_taken = ["user", "percent", "last_seen"].contains(&by.name.as_str()) || by.name.starts_with("step_");
+        format!("key as {}, ", identifier(&format!("{}{}", if is_taken { "by_" } else { "" }, by.name)))
+    }
+
+    /// The start of a `with`, whose table `histories` has each user's events between two times.
+    fn histories(&self, start: &str, end: &str) -> String {
         let conditions = Vec::from_iter(self.steps.iter().map(|step| format!("({})", step.to_sql())));
         let bits = conditions.iter().enumerate();
         let bits = bits.map(|(at, step)| format!("case when {step} then {} else 0 end", 1 << at));
+        let mut of_event = String::new();
+        let mut of_user = String::new();
+        if let Some(by) = &self.by {
+            of_event +=
+                &format!(",\n         {} as key, case when {} then timestamp end as started", by.text(), conditions[0]);
+            of_user += ", arg_min(key, started) as key";
+        }
+        if self.left.is_some() {
+            of_event += &format!(",\n         {} as name, timestamp", self.user.text());
+            of_user += ", min(name) as name, max(timestamp) as last_seen";
+        }
         format!(
-            "with events as (\n  select {who} as who, cast(timestamp as bigint) * 256\n         + ({bits}) as event\n  \
-             from {rows} and ({any})),\n\
-             histories as (\n  select array_agg(event) filter (where who is not null) as history \
+            "with events as (\n  select {who} as who, cast(timestamp as bigint) * 256\n         \
+             + ({bits}) as event{of_event}\n  from {rows} and ({any})),\n\
+             histories as (\n  select array_agg(event) filter (where who is not null) as history{of_user} \
              from events group by who)",
             who = self.user.user_hash(),
             bits = Vec::from_iter(bits).join("\n          | "),
-            rows = self.events.since(start),
+            rows = self.events.between(start, end),
             any = conditions.join(" or "),
         )
     }

@@ -1,4 +1,5 @@
 //! A chart as text: the keys and values in an address, a form or a file.
+use crate::number::{MONTH, MONTH_SECONDS};
 use metlog_model::duration::millis;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
@@ -7,6 +8,16 @@ use std::fmt::Display;
 use toml::Value;
 
 const SECONDS_MAX: i64 = 366 * 86_400;
+
+/// For each measure of a chart, the keys of what it computes, of its field, and of the search that narrows its rows.
+pub const MEASURE_KEYS: [[&str; 3]; 6] = [
+    ["measure", "field", "only"],
+    ["measure2", "field2", "only2"],
+    ["measure3", "field3", "only3"],
+    ["measure4", "field4", "only4"],
+    ["measure5", "field5", "only5"],
+    ["measure6", "field6", "only6"],
+];
 
 /// What is wrong with one key.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -37,7 +48,9 @@ fn without_number(name: &str) -> &str {
 
 /// True for the name of a form's field that holds a search.
 pub fn is_search(name: &str) -> bool {
-    ["filter", "find", "part", "whole", "step", "first", "again"].contains(&without_number(name))
+    let key = without_number(name);
+    ["filter", "find", "part", "whole", "step", "first", "again"].contains(&key)
+        || MEASURE_KEYS.iter().any(|[.., only]| *only == key)
 }
 
 /// The values of each key, none of them blank.
@@ -147,11 +160,23 @@ impl Keys {
         self.one_of(key, &[("false", false), ("true", true)])
     }
 
-    /// A duration such as `1d`, or a number of seconds.
+    /// A whole number from 1 to `most`.
+    pub(super) fn number(&self, key: &str, most: usize) -> Result<Option<usize>, InvalidChart> {
+        let Some(text) = self.get(key) else { return Ok(None) };
+        let number = text.trim().parse().ok().filter(|number| (1..=most).contains(number));
+        number.map(Some).ok_or_else(|| InvalidChart::new(key, format!("must be a number from 1 to {most}")))
+    }
+
+    /// The seconds of a bucket, from the key `every`.
     ///
     /// # Errors
-    /// If it is neither, or out of bounds.
-    pub fn seconds(&self, key: &str) -> Result<Option<i64>, InvalidChart> {
+    /// If that is neither a month nor a duration within bounds.
+    pub fn every(&self) -> Result<Option<i64>, InvalidChart> {
+        if self.get("every") == Some(MONTH) { Ok(Some(MONTH_SECONDS)) } else { self.seconds("every") }
+    }
+
+    /// A duration such as `1d`, or a number of seconds.
+    pub(super) fn seconds(&self, key: &str) -> Result<Option<i64>, InvalidChart> {
         let Some(text) = self.get(key).map(str::trim) else { return Ok(None) };
         match text.parse::<i64>().ok().or_else(|| Some(millis(text)? / 1_000)) {
             Some(seconds @ 1..=SECONDS_MAX) => Ok(Some(seconds)),

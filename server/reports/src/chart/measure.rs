@@ -1,8 +1,9 @@
 //! What is computed from a group of rows.
 use super::field::Field;
-use super::keys::{InvalidChart, Keys};
+use super::keys::{InvalidChart, Keys, MEASURE_KEYS};
 use super::statistic::Statistic;
 use metlog_model::table::Table;
+use metlog_read::filter::Filter;
 
 /// The values of the key `measure` that are offered, and their labels. Any other percentile works too.
 pub const MEASURES: [(&str, &str); 14] = [
@@ -45,9 +46,9 @@ pub enum Measure {
 }
 
 impl Measure {
-    pub(super) fn from_keys(keys: &Keys, table: Table) -> Result<Measure, InvalidChart> {
-        let field = || keys.required("field", "the field to measure").map(|name| Field::new(table, name));
-        Ok(match keys.get("measure").unwrap_or("count") {
+    fn from_keys(keys: &Keys, key: &str, field_key: &str, table: Table) -> Result<Measure, InvalidChart> {
+        let field = || keys.required(field_key, "the field to measure").map(|name| Field::new(table, name));
+        Ok(match keys.get(key).unwrap_or("count") {
             "count" => Measure::Count,
             "rate" => Measure::Rate,
             "distinct" => Measure::Distinct(field()?),
@@ -59,7 +60,7 @@ impl Measure {
                 let ranks: Option<Vec<f64>> = other.split(',').map(|name| Statistic::read(name)?.percent()).collect();
                 let Some(ranks) = ranks.filter(|ranks| ranks.len() <= PERCENTILES_MAX) else {
                     let message = "must be count, rate, distinct, sum, mean, min, max or a percentile such as p95";
-                    return Err(InvalidChart::new("measure", message));
+                    return Err(InvalidChart::new(key, message));
                 };
                 Measure::Percentiles(field()?, ranks)
             }
@@ -98,38 +99,131 @@ impl Measure {
         }
     }
 
-    /// The SQL for the column `x`, which [`Measure::aggregates`] reads.
+    /// The unit of its values; may be empty.
+    pub(super) fn unit(&self) -> &'static str {
+        match self {
+            Measure::Rate => "/s",
+            Measure::Distinct(_) => "",
+            other => other.field().map_or("", Field::unit),
+        }
+    }
+
+    /// The SQL for what [`Measure::aggregates`] reads of a row.
     pub(super) fn input(&self) -> Option<String> {
         Some(match self {
             Measure::Distinct(field) => format!("text_hash({})", field.text()),
             Measure::Percentiles(field, _) => field.number(),
-            // Infinity times 0 is NaN. One such value would otherwise spoil its whole group.
-            _ => format!("case when not isnan({0} * 0) then {0} end", self.field()?.number()),
+            _ => self.field()?.finite_number(),
         })
     }
 
-    /// The SQL for each of its values; a rate is still a count. `only` is an aggregate's `filter` clause, or empty.
-    pub(super) fn aggregates(&self, is_weighted: bool, only: &str) -> Vec<String> {
+    /// The SQL for each of its values; a rate is still a count. `x` is the column of its [input](Measure::input), and
+    /// `only` an aggregate's `filter` clause, or empty.
+    pub(super) fn aggregates(&self, x: &str, is_weighted: bool, only: &str) -> Vec<String> {
         let weight = if is_weighted { "weight" } else { "1" };
         let one = match self {
             Measure::Count | Measure::Rate if is_weighted => format!("coalesce(sum(weight){only}, 0)"),
             Measure::Count | Measure::Rate => format!("count(*){only}"),
-            Measure::Distinct(_) => format!("hashed_distinct(x){only}"),
-            Measure::Sum(_) if is_weighted => format!("coalesce(sum(x * weight){only}, 0)"),
-            Measure::Sum(_) => format!("coalesce(sum(x){only}, 0)"),
+            Measure::Distinct(_) => format!("hashed_distinct({x}){only}"),
+            Measure::Sum(_) if is_weighted => format!("coalesce(sum({x} * weight){only}, 0)"),
+            Measure::Sum(_) => format!("coalesce(sum({x}){only}, 0)"),
             Measure::Mean(_) if is_weighted => {
-                format!("(sum(x * weight){only} / sum(case when x is not null then weight end){only})")
+                format!("(sum({x} * weight){only} / sum(case when {x} is not null then weight end){only})")
             }
-            Measure::Mean(_) => format!("avg(x){only}"),
-            Measure::Min(_) => format!("min(x){only}"),
-            Measure::Max(_) => format!("max(x){only}"),
+            Measure::Mean(_) => format!("avg({x}){only}"),
+            Measure::Min(_) => format!("min({x}){only}"),
+            Measure::Max(_) => format!("max({x}){only}"),
             Measure::Percentiles(_, ranks) => {
-                return ranks
-                    .iter()
-                    .map(|it| format!("binned_quantile(x, {:?}, {weight}){only}", it / 100.0))
-                    .collect();
+                let quantile = |rank: &f64| format!("binned_quantile({x}, {:?}, {weight}){only}", rank / 100.0);
+                return ranks.iter().map(quantile).collect();
             }
         };
         vec![one]
+    }
+}
+
+/// A measure of those rows of a chart that match a search of its own.
+#[derive(Debug, Clone)]
+pub struct Measured {
+    /// What is computed.
+    pub measure: Measure,
+    pub(super) only: Filter,
+    /// Its position among the [`MEASURE_KEYS`], counted from 1.
+    pub(super) number: usize,
+}
+
+impl Measured {
+    /// Those that the keys have. The first is a count unless they name another.
+    pub(super) fn all_from_keys(keys: &Keys, table: Table) -> Result<Vec<Measured>, InvalidChart> {
+        let mut all: Vec<Measured> = Vec::new();
+        for (number, [key, field_key, only_key]) in (1..).zip(MEASURE_KEYS) {
+            if number > 1 && keys.get(key).is_none() {
+                continue;
+            }
+            let measure = Measure::from_keys(keys, key, field_key, table)?;
+            let measured = Measured { measure, only: keys.filter(only_key, table)?, number };
+            let names = measured.names();
+            if all.iter().flat_map(Measured::names).any(|name| names.contains(&name)) {
+                return Err(InvalidChart::new(key, "repeats an earlier measure; choose another, or give it a search"));
+            }
+            all.push(measured);
+        }
+        Ok(all)
+    }
+
+    /// The name of each of its values.
+    pub(super) fn names(&self) -> Vec<String> {
+        let narrowed = if self.only.is_all() { String::new() } else { format!(" with {}", self.only) };
+        self.measure.names().into_iter().map(|name| name + &narrowed).collect()
+    }
+
+    /// The column of a chart's rows that holds its [input](Measure::input).
+    pub(super) fn input_column(&self) -> String {
+        format!("x{}", self.number)
+    }
+
+    /// The column of a chart's rows that is true for its own, unless those are all.
+    pub(super) fn condition_column(&self) -> Option<String> {
+        (!self.only.is_all()).then(|| format!("is_of_{}", self.number))
+    }
+}
+
+/// One measure of a chart, divided by another.
+#[derive(Debug, Clone)]
+pub(super) struct Quotient {
+    pub(super) dividend: Measured,
+    pub(super) divisor: Measured,
+}
+
+impl Quotient {
+    /// Reads `divide`, which has the numbers of two measures: `2/1`.
+    pub(super) fn from_keys(keys: &Keys, measures: &[Measured]) -> Result<Option<Quotient>, InvalidChart> {
+        let Some(text) = keys.get("divide") else { return Ok(None) };
+        let find = |number: &str| {
+            let found = measures.iter().find(|measured| number.trim().parse() == Ok(measured.number));
+            found.filter(|measured| measured.names().len() == 1).cloned()
+        };
+        match text.split_once('/').map(|(above, below)| (find(above), find(below))) {
+            Some((Some(dividend), Some(divisor))) => Ok(Some(Quotient { dividend, divisor })),
+            _ => Err(InvalidChart::new("divide", "must name two measures that have one value each, such as 2/1")),
+        }
+    }
+
+    /// True if the measures differ only in their rows, as errors and requests do. The quotient is then in per cent.
+    pub(super) fn is_share(&self) -> bool {
+        self.dividend.measure.names() == self.divisor.measure.names()
+    }
+
+    pub(super) fn name(&self) -> String {
+        let word = if self.is_share() { "in % of" } else { "÷" };
+        format!("{} {word} {}", self.dividend.names().concat(), self.divisor.names().concat())
+    }
+
+    pub(super) fn unit(&self) -> &'static str {
+        match self.divisor.measure.unit() {
+            _ if self.is_share() => "%",
+            "" => self.dividend.measure.unit(),
+            _ => "",
+        }
     }
 }

@@ -1,13 +1,14 @@
 //! Statistics of the metrics of statsd and OTLP, which are rows of the table `metrics`.
-use super::events::{LAST_INSTANT, SEEN_SINCE, interval, service_label};
+use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, service_label};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
-use crate::calendar::{Calendar, DAY_SECONDS};
+use crate::calendar::{Calendar, interval};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 
-pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "gaps", "milliseconds"];
+pub(super) const KEYS: &[&str] =
+    &["type", "name", "stat", "find", "by", "every", "gaps", "milliseconds", "show", "previous"];
 /// Maximum rows read per chart, at one row per series and bucket.
 pub const ROWS_MAX: usize = 100_000;
 /// The shortest automatic bucket, in seconds: the default length of a statsd window.
@@ -54,6 +55,10 @@ pub struct Metric {
     pub is_filled: bool,
     /// True if a timer's values are converted from its own unit.
     pub is_in_ms: bool,
+    /// True if each line is shown as one number for the whole time range.
+    pub is_number: bool,
+    /// True if the previous period is shown too.
+    pub has_previous: bool,
 }
 
 impl Metric {
@@ -67,9 +72,11 @@ impl Metric {
             statistics: if chosen.is_empty() { Statistic::usual(kind) } else { chosen },
             filter: keys.filter("find", Table::Metrics)?,
             by: By::from_keys(keys)?,
-            every: keys.seconds("every")?,
+            every: keys.every()?,
             is_filled: keys.one_of("gaps", &[("gap", false), ("zero", true)])?,
             is_in_ms: keys.is_set("milliseconds")?,
+            is_number: keys.one_of("show", &[("time", false), ("number", true)])?,
+            has_previous: keys.is_set("previous")?,
         })
     }
 
@@ -85,7 +92,8 @@ impl Metric {
 
     /// True if a value depends on the length of its bucket.
     pub fn is_per_interval(&self) -> bool {
-        self.kind != "gauge" && self.statistics.iter().any(|it| matches!(it, Statistic::Count | Statistic::Sum))
+        let is_total = |statistic: &Statistic| matches!(statistic, Statistic::Count | Statistic::Sum);
+        !self.is_number && self.kind != "gauge" && self.statistics.iter().any(is_total)
     }
 
     /// True if it adds up gauges, which it does by the mean of each series.
@@ -151,30 +159,26 @@ impl Metric {
         format!("select distinct {unit} as unit from metrics where {within} and {} limit 2", self.condition(None))
     }
 
+    /// The rows of [`Metric::page_sql`] for the editor, with the time range as parameters and with rates.
     pub(super) fn sql(&self) -> String {
-        let length = self.every.map_or_else(|| format!("greatest(:bucket, {})", interval(EVERY_MIN)), interval);
-        let start = format!("calendar_bucket({length}, {LAST_INSTANT}, :time_zone)");
-        let seconds = match self.every {
-            // Days differ in length when the clocks change.
-            Some(every) if every % DAY_SECONDS == 0 => {
-                let next = format!("calendar_bucket({length}, {start} + {length} + interval '2 hours', :time_zone)");
-                format!("max(to_unixtime({next}) - to_unixtime({start}))")
-            }
-            _ => format!("date_part('epoch', {length})"),
-        };
-        // Totals of the incomplete buckets at both ends are too low, and a file cannot mark them.
-        let complete = match self.kind != "gauge" && self.statistics.iter().any(Statistic::is_total) {
-            true => format!("\nwhere time >= :from and time < calendar_bucket({length}, :to, :time_zone)"),
-            false => String::new(),
-        };
-        let all = self.select(WITHIN, Some(&start), &self.values(Some(&seconds)));
-        format!("select * from (\n  {all}){complete}\norder by 1, 2")
+        if self.is_number {
+            return self.whole_range_sql();
+        }
+        let automatic = || Buckets::from_sql(&format!("greatest(:bucket, {})", interval(EVERY_MIN)));
+        let buckets = self.every.map_or_else(automatic, Buckets::from_seconds);
+        let start = format!("calendar_bucket({}, {LAST_INSTANT}, :time_zone)", buckets.length);
+        let seconds = format!("max({})", buckets.seconds_covered(&start));
+        format!("{}\norder by 1, 2", self.select(WITHIN, Some(&start), &self.values(Some(&seconds))))
+    }
+
+    fn whole_range_sql(&self) -> String {
+        self.select(WITHIN, None, &self.values(Some("(to_unixtime(:to) - to_unixtime(:from))")))
     }
 
     /// A line that has counted nothing is 0.
     pub(super) fn alert_sql(&self) -> String {
         let service = service_label(&self.filter);
-        let measured = self.select(WITHIN, None, &self.values(Some("(to_unixtime(:to) - to_unixtime(:from))")));
+        let measured = self.whole_range_sql();
         let is_zero_if_idle =
             |statistic: &Statistic| self.kind == "set" || (self.kind != "gauge" && statistic.is_total());
         if !self.statistics.iter().any(is_zero_if_idle) {

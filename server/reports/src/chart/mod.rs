@@ -9,6 +9,7 @@ mod exceptions;
 mod field;
 mod funnel;
 mod grouped;
+mod histogram;
 mod incidents;
 mod keys;
 mod list;
@@ -23,20 +24,21 @@ pub use events::{Events, Source, all_of};
 pub use exceptions::Exceptions;
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
-pub use grouped::{Group, Grouped, Show};
+pub use grouped::{Column, Group, Grouped, Show};
+pub use histogram::{BINS_MAX, Histogram};
 pub use incidents::Incidents;
-pub use keys::{InvalidChart, Keys, is_search};
+pub use keys::{InvalidChart, Keys, MEASURE_KEYS, is_search};
 pub use list::List;
-pub use measure::{MEASURES, Measure};
+pub use measure::{MEASURES, Measure, Measured};
 pub use metric::{EVERY_MIN, Metric, ROWS_MAX};
 pub use retention::Retention;
 pub use scraped::{Scraped, scraped_among, scraped_names};
 pub use statistic::Statistic;
 pub use template::{Template, write_out};
 
-use crate::calendar::{Calendar, DAY_SECONDS};
+use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, is_whole_days};
 use crate::number::iso;
-use crate::range::{Micros, Range};
+use crate::range::{Micros, Range, is_relative};
 use crate::statement::{Language, Statement};
 
 /// The table of a report's file that holds a description.
@@ -45,8 +47,10 @@ pub const TABLE: &str = "query";
 /// What a chart shows.
 #[derive(Debug, Clone)]
 pub enum Kind {
-    /// A measure or a ratio, by up to two fields.
+    /// Measures or a ratio, by up to two fields.
     Grouped(Box<Grouped>),
+    /// How a field's numbers are distributed.
+    Histogram(Box<Histogram>),
     /// How many users took each of several steps.
     Funnel(Box<Funnel>),
     /// How many users came back.
@@ -67,6 +71,7 @@ impl Kind {
     fn keys(&self) -> &'static [&'static str] {
         match self {
             Kind::Grouped(_) => grouped::KEYS,
+            Kind::Histogram(_) => histogram::KEYS,
             Kind::Funnel(_) => funnel::KEYS,
             Kind::Retention(_) => retention::KEYS,
             Kind::List(_) => list::KEYS,
@@ -95,6 +100,7 @@ impl Description {
     pub fn from_keys(keys: &Keys) -> Result<Description, InvalidChart> {
         let kind = match keys.kind() {
             "measure" | "ratio" => Kind::Grouped(Grouped::from_keys(keys)?.into()),
+            "histogram" => Kind::Histogram(Histogram::from_keys(keys)?.into()),
             "funnel" => Kind::Funnel(Funnel::from_keys(keys)?.into()),
             "retention" => Kind::Retention(Retention::from_keys(keys)?.into()),
             "list" => Kind::List(List::from_keys(keys)?.into()),
@@ -103,18 +109,40 @@ impl Description {
             "exceptions" => Kind::Exceptions(Exceptions::from_keys(keys)),
             "incidents" => Kind::Incidents(Incidents::from_keys(keys)),
             _ => {
-                let message =
-                    "must be measure, ratio, funnel, retention, list, metric, scraped, exceptions or incidents";
+                let message = "must be measure, ratio, histogram, funnel, retention, list, metric, scraped, \
+                               exceptions or incidents";
                 return Err(InvalidChart::new("kind", message));
             }
         };
         Ok(Description { keys: keys.only(kind.keys()).with("kind", keys.kind()), kind })
     }
 
+    /// The same chart with another value for a key.
+    ///
+    /// # Errors
+    /// If the value is wrong.
+    pub fn with(&self, key: &str, value: &str) -> Result<Description, InvalidChart> {
+        Description::from_keys(&self.keys.clone().with(key, value))
+    }
+
+    /// The same chart of only those rows that also match what was typed into a search box; `None` if it has no rows.
+    ///
+    /// # Errors
+    /// If the search is invalid for its table.
+    pub fn narrowed(&self, typed: &str) -> Result<Option<Description>, InvalidChart> {
+        let Some(key) = ["filter", "find"].into_iter().find(|key| self.kind.keys().contains(key)) else {
+            return Ok(None);
+        };
+        let table = self.keys.table();
+        let more = Keys::new([(key, write_out(table, typed).as_str())]).filter(key, table)?;
+        self.with(key, &self.keys.filter(key, table)?.and(more).to_string()).map(Some)
+    }
+
     /// What it shows, in words.
     pub fn title(&self) -> String {
         match &self.kind {
             Kind::Grouped(grouped) => grouped.title(),
+            Kind::Histogram(histogram) => histogram.title(),
             Kind::Funnel(funnel) => funnel.title(),
             Kind::Retention(retention) => retention.title(),
             Kind::List(list) => list.title(),
@@ -134,13 +162,13 @@ impl Description {
             Kind::Retention(retention) => Some(retention.every),
             _ => None,
         };
-        let is_relative = chosen.from.trim_start_matches("now").starts_with('-');
-        if let Some(every) = every.filter(|every| is_relative && every % DAY_SECONDS == 0) {
+        if let Some(every) = every.filter(|every| is_relative(&chosen.from) && is_whole_days(*every)) {
             range.start = calendar.start(every, chosen.start);
             range.from = iso(range.start);
         }
-        let is_rate = matches!(&self.kind, Kind::Grouped(grouped) if matches!(grouped.measure, Measure::Rate));
-        if is_rate && range.start < now && now < range.end {
+        let is_rate = |measured: &Measured| matches!(measured.measure, Measure::Rate);
+        let has_rate = matches!(&self.kind, Kind::Grouped(grouped) if grouped.measures.iter().any(is_rate));
+        if has_rate && range.start < now && now < range.end {
             range.end = now;
             range.to = "now".to_owned();
         }
@@ -150,7 +178,8 @@ impl Description {
     /// The query for its numbers, with the time range as parameters. It has every group, and no "other".
     pub fn statement(&self) -> Statement {
         let (language, text) = match &self.kind {
-            Kind::Grouped(grouped) => (Language::Sql, grouped.sql()),
+            Kind::Grouped(grouped) => (Language::Sql, grouped.sql(grouped.every)),
+            Kind::Histogram(histogram) => (Language::Sql, histogram.sql()),
             Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
             Kind::Retention(retention) => (Language::Sql, retention.sql()),
             Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
@@ -171,7 +200,9 @@ impl Description {
         let (language, text) = match &self.kind {
             Kind::Grouped(grouped) => (Language::Sql, grouped.alert_sql(is_zero_a_breach)),
             Kind::Funnel(funnel) => (Language::Sql, funnel.alert_sql()),
-            Kind::Retention(_) => return Err(InvalidChart::new("alert", "retention has no single value to compare")),
+            Kind::Retention(_) | Kind::Histogram(_) => {
+                return Err(InvalidChart::new("alert", format!("{} has no single value to compare", self.keys.kind())));
+            }
             Kind::List(list) => (Language::Sql, list.alert_sql()),
             Kind::Metric(metric) => (Language::Sql, metric.alert_sql()),
             Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
@@ -189,8 +220,8 @@ impl Description {
             Kind::Funnel(funnel) => Some(funnel.within),
             Kind::Metric(metric) => metric.every.filter(|_| metric.is_per_interval()),
             Kind::Scraped(scraped) => Some(scraped.increase_seconds),
-            Kind::Retention(_) | Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => None,
+            Kind::Histogram(_) | Kind::Retention(_) | Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => None,
         };
-        seconds.map(|seconds| seconds.max(60))
+        seconds.map(|seconds| if seconds == MONTH_SECONDS { 30 * DAY_SECONDS } else { seconds.max(60) })
     }
 }

@@ -1,11 +1,16 @@
-//! Retention: of the users who were first seen in a day or week, how many came back in each later one.
-use super::events::{Events, interval};
+//! Retention: of the users who were first seen in a day, week or month, how many came back in that and each later one.
+//! The time range selects who starts, so returns are read beyond it.
+use super::events::Events;
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
-use crate::calendar::DAY_SECONDS;
+use crate::calendar::{DAY_SECONDS, MONTH_SECONDS, WEEK_SECONDS, interval, unit_name};
 use metlog_read::filter::Filter;
 
-pub(super) const KEYS: &[&str] = &["of", "filter", "user", "first", "again", "every"];
+pub(super) const KEYS: &[&str] = &["of", "filter", "user", "first", "again", "every", "new"];
+/// The seconds of each period, and the days after the time range in which its returns are read.
+const PERIODS: [(i64, i64); 3] = [(DAY_SECONDS, 30), (WEEK_SECONDS, 84), (MONTH_SECONDS, 366)];
+/// The one period of all that happened before the time range.
+const LONG_AGO: &str = "timestamp '1970-01-01T00:00:00Z'";
 
 /// The kind `retention`.
 #[derive(Debug, Clone)]
@@ -18,61 +23,84 @@ pub struct Retention {
     first: Filter,
     /// What counts as coming back.
     again: Filter,
-    /// The seconds of a day or of a week.
+    /// The seconds of a day, a week or a month.
     pub every: i64,
+    /// The seconds after the time range in which returns are read.
+    pub beyond: i64,
+    /// True if users are left out who matched `first` at any time before the range.
+    pub is_only_new: bool,
 }
 
 impl Retention {
     pub(super) fn from_keys(keys: &Keys) -> Result<Retention, InvalidChart> {
         let events = Events::from_keys(keys)?;
         let table = events.source.table();
-        let every = keys.seconds("every")?.unwrap_or(DAY_SECONDS);
-        if ![DAY_SECONDS, 7 * DAY_SECONDS].contains(&every) {
-            return Err(InvalidChart::new("every", "must be 1d or 7d"));
-        }
-        let user = Field::new(table, keys.get("user").unwrap_or("user"));
-        Ok(Retention { events, user, first: keys.filter("first", table)?, again: keys.filter("again", table)?, every })
+        let every = keys.every()?.unwrap_or(DAY_SECONDS);
+        let Some((_, days)) = PERIODS.into_iter().find(|(seconds, _)| *seconds == every) else {
+            return Err(InvalidChart::new("every", "must be 1d, 7d or 1mo"));
+        };
+        Ok(Retention {
+            user: Field::new(table, keys.get("user").unwrap_or("user")),
+            first: keys.filter("first", table)?,
+            again: keys.filter("again", table)?,
+            beyond: days * DAY_SECONDS,
+            is_only_new: keys.is_set("new")?,
+            events,
+            every,
+        })
     }
 
     /// What its period is called.
     pub fn period(&self) -> &'static str {
-        if self.every == DAY_SECONDS { "day" } else { "week" }
+        unit_name(self.every).unwrap_or_default()
     }
 
     pub(super) fn title(&self) -> String {
-        self.events.titled(&format!("Return of {} by {}", self.user.name, self.period()))
+        let new = if self.is_only_new { "new " } else { "" };
+        self.events.titled(&format!("Return of {new}{} by {}", self.user.name, self.period()))
     }
 
-    /// The `users` of each `cohort` in each `period`. In the cohort's own period, those are all of them.
+    /// How many of each `cohort` `returned` in each `period`. `users` is the same, except in the cohort's own period,
+    /// where it is the size of the cohort.
     pub fn sql(&self) -> String {
         format!(
             "with events as (\n  {}),\n\
              firsts as (\n  select who, min(period) as cohort from events where is_first group by 1),\n\
              visits as (\n  select who, period, bool_or(is_again) as is_again from events group by 1, 2)\n\
-             select cohort, period, count(*) as users\nfrom firsts join visits using (who)\n\
-             where period = cohort or (period > cohort and is_again)\ngroup by 1, 2\norder by 1, 2",
+             select cohort, period, count(*) filter (where is_again) as returned, count(*) as users\n\
+             from firsts join visits using (who)\n\
+             where cohort > {LONG_AGO} and (period = cohort or (period > cohort and is_again))\n\
+             group by 1, 2\norder by 1, 2",
             self.events_sql()
         )
     }
 
-    /// The same rows much sooner, but only if all users fit in memory.
+    /// The same rows much sooner, but only if all users fit in memory, and there are at most 128 periods.
     pub fn in_memory_sql(&self) -> String {
         format!(
-            "select cell['cohort'] as cohort, cell['period'] as period, cell['users'] as users\n\
-             from (select unnest(cohorts(who, period, is_first, is_again)) as cell from ({}))",
+            "select * from (select cell['cohort'] as cohort, cell['period'] as period, \
+             cell['returned'] as returned, cell['users'] as users\n\
+             from (select unnest(cohorts(who, period, is_first, is_again)) as cell from ({})))\n\
+             where cohort > {LONG_AGO} order by 1, 2",
             self.events_sql()
         )
     }
 
     fn events_sql(&self) -> String {
+        let mut period = self.events.bucket(&interval(self.every));
+        let mut start = ":from";
+        if self.is_only_new {
+            period = format!("case when timestamp < :from then {LONG_AGO} else {period} end");
+            start = LONG_AGO;
+        }
+        let is_first = format!("(timestamp < :to and ({}))", self.first.to_sql());
+        let again = format!("({})", self.again.to_sql());
         format!(
-            "select {who} as who, {period} as period, ({first}) as is_first, ({again}) as is_again\n  \
-             from {rows} and (({first}) or ({again}))",
+            "select {who} as who, {period} as period, {is_first} as is_first, {again} as is_again\n  \
+             from {rows} and (({first}) or {again})",
             who = self.user.user_hash(),
-            period = self.events.bucket(&interval(self.every)),
             first = self.first.to_sql(),
-            again = self.again.to_sql(),
-            rows = self.events.since(":from"),
+            rows = self.events.between(start, &format!(":to + {}", interval(self.beyond))),
         )
     }
 }

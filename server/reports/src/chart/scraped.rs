@@ -186,7 +186,7 @@ impl Scraped {
             statistic,
             matchers: split(&keys.filter("find", Table::Metrics)?)?.1,
             by,
-            increase_seconds: keys.seconds("every")?.unwrap_or(INCREASE_SECONDS),
+            increase_seconds: keys.every()?.unwrap_or(INCREASE_SECONDS),
         })
     }
 

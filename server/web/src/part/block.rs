@@ -4,7 +4,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_engine::Scanned;
-use metlog_reports::calendar::DAY_SECONDS;
+use metlog_reports::calendar::unit_name;
 use metlog_reports::number::{bytes, counted, grouped};
 use metlog_reports::range::Micros;
 
@@ -18,25 +18,30 @@ pub fn empty(what: &str, advice: &str) -> Markup {
     html! { div.empty { p { strong { (what) } } @if !advice.is_empty() { p.note { (advice) } } } }
 }
 
-/// Says which ends of a chart count only a part of their bucket, if buckets are an hour or longer. `times` are their
-/// starts, in order, and `from` is where counting began.
-pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> Markup {
-    let (Some(&first), Some(&last), 3_600..) = (times.first(), times.last(), seconds) else { return html! {} };
+/// Whether a chart's first bucket, and its last, count only a part of their time. `times` are the buckets' starts, in
+/// order, and `from` is where counting began.
+pub(crate) fn cut_ends(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> [bool; 2] {
+    let (Some(&first), Some(&last)) = (times.first(), times.last()) else { return [false; 2] };
     let calendar = request.calendar();
     let follows_calendar = calendar.start(seconds, last) == last;
-    let end =
-        if follows_calendar { calendar.shifted(seconds, last, 1) } else { last.saturating_add(seconds * 1_000_000) };
-    let noun = match seconds {
-        3_600 => "hour",
-        DAY_SECONDS => "day",
-        _ => "interval",
-    };
-    html! { @match (first < from, end > request.range.end.min(request.now)) {
-        (true, true) => { p.note.incomplete { "The first and the last " (noun) " are incomplete." } }
-        (true, false) => { p.note.incomplete { "The first " (noun) " is incomplete." } }
-        (false, true) => { p.note.incomplete { "The last " (noun) " is incomplete." } }
-        (false, false) => {}
-    } }
+    let end = if follows_calendar { calendar.end(seconds, last) } else { last.saturating_add(seconds * 1_000_000) };
+    [first < from, end > request.range.end.min(request.now)]
+}
+
+/// Names the [`cut_ends`] of a chart, if its buckets are an hour or longer.
+pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> Markup {
+    let noun = unit_name(seconds).unwrap_or("interval");
+    html! { @if seconds >= 3_600 { @match cut_ends(request, from, times, seconds) {
+        [true, true] => { p.note.incomplete { "The first and the last " (noun) " are incomplete." } }
+        [true, false] => { p.note.incomplete { "The first " (noun) " is incomplete." } }
+        [false, true] => { p.note.incomplete { "The last " (noun) " is incomplete." } }
+        [false, false] => {}
+    } } }
+}
+
+/// Notes on how a chart's numbers are counted. A panel has them in its menu.
+pub(crate) fn footnotes(notes: Markup) -> Markup {
+    html! { @if !notes.0.is_empty() { div.footnotes { (notes) } } }
 }
 
 /// True if a part has an [`empty`] note.

@@ -6,7 +6,7 @@ use crate::part::marks::Marks;
 use crate::part::style::Level;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
-use metlog_reports::number::{rounded, with_unit};
+use metlog_reports::number::with_unit;
 use serde_json::json;
 
 /// Maximum series per chart; the rest are omitted, with a notice.
@@ -138,6 +138,15 @@ impl Chart {
 
     /// Like [`Chart::show_all`], with the marks of an alert, and thresholds of its own.
     pub(crate) fn show_marked(&self, current: usize, links: &Links, marks: Option<&Marks>, levels: &[Level]) -> Markup {
+        self.figure(current, links, marks, levels, [false; 2])
+    }
+
+    /// Like [`Chart::show_all`], with thresholds. `cut` says whether its first and its last bucket are incomplete.
+    pub(crate) fn show_buckets(&self, current: usize, links: &Links, levels: &[Level], cut: [bool; 2]) -> Markup {
+        self.figure(current, links, None, levels, cut)
+    }
+
+    fn figure(&self, current: usize, links: &Links, marks: Option<&Marks>, levels: &[Level], cut: [bool; 2]) -> Markup {
         let shown = &self.series[..self.series.len().min(SERIES_MAX)];
         if self.times.is_empty() || shown.is_empty() {
             return crate::part::block::empty("No data in this time range.", "");
@@ -157,6 +166,7 @@ impl Chart {
             "current": current,
             "colours": colours,
             "bucket": seconds(bucket),
+            "cut": cut,
             "links": links.series,
             "unit": self.unit,
             "stack": self.shape == Shape::Stack,
@@ -203,7 +213,7 @@ impl Chart {
                             th.t scope="row" { (time(*micros)) }
                             @for series in shown { td.n {
                                 @match series.values.get(at).copied().flatten() {
-                                    Some(value) => { span title=(value) { (rounded(value)) } }
+                                    Some(value) => { span title=(value) { (with_unit(value, &self.unit)) } }
                                     None => { span.null { "–" } }
                                 }
                             } }

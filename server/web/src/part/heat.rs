@@ -2,7 +2,7 @@
 use crate::part::bars::link_to;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::number::short;
+use metlog_reports::number::with_unit;
 
 /// Shades in the style sheet, `h0` to `h9`.
 const SHADES: f64 = 9.0;
@@ -44,7 +44,7 @@ fn cell(value: Option<f64>, most: f64, link: Option<String>) -> Markup {
         None => html! { td.none { "–" } },
         Some(value) => {
             let shade = if most > 0.0 { (value.max(0.0) / most).sqrt() * SHADES } else { 0.0 };
-            html! { td class=(format!("n h{}", shade.round() as u8)) { (link_to(link, html! { (short(value)) })) } }
+            html! { td class=(format!("n h{}", shade.round() as u8)) { (link_to(link, html! { (with_unit(value, "")) })) } }
         }
     }
 }

@@ -1,14 +1,19 @@
 //! A number that links to its rows, and is compared with the period before the time range.
 use crate::request::RequestContext;
 use maud::{Markup, html};
-use metlog_reports::number::{grouped, iso, rounded};
+use metlog_reports::number::{grouped, iso, rounded, with_unit};
 use metlog_reports::range::Range;
 
 /// A value for the time range, and one for the period before it.
 pub(crate) type Periods<T> = [T; 2];
 
-/// The time range, and the period of the same length that ends where it starts.
-pub(crate) fn periods(range: &Range) -> Periods<Range> {
+/// The time range, and the period that it is compared with.
+pub(crate) fn periods(request: &RequestContext) -> Periods<Range> {
+    [pinned(request.range.start, request.range.end), request.shift().period(&request.range)]
+}
+
+/// The time range, and as much time right before it, which tells what is new in the range.
+pub(crate) fn with_lead_up(range: &Range) -> Periods<Range> {
     let start = (range.start - (range.end - range.start)).max(range.start.min(0));
     [pinned(range.start, range.end), pinned(start, range.start)]
 }
@@ -37,9 +42,9 @@ impl Unit {
         match self {
             Unit::Count if value >= 100.0 => grouped(value.round() as u64),
             Unit::Count => rounded(value),
-            Unit::PerSecond => format!("{} /s", rounded(value)),
+            Unit::PerSecond => with_unit(value, "/s"),
             Unit::Milliseconds => format!("{} ms", rounded(value)),
-            Unit::Percent => format!("{} %", rounded(value)),
+            Unit::Percent => with_unit(value, "%"),
         }
     }
 }
@@ -155,8 +160,8 @@ mod tests {
     }
 
     #[test]
-    fn previous_period_has_the_same_length_and_starts_in_1970_at_the_earliest() {
-        let previous = |start, end| periods(&pinned(start, end)).map(|range| (range.start, range.end))[1];
+    fn lead_up_has_the_same_length_and_starts_in_1970_at_the_earliest() {
+        let previous = |start, end| with_lead_up(&pinned(start, end)).map(|range| (range.start, range.end))[1];
         assert_eq!([previous(100, 130), previous(10, 130), previous(-5, 130)], [(70, 100), (0, 10), (-5, -5)]);
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn table(
     filter: &Filter,
     limit: usize,
 ) -> Result<Option<Markup>, ViewError> {
-    let periods = measure::periods(&request.range);
+    let periods = measure::periods(request);
     let bucket = request.range.bucket_seconds(BUCKETS);
     let (patterns, total) = read::most_frequent(request, filter, bucket, limit).await?;
     let starts = request.bucket_starts(bucket);

@@ -3,7 +3,6 @@ use crate::part::chart::{Chart, Series, Shape};
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_reports::bucket;
-use metlog_reports::calendar::DAY_SECONDS;
 use metlog_reports::range::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,8 +47,7 @@ impl Pivot<'_> {
 
     /// Like [`Pivot::chart`], for buckets that follow the reader's calendar.
     pub(crate) fn chart_for(&self, rows: &ResultSet, request: &RequestContext) -> Result<Chart, ViewError> {
-        let is_days = self.bucket_seconds >= DAY_SECONDS;
-        self.chart_at(rows, &request.range, is_days.then(|| request.bucket_starts(self.bucket_seconds)))
+        self.chart_at(rows, &request.range, Some(request.bucket_starts(self.bucket_seconds)))
     }
 
     /// `starts` are those of the range's buckets, if they may be unevenly apart.

@@ -1,9 +1,17 @@
 //! What a report says about the look of its values: their unit, the names of its series, and thresholds.
+use super::measure::{Periods, change};
+use super::spark::spark;
+use crate::cell::time;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::number::{grouped, with_unit};
+use metlog_reports::number::with_unit;
+use metlog_reports::range::Micros;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
+
+/// A latest value is out of date once it is this many buckets old, and older than senders of metrics usually wait.
+const BUCKETS_MAX: i64 = 3;
+const AGE_MIN: Micros = 120_000_000;
 
 static PLACEHOLDER: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\{\{\s*([^{}]*?)\s*\}\}").expect("a constant pattern is valid"));
@@ -23,6 +31,17 @@ pub(crate) struct Style {
     pub(crate) critical: Option<f64>,
 }
 
+/// Which number stands for values over time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Summary {
+    #[default]
+    Last,
+    Sum,
+    Mean,
+    Min,
+    Max,
+}
+
 /// A threshold, with its class in the style sheet and its name.
 pub(crate) type Level = (f64, &'static str, &'static str);
 
@@ -32,11 +51,45 @@ impl Style {
         Style { unit: if self.unit.is_empty() { unit } else { self.unit.as_str() }.to_owned(), ..self.clone() }
     }
 
-    /// A value with its unit. A count has all its digits, if they fit.
+    /// A value with its unit.
     pub(crate) fn format(&self, value: Option<f64>) -> String {
-        let Some(value) = value else { return "–".to_owned() };
-        let is_count = self.unit.is_empty() && value.fract() == 0.0 && (0.0..1e9).contains(&value);
-        if is_count { grouped(value as u64) } else { with_unit(value, &self.unit) }
+        value.map_or_else(|| "–".to_owned(), |value| with_unit(value, &self.unit))
+    }
+
+    /// What a big number says of the previous period.
+    pub(crate) fn comparison(&self, values: Periods<Option<f64>>) -> Markup {
+        html! { span.note.previous {
+            @if let Some(change) = change(values, self.unit == "%") { b { (change) } ", " }
+            @if values[1].is_some() { "was " (self.format(values[1])) } @else { "no earlier data" }
+        } }
+    }
+
+    /// The big number that stands for a line, if that has any value. `bucket` is the distance of its points in µs,
+    /// and `end` is that of the time range.
+    pub(crate) fn summary(
+        &self,
+        summary: Summary,
+        name: &str,
+        points: &[(Micros, Option<f64>)],
+        bucket: Micros,
+        end: Micros,
+    ) -> Option<Markup> {
+        let (at, last) = points.iter().rev().find_map(|(at, value)| Some((*at, (*value)?)))?;
+        let all = points.iter().filter_map(|(_, value)| *value);
+        let is_stale = at < end.saturating_sub(BUCKETS_MAX.saturating_mul(bucket).max(AGE_MIN));
+        let (value, note) = match summary {
+            Summary::Last if is_stale => {
+                let since = time(at - at.rem_euclid(1_000_000));
+                (None, html! { "no value since " (since) ", when it was " (self.format(Some(last))) })
+            }
+            Summary::Last => (Some(last), html! { "latest" }),
+            Summary::Sum => (Some(all.sum()), html! { "total" }),
+            Summary::Mean => (Some(all.clone().sum::<f64>() / all.count() as f64), html! { "mean of the points" }),
+            Summary::Min => (all.reduce(f64::min), html! { "lowest" }),
+            Summary::Max => (all.reduce(f64::max), html! { "highest" }),
+        };
+        let course = Vec::from_iter(points.iter().map(|(_, value)| value.unwrap_or(f64::NAN)));
+        Some(self.tile(name, value, html! { span.note { (note) } (spark(&course, "Its course over the time range")) }))
     }
 
     /// A big number.

@@ -7,7 +7,7 @@ use crate::view;
 use maud::{Markup, html};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::number::iso;
-use metlog_reports::range::{Micros, QUICK, Range, Zone, moment_in};
+use metlog_reports::range::{CALENDAR, Micros, QUICK, Zone, moment_in};
 
 const DEPLOYS_RANGE_MAX: Micros = 7 * 24 * metlog_model::time::HOUR;
 
@@ -117,8 +117,10 @@ fn seen(request: &RequestContext) -> String {
     }
 }
 
-/// A range in words, with each end that does not move as a time in the reader's zone.
-fn title(range: &Range, calendar: Calendar) -> Markup {
+/// The time range in words, with each end that does not move as a time in the reader's zone.
+pub(crate) fn range_title(request: &RequestContext) -> Markup {
+    let range = &request.range;
+    let calendar = request.calendar();
     let is_fixed = |typed: &str, at: Micros| moment_in(calendar, typed, 0) == Some(at);
     let end = |typed: &str, at: Micros| if is_fixed(typed, at) { time(at) } else { visible(typed) };
     match is_fixed(&range.from, range.start) || is_fixed(&range.to, range.end) {
@@ -152,10 +154,11 @@ fn paging(request: &RequestContext) -> Option<&'static str> {
 fn picker(request: &RequestContext) -> Markup {
     // Another range begins with its first page of rows.
     let is_replaced = |key: &str| matches!(key, "from" | "to") || Some(key) == paging(request);
-    let quick = |from: &str| {
-        let mut changes = vec![("from", from), ("to", "")];
+    let quick = |from: &str, to: &str, label: &str| {
+        let mut changes = vec![("from", from), ("to", if to == "now" { "" } else { to })];
         changes.extend(paging(request).map(|key| (key, "")));
-        request.here_with(&changes)
+        let is_chosen = request.range.from == from && request.range.to == to;
+        html! { li { a href=(request.here_with(&changes)) aria-current=[is_chosen.then_some("true")] { (label) } } }
     };
     let day = |at: Micros| request.calendar().date(at);
     let kept = request.parameters.iter().filter(|(key, value)| !is_replaced(key) && !value.is_empty());
@@ -166,12 +169,11 @@ fn picker(request: &RequestContext) -> Markup {
     html! {
         div.when {
             details.picker data-paging=[paging(request)] {
-                summary title="Time range" { (title(&request.range, request.calendar())) }
+                summary title="Time range" { (range_title(request)) }
                 form.popup method="get" action=(request.path) {
                     ul.quick {
-                        @for (from, words) in QUICK {
-                            li { a href=(quick(from)) aria-current=[(request.range.from == from && request.range.to == "now").then_some("true")] { "Last " (words) } }
-                        }
+                        @for (from, words) in QUICK { (quick(from, "now", &format!("Last {words}"))) }
+                        @for (from, to, label) in CALENDAR { (quick(from, to, label)) }
                     }
                     div.calendar hidden data-first=(day(request.range.start)) data-last=(day(request.range.end - 1)) {}
                     div.typed {

@@ -1,5 +1,6 @@
 //! `cohorts(user, period, is_first, is_again)`: of the users who began in each period, how many came back in each later
-//! one. A user is given as a [hash](super::hash).
+//! one. A user is given as a [hash](super::hash). In a cohort's own period, `users` are all of its users, and `returned`
+//! only those with `is_again`.
 use arrow::array::{ArrayRef, Int64Array, StructArray, TimestampNanosecondArray};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::cast::{as_binary_array, as_boolean_array, as_int64_array, as_timestamp_nanosecond_array};
@@ -21,8 +22,9 @@ fn time_type() -> DataType {
 }
 
 fn cell_fields() -> Fields {
-    let fields = [("cohort", time_type()), ("period", time_type()), ("users", DataType::Int64)];
-    fields.into_iter().map(|(name, kind)| Field::new(name, kind, true)).collect()
+    let times = [("cohort", time_type()), ("period", time_type())];
+    let counts = [("users", DataType::Int64), ("returned", DataType::Int64)];
+    times.into_iter().chain(counts).map(|(name, kind)| Field::new(name, kind, true)).collect()
 }
 
 pub(crate) fn function() -> AggregateUDF {
@@ -132,23 +134,24 @@ impl Accumulator for Cohorts {
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
         let periods = &self.periods;
-        let mut counts = vec![vec![0_i64; periods.len()]; periods.len()];
+        let mut counts = vec![vec![[0_i64; 2]; periods.len()]; periods.len()];
         for user in self.users.values() {
             let Some(first) = user.first() else { continue };
-            for (place, count) in counts[first].iter_mut().enumerate() {
-                *count += i64::from(place == first || user.is_back_in(place));
+            for (place, [users, returned]) in counts[first].iter_mut().enumerate() {
+                *users += i64::from(place == first || user.is_back_in(place));
+                *returned += i64::from(user.is_back_in(place));
             }
         }
         let mut cells = Vec::new();
         for (cohort, counts) in periods.iter().zip(counts) {
-            let later = periods.iter().zip(counts).filter(|(period, users)| *period >= cohort && *users > 0);
-            cells.extend(later.map(|(period, users)| [*cohort, *period, users]));
+            let later = periods.iter().zip(counts).filter(|(period, [users, _])| *period >= cohort && *users > 0);
+            cells.extend(later.map(|(period, [users, returned])| [*cohort, *period, users, returned]));
         }
         cells.sort_unstable();
         let column = |at: usize| Vec::from_iter(cells.iter().map(|cell| cell[at]));
         let times = |at: usize| TimestampNanosecondArray::from(column(at)).with_data_type(time_type());
-        let columns: Vec<ArrayRef> =
-            vec![Arc::new(times(0)), Arc::new(times(1)), Arc::new(Int64Array::from(column(2)))];
+        let numbers = |at: usize| Arc::new(Int64Array::from(column(at)));
+        let columns: Vec<ArrayRef> = vec![Arc::new(times(0)), Arc::new(times(1)), numbers(2), numbers(3)];
         let cells = StructArray::try_new(cell_fields(), columns, None)?;
         Ok(SingleRowListArrayBuilder::new(Arc::new(cells)).build_list_scalar())
     }

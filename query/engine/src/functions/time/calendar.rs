@@ -1,8 +1,8 @@
-//! `calendar_bucket(interval, timestamp, zone)`: `time_bucket`, but whole days begin at midnight in a time zone.
+//! `calendar_bucket(interval, timestamp, zone)`: `time_bucket`, but by the clocks and the calendar of a time zone.
 use crate::functions::documents;
 use arrow::array::timezone::Tz;
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit, TimestampNanosecondType};
-use chrono::{DateTime, Offset, TimeDelta, TimeZone};
+use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeDelta, TimeZone};
 use datafusion::common::cast::as_timestamp_nanosecond_array;
 use datafusion::common::utils::take_function_args;
 use datafusion::common::{ScalarValue, plan_err};
@@ -21,13 +21,54 @@ const FIRST_MONDAY: i64 = 4 * DAY;
 /// The start of the bucket that a time is in; `None` beyond the years of the calendar. Times and lengths are in µs.
 pub fn calendar_bucket(length: i64, at: i64, zone: Tz) -> Option<i64> {
     let round_down = |at: i64| at.checked_sub(at.checked_sub(FIRST_MONDAY)?.checked_rem_euclid(length)?);
-    if length % DAY != 0 {
-        return round_down(at);
+    let ahead = offset(zone, at)?;
+    let local = round_down(at.checked_add(ahead)?)?;
+    // An hour that the clocks repeat is a bucket of its own, but a day with two midnights is one day.
+    if length % DAY != 0 && offset(zone, local - ahead)? == ahead {
+        return Some(local - ahead);
     }
-    let midnight = DateTime::from_timestamp_micros(round_down(at + offset(zone, at)?)?)?.naive_utc();
-    // Where clocks go forward at midnight, the day begins with the first time that exists.
-    let mut later = (0..=96).filter_map(|quarters| midnight.checked_add_signed(TimeDelta::minutes(15 * quarters)));
+    first_instant(zone, DateTime::from_timestamp_micros(local)?.naive_utc())
+}
+
+/// Like [`calendar_bucket`], for buckets of whole months, which are counted from January 1970.
+fn month_bucket(months: i32, at: i64, zone: Tz) -> Option<i64> {
+    let local = DateTime::from_timestamp_micros(at)?.with_timezone(&zone);
+    let month = ((local.year() - 1970) * 12 + local.month0() as i32).div_euclid(months) * months;
+    let first = NaiveDate::from_ymd_opt(1970 + month.div_euclid(12), month.rem_euclid(12) as u32 + 1, 1)?;
+    first_instant(zone, first.and_time(NaiveTime::MIN))
+}
+
+/// When a zone's clocks first show a time, or the next time that exists if they skip it.
+fn first_instant(zone: Tz, local: NaiveDateTime) -> Option<i64> {
+    let mut later = (0..=96).filter_map(|quarters| local.checked_add_signed(TimeDelta::minutes(15 * quarters)));
     later.find_map(|local| zone.from_local_datetime(&local).earliest()).map(|start| start.timestamp_micros())
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Length {
+    Micros(i64),
+    Months(i32),
+}
+
+impl Length {
+    fn start(self, at: i64, zone: Tz) -> Option<i64> {
+        match self {
+            Length::Micros(length) => calendar_bucket(length, at, zone),
+            Length::Months(months) => month_bucket(months, at, zone),
+        }
+    }
+
+    /// The longest step in UTC that no bucket begins within, given the [`grain`] of the zone.
+    fn step(self, grain: i64) -> i64 {
+        match self {
+            Length::Micros(length) => common_divisor(length, grain),
+            Length::Months(_) => grain,
+        }
+    }
+}
+
+fn common_divisor(one: i64, other: i64) -> i64 {
+    if other == 0 { one } else { common_divisor(other, one % other) }
 }
 
 /// How far a zone is ahead of UTC at a time, in µs.
@@ -52,16 +93,20 @@ pub(in crate::functions) fn function() -> ScalarUDF {
     ScalarUDF::new_from_impl(CalendarBucket { signature: Signature::exact(takes, Volatility::Immutable) })
 }
 
-fn read_length(interval: &ScalarValue) -> Result<i64> {
-    if let ScalarValue::IntervalMonthDayNano(Some(interval)) = interval
-        && interval.months == 0
-        && interval.nanoseconds % 1_000 == 0
-        && let Some(days) = i64::from(interval.days).checked_mul(DAY)
-        && let Some(length @ 1..) = days.checked_add(interval.nanoseconds / 1_000)
-    {
-        return Ok(length);
+fn read_length(interval: &ScalarValue) -> Result<Length> {
+    if let ScalarValue::IntervalMonthDayNano(Some(interval)) = interval {
+        if interval.months > 0 && interval.days == 0 && interval.nanoseconds == 0 {
+            return Ok(Length::Months(interval.months));
+        }
+        if interval.months == 0
+            && interval.nanoseconds % 1_000 == 0
+            && let Some(days) = i64::from(interval.days).checked_mul(DAY)
+            && let Some(length @ 1..) = days.checked_add(interval.nanoseconds / 1_000)
+        {
+            return Ok(Length::Micros(length));
+        }
     }
-    plan_err!("{NAME} needs a positive interval of whole microseconds; for months, use date_trunc")
+    plan_err!("{NAME} needs a positive interval of whole microseconds, or of whole months")
 }
 
 fn read_zone(name: &ScalarValue) -> Result<Tz> {
@@ -101,13 +146,15 @@ impl ScalarUDFImpl for CalendarBucket {
         };
         let in_utc = |interval: ScalarValue| super::bucket().call(vec![lit(interval), time.clone()]);
         let parsed = read_zone(zone)?;
-        if read_length(interval)? % DAY != 0 || zone.try_as_str().flatten() == Some("UTC") {
+        let length = read_length(interval)?;
+        let step = grain(parsed).map(|grain| length.step(grain));
+        if step.map(Length::Micros) == Some(length) || zone.try_as_str().flatten() == Some("UTC") {
             return Ok(ExprSimplifyResult::Simplified(in_utc(interval.clone())));
         }
         let is_of_row = !matches!(time, Expr::ScalarFunction(_))
             && time.column_refs().iter().any(|column| column.name == "timestamp");
-        if is_of_row && let Some(grain) = grain(parsed) {
-            let rounded = in_utc(ScalarValue::new_interval_mdn(0, 0, grain * 1_000));
+        if is_of_row && let Some(step) = step {
+            let rounded = in_utc(ScalarValue::new_interval_mdn(0, 0, step * 1_000));
             let call = function().call(vec![lit(interval.clone()), rounded, lit(zone.clone())]);
             return Ok(ExprSimplifyResult::Simplified(call));
         }
@@ -127,7 +174,7 @@ impl ScalarUDFImpl for CalendarBucket {
         let previous: Cell<Option<(i64, Option<i64>)>> = Cell::new(None);
         let starts = as_timestamp_nanosecond_array(&times)?.unary_opt::<_, TimestampNanosecondType>(|at| {
             if previous.get().is_none_or(|(time, _)| time != at) {
-                previous.set(Some((at, calendar_bucket(length, at.div_euclid(1_000), zone))));
+                previous.set(Some((at, length.start(at.div_euclid(1_000), zone))));
             }
             previous.get().and_then(|(_, start)| start?.checked_mul(1_000))
         });

@@ -1,15 +1,16 @@
 //! The controls for a chart's description, on its own page and in a report's form. They show the keys as they were
 //! typed, so a mistake loses nothing. `charts.css` hides those that the other choices make pointless.
+use crate::part::save::described::borrowed;
 use crate::part::search::typed;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
 use maud::{Markup, html};
-use metlog_reports::chart::{Keys, MEASURES, STEPS_MAX, Source, Statistic};
+use metlog_reports::chart::{Keys, MEASURE_KEYS, MEASURES, STEPS_MAX, Source, Statistic};
 
 type Choices<'c> = [(&'c str, &'c str)];
 
-const SHOWS: [(&str, &str); 3] = [("time", "over time"), ("top", "top list"), ("number", "one number")];
-const INTERVALS: [(&str, &str); 7] = [
+const SHOWS: [(&str, &str); 3] = [("time", "over time"), ("top", "table"), ("number", "one number")];
+const INTERVALS: [(&str, &str); 8] = [
     ("", "automatic"),
     ("1m", "minute"),
     ("5m", "5 minutes"),
@@ -17,6 +18,16 @@ const INTERVALS: [(&str, &str); 7] = [
     ("6h", "6 hours"),
     ("1d", "day"),
     ("7d", "week"),
+    ("1mo", "month"),
+];
+
+/// The kinds that Logs and Traces offer, and their titles.
+pub(crate) const KINDS: [(&str, &str); 5] = [
+    ("measure", "Measure"),
+    ("ratio", "Ratio"),
+    ("histogram", "Histogram"),
+    ("funnel", "Funnel"),
+    ("retention", "Retention"),
 ];
 
 /// Keeps the time range and zone when a form is sent.
@@ -36,6 +47,7 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
         (typed::marker(keys.table()))
         @match keys.kind() {
             "ratio" => (controls.ratio()),
+            "histogram" => (controls.histogram()),
             "funnel" => (controls.funnel()),
             "retention" => (controls.retention()),
             "list" => (controls.list()),
@@ -43,7 +55,7 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
             "scraped" => (controls.scraped()),
             "exceptions" => { div.line { (controls.input("Service", "service", Takes::Text, "all")) } }
             "incidents" => { div.line { (controls.input("Incidents caused by", "cause", Takes::Text, "anything")) } }
-            _ => { (controls.filter()) (controls.grouped(&MEASURES)) }
+            _ => { (controls.filter()) (controls.measures()) (controls.grouped(html! {})) }
         }
     } }
 }
@@ -67,12 +79,44 @@ impl Controls<'_> {
         html! { div.line { (self.input("Filter", "filter", Takes::Search, &format!("all {}", self.source.name()))) } }
     }
 
-    fn grouped(&self, measures: &Choices<'_>) -> Markup {
-        html! { div.line {
-            @if self.source != Source::Counters {
-                (self.select("Measure", "measure", measures))
-                (self.input("Of field", "field", Takes::Field, self.example(["user, ms, …", "duration, …", ""])))
+    /// The controls of one measure. Counters have only their count, so a ratio of them has no choice to offer.
+    fn measure(&self, at: usize, offered: &Choices<'_>) -> Markup {
+        let [key, field, _] = MEASURE_KEYS[at];
+        let label = if at == 0 { "Measure".to_owned() } else { format!("Measure {}", at + 1) };
+        let none = [("", "none")];
+        html! { @if self.source != Source::Counters || offered.len() == 1 {
+            (self.select(&label, key, &[&none[..usize::from(at > 0)], offered].concat()))
+            (self.input("Of field", field, Takes::Field, self.example(["user, ms, …", "duration, …", ""])))
+        } }
+    }
+
+    /// A line for each measure, and the choice of two to divide.
+    fn measures(&self) -> Markup {
+        let offered = if self.source == Source::Counters { &MEASURES[..1] } else { &MEASURES[..] };
+        let last_used = MEASURE_KEYS.iter().rposition(|[key, ..]| self.keys.get(key).is_some()).unwrap_or_default();
+        let numbers = 1..=(last_used + 2).clamp(3, MEASURE_KEYS.len());
+        let pairs = numbers.clone().flat_map(|above| numbers.clone().map(move |below| (above, below)));
+        let pairs = pairs.filter(|(above, below)| above != below);
+        let quotients = pairs.map(|(above, below)| (format!("{above}/{below}"), format!("measure {above} by {below}")));
+        let quotients = Vec::from_iter([(String::new(), "nothing".to_owned())].into_iter().chain(quotients));
+        html! {
+            div.measures {
+                @for (at, [.., only]) in MEASURE_KEYS.iter().enumerate() { div.line {
+                    (self.measure(at, offered))
+                    (self.input("Only of", only, Takes::Search, "all of these rows"))
+                } }
+                (self.select("Divide", "divide", &borrowed(&quotients)))
             }
+            @for key in ["sort", "order"] { @if let Some(value) = self.keys.get(key) {
+                input type="hidden" name={ (self.prefix) (key) } value=(value);
+            } }
+        }
+    }
+
+    /// How measures are grouped and shown, after the controls in `first`.
+    fn grouped(&self, first: Markup) -> Markup {
+        html! { div.line {
+            (first)
             (self.input("By", "by", Takes::Field, self.example(["a field, or token", "name, service, …", "a tag"])))
             (self.nth_input("And by", "by", 1, Takes::Field, ""))
             (self.select("Show", "show", &SHOWS))
@@ -92,7 +136,19 @@ impl Controls<'_> {
                 (self.input("Part", "part", Takes::Search, part))
                 (self.input("Whole", "whole", Takes::Search, self.example(["all", "all", "name=orders"])))
             }
-            (self.grouped(&MEASURES[..3]))
+            (self.grouped(self.measure(0, &MEASURES[..3])))
+        }
+    }
+
+    fn histogram(&self) -> Markup {
+        html! {
+            (self.filter())
+            div.line {
+                (self.input("Of field", "field", Takes::Field, self.example(["amount, ms, …", "duration, …", ""])))
+                (self.input("Width of a bin", "width", Takes::Text, "auto"))
+                (self.input("Unit", "unit", Takes::Text, "auto"))
+                @if self.source == Source::Spans { (self.check("Scale by sampling", "scaled")) }
+            }
         }
     }
 
@@ -107,8 +163,13 @@ impl Controls<'_> {
             div.line {
                 (self.input("User field", "user", Takes::Field, "user"))
                 (self.input("Within", "within", Takes::Text, "1d"))
+                (self.input("By", "by", Takes::Field, "a field of step 1"))
                 (self.check("Previous period", "previous"))
             }
+            // A report keeps its list of users, but on the chart's own page a change leads back to the funnel.
+            @for key in ["left", "group"] { @if let Some(value) = self.keys.get(key).filter(|_| !self.prefix.is_empty()) {
+                input type="hidden" name={ (self.prefix) (key) } value=(value);
+            } }
         }
     }
 
@@ -119,7 +180,8 @@ impl Controls<'_> {
                 (self.input("Users who did", "first", Takes::Search, "anything"))
                 (self.input("And came back to do", "again", Takes::Search, "anything"))
                 (self.input("User field", "user", Takes::Field, "user"))
-                (self.select("Per", "every", &[("1d", "day"), ("7d", "week")]))
+                (self.select("Per", "every", &[("1d", "day"), ("7d", "week"), ("1mo", "month")]))
+                (self.check("Only new users", "new"))
             }
         }
     }
@@ -142,6 +204,8 @@ impl Controls<'_> {
             }
             (self.series(self.keys.all("stat").len() + 1))
             div.line {
+                (self.select("Show", "show", &[SHOWS[0], SHOWS[2]]))
+                (self.check("Previous period", "previous"))
                 (self.select("Missing values", "gaps", &[("", "gap"), ("zero", "0")]))
                 @if self.keys.get("type") == Some("timer") { (self.check("Convert to ms", "milliseconds")) }
             }

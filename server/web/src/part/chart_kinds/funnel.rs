@@ -1,61 +1,177 @@
-//! Draws a funnel: a bar for each step.
+//! Draws a funnel: a bar for each step with those who left before it, and a table of its groups.
 use super::ONLY_STORED;
+use super::drawing::period_note;
+use super::groups::value_label;
 use crate::cell::Cell;
 use crate::part::bars::{link_to, track};
 use crate::part::block;
-use crate::part::measure::{percent, periods};
+use crate::part::measure::percent;
 use crate::part::save::described;
+use crate::part::table::Table;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::chart::{Funnel, Source, all_of};
+use metlog_model::time::SECOND;
+use metlog_reports::chart::{Description, Funnel, Source, all_of};
 use metlog_reports::number::{grouped, length};
+use metlog_reports::period::Shift;
 use metlog_reports::range::Range;
 
-/// The users of each step.
-async fn read(request: &RequestContext, funnel: &Funnel, range: &Range) -> Result<Vec<u64>, ViewError> {
-    let row = request.query_over(funnel.sql(), range).await?.iter().next().unwrap_or_default();
-    Ok((0..funnel.steps.len()).map(|at| row.get(at).map_or(0, Cell::count)).collect())
+/// Maximum groups that are shown by name.
+const GROUPS_MAX: usize = 10;
+
+/// The users of one group at each step.
+struct Steps {
+    /// Its value of the funnel's field.
+    value: Option<String>,
+    users: Vec<u64>,
 }
 
-pub(super) async fn draw(request: &RequestContext, funnel: &Funnel) -> Result<Markup, ViewError> {
-    let [range, before] = periods(&request.range);
-    let users = read(request, funnel, &range).await?;
-    let previous = if funnel.has_previous { Some(read(request, funnel, &before).await?) } else { None };
+struct Drawing<'d> {
+    request: &'d RequestContext,
+    chart: &'d Description,
+    funnel: &'d Funnel,
+}
+
+pub(super) async fn draw(
+    request: &RequestContext,
+    chart: &Description,
+    funnel: &Funnel,
+    shift: Shift,
+) -> Result<Markup, ViewError> {
+    let drawing = Drawing { request, chart, funnel };
+    if funnel.left.is_some() {
+        return drawing.those_who_left().await;
+    }
+    let groups = drawing.read(&request.range).await?;
+    let users = drawing.sum(&groups);
+    let before = shift.period(&request.range);
+    let previous = if funnel.has_previous { Some(drawing.sum(&drawing.read(&before).await?)) } else { None };
     if users[0] == 0 && previous.as_ref().is_none_or(|users| users[0] == 0) {
         let advice = "Check its search and the user field, or choose a longer range.";
         return Ok(block::empty("Nobody took the first step in this time range.", advice));
     }
-    let events = &funnel.events;
-    Ok(html! {
-        div.scroll tabindex="0" role="region" aria-label="Funnel" { table.bars.ranked {
+    Ok(html! { div.grouped {
+        (drawing.steps(&users, previous.as_deref()))
+        @if let Some(by) = &funnel.by { (drawing.groups(&by.name, &groups)) }
+        (block::footnotes(html! {
+            p.note {
+                "Distinct values of " code { (visible(&funnel.user.name)) } " that took the first step in the time "
+                "range, and the others in order within " (length(funnel.within)) " of it."
+            }
+            p.note { "A step leads to all matches of its search, and a loss to the users." }
+            @if previous.is_some() { (period_note(&before)) }
+        }))
+        (drawing.caveats())
+    } })
+}
+
+impl Drawing<'_> {
+    /// The largest groups first. Without a field, there is one.
+    async fn read(&self, range: &Range) -> Result<Vec<Steps>, ViewError> {
+        let rows = self.request.run(&self.chart.statement().over(range)).await?;
+        let steps = |row: Vec<Cell>| {
+            let (key, counts) = row.split_at(usize::from(self.funnel.by.is_some()));
+            let value = key.first().filter(|key| **key != Cell::Null).map(Cell::text);
+            Steps { value, users: counts.iter().take(self.funnel.steps.len()).map(Cell::count).collect() }
+        };
+        Ok(rows.iter().map(steps).collect())
+    }
+
+    /// A user is in only one group, so groups add up.
+    fn sum(&self, groups: &[Steps]) -> Vec<u64> {
+        (0..self.funnel.steps.len()).map(|step| groups.iter().map(|group| group.users[step]).sum()).collect()
+    }
+
+    /// The URL of the list of those who left after a step, counted from 1. An empty `group` stands for all.
+    fn left_link(&self, step: usize, group: &str) -> String {
+        described::address(self.request, &self.chart.keys.clone().with("left", &step.to_string()).with("group", group))
+    }
+
+    fn steps(&self, users: &[u64], previous: Option<&[u64]>) -> Markup {
+        let events = &self.funnel.events;
+        html! { div.scroll tabindex="0" role="region" aria-label="Funnel" { table.bars.ranked.funnel {
             thead { tr {
                 th scope="col" { "step" }
-                @for head in ["users", "of the first", "of the one before"] { th.n scope="col" { (head) } }
+                @for head in ["users", "of the first", "of the one before", "left"] { th.n scope="col" { (head) } }
                 @if previous.is_some() { th.n scope="col" { "previous period" } }
                 th aria-hidden="true" {}
             } }
-            tbody { @for (at, step) in funnel.steps.iter().enumerate() { tr {
+            tbody { @for (at, step) in self.funnel.steps.iter().enumerate() { tr {
                 @let search = all_of([events.filter.to_string(), step.to_string()]);
-                @let link = described::rows(request, events.source, &search);
+                @let link = described::rows(self.request, events.source, &search);
                 th scope="row" { (link_to(link.clone(), visible(&step.to_string()))) }
                 td.n { (grouped(users[at])) }
                 td.n { (percent(users[at], users[0])) }
                 td.n { @if at > 0 { (percent(users[at], users[at - 1])) } }
-                @if let Some(users) = &previous {
+                td.n { @if at > 0 && users[at] < users[at - 1] {
+                    a.left href=(self.left_link(at, "")) { "−" (grouped(users[at - 1] - users[at])) }
+                } }
+                @if let Some(users) = previous {
                     td.n { (grouped(users[at])) " (" (percent(users[at], users[0])) ")" }
                 }
+                @let share = |step: usize| users[step] as f64 / users[0].max(1) as f64;
                 td.track aria-hidden="true" {
-                    a href=[link] tabindex="-1" { (track(users[at] as f64 / users[0].max(1) as f64)) }
+                    a href=[link] tabindex="-1" { (track(share(at.saturating_sub(1)))) (track(share(at))) }
                 }
             } } }
-        } }
-        p.note {
-            "Distinct values of " code { (visible(&funnel.user.name)) } " that took the steps in this order, within "
-            (length(funnel.within)) " of the first and inside the time range, so late starters had less time. "
-            "A step leads to all matches of its search."
-            @if events.source == Source::Spans { " " (ONLY_STORED) }
+        } } }
+    }
+
+    fn groups(&self, field: &str, groups: &[Steps]) -> Markup {
+        let (named, others) = groups.split_at(groups.len().min(GROUPS_MAX));
+        let row = |label: &str, users: &[u64], value: Option<&str>| {
+            // A key cannot be blank, so no address can name such a group.
+            let value = value.filter(|value| !value.trim().is_empty());
+            html! { tr {
+                th scope="row" { (visible(label)) }
+                @for (at, count) in users.iter().enumerate() { td.n {
+                    (grouped(*count))
+                    @if at > 0 {
+                        " (" (percent(*count, users[0])) ")"
+                        @if let Some(value) = value.filter(|_| *count < users[at - 1]) {
+                            " " a.left href=(self.left_link(at, value)) { "−" (grouped(users[at - 1] - count)) }
+                        }
+                    }
+                } }
+            } }
+        };
+        html! { div.scroll tabindex="0" role="region" aria-label="Funnel by group" { table.data.funnel-groups {
+            thead { tr {
+                th scope="col" { (visible(field)) }
+                @for step in &self.funnel.steps { th.n scope="col" { (visible(&step.to_string())) } }
+            } }
+            tbody {
+                @for Steps { value, users } in named { (row(value_label(value.as_deref()), users, value.as_deref())) }
+                @if !others.is_empty() { (row("(other)", &self.sum(others), None)) }
+            }
+        } } }
+    }
+
+    async fn those_who_left(&self) -> Result<Markup, ViewError> {
+        let Drawing { request, chart, funnel } = *self;
+        let rows = request.run(&chart.statement().over(&request.range)).await?;
+        let history = |column: &str, row: &[Cell]| {
+            let user = row.first().filter(|_| column == "user")?.text();
+            described::rows(request, funnel.events.source, &funnel.user.search(Some(&user)))
+        };
+        let back = described::address(request, &chart.keys.clone().with("left", "").with("group", ""));
+        Ok(html! {
+            p.note { a href=(back) { "← The whole funnel" } }
+            (Table::new(&rows, funnel.title()).link(history).show())
+            (self.caveats())
+        })
+    }
+
+    /// Says why its numbers may be too low.
+    fn caveats(&self) -> Markup {
+        let Drawing { request, funnel, .. } = *self;
+        html! {
+            @if request.range.end + funnel.within * SECOND > request.now {
+                p.note.incomplete { "Those who started in the last " (length(funnel.within)) " may still go on." }
+            }
+            @if funnel.events.source == Source::Spans { p.note { (ONLY_STORED) } }
         }
-    })
+    }
 }

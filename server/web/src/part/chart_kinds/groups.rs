@@ -1,30 +1,21 @@
-//! Reads the numbers of a measure or a ratio: which groups lead, and their values and those of all others.
+//! Reads the table of measures or a ratio: for a page the leading groups and the rest, and for a file every group.
+use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
+use crate::part::colour::severity_label;
+use crate::part::pivot::POINTS_MAX;
+use crate::part::save::described;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use metlog_reports::chart::{Group, Grouped};
+use metlog_model::time::SECOND;
+use metlog_reports::chart::{EVERY_MIN, Group, Grouped, Show, Source, all_of};
+use metlog_reports::parameter::bucket_seconds;
+use metlog_reports::period::Shift;
 use metlog_reports::range::{Micros, Range};
 use serde::Deserialize;
 use std::collections::HashMap;
 
-/// Values by a group's rank, and by the start of their bucket if they have one. The other rows rank last.
-#[derive(Default)]
-pub(super) struct Values {
-    found: HashMap<(usize, Option<Micros>), Vec<Option<f64>>>,
-    /// The value where there are no rows.
-    otherwise: Option<f64>,
-}
-
-impl Values {
-    /// `column` is the position among the chart's [names](Grouped::names).
-    pub(super) fn get(&self, rank: usize, bucket: Option<Micros>, column: usize) -> Option<f64> {
-        self.found.get(&(rank, bucket)).and_then(|values| values[column]).or(self.otherwise)
-    }
-
-    pub(super) fn has(&self, rank: usize) -> bool {
-        self.found.iter().any(|((at, _), values)| *at == rank && values.iter().any(|it| *it != self.otherwise))
-    }
-}
+/// In brackets, since a field may well have the value `other`.
+const OTHER: &str = "(other)";
 
 /// What a row of [`Grouped::folded_sql`] has besides its values.
 #[derive(Deserialize)]
@@ -33,72 +24,152 @@ struct Position {
     time: Option<Micros>,
 }
 
-/// The groups that are shown by name. A chart without fields has none, so all its rows are the others.
-#[derive(Default)]
-pub(super) struct Leading {
-    pub(super) groups: Vec<Group>,
-    pub(super) has_others: bool,
-    /// Their values in the time range, and those of the others.
-    pub(super) values: Values,
+/// Reads one chart. The request has the time range that the chart reads.
+pub(super) struct Reader<'r> {
+    pub(super) request: &'r RequestContext,
+    pub(super) chart: &'r Grouped,
+    pub(super) shift: Shift,
 }
 
-impl Leading {
-    /// Up to `top` groups. Their values are by buckets if the seconds of one are given.
-    pub(super) async fn read(
-        request: &RequestContext,
-        chart: &Grouped,
-        top: usize,
-        bucket: Option<i64>,
-    ) -> Result<Leading, ViewError> {
-        let mut leading = Leading::rank(request, chart, top, false).await?;
-        if leading.has_others || bucket.is_some() {
-            leading.values = leading.measure(request, chart, &request.range, bucket).await?;
+impl Reader<'_> {
+    /// The table with every group.
+    pub(super) async fn all(&self) -> Result<ChartTable, ViewError> {
+        let mut table = self.empty_table();
+        let sql = self.chart.sql(table.buckets.as_ref().map(|buckets| buckets.seconds));
+        let ranges = [Some(self.request.range.clone()), table.previous.clone()];
+        let mut ranks: HashMap<Group, usize> = HashMap::new();
+        for (period, range) in ranges.iter().flatten().enumerate() {
+            let rows = self.request.query_over(sql.clone(), range).await?;
+            for row in rows.iter() {
+                let (time, rest) = row.split_at(usize::from(table.buckets.is_some()));
+                let (keys, values) = rest.split_at(table.keys.len());
+                let rank = *ranks.entry(group_of(keys)).or_insert(table.lines.len());
+                if rank == table.lines.len() {
+                    table.lines.push(Line { group: group_of(keys), ..Line::default() });
+                }
+                table.insert(
+                    rank,
+                    period,
+                    time.first().and_then(Cell::time),
+                    values.iter().map(Cell::number).collect(),
+                );
+            }
         }
+        Ok(table)
+    }
+
+    /// The table with up to `top` groups by name, and a last line for all others if there are any.
+    pub(super) async fn leading(&self, top: usize) -> Result<ChartTable, ViewError> {
+        let (mut table, mut has_others) = self.ranked(top, false).await?;
         // A frequent group that lacks the measured field must not take the place of one that has it.
-        let wastes_place = leading.has_others && (0..leading.groups.len()).any(|rank| !leading.values.has(rank));
-        if wastes_place && chart.ranks_by_rows() {
-            leading = Leading::rank(request, chart, top, true).await?;
-            leading.values = leading.measure(request, chart, &request.range, bucket).await?;
+        let named = &table.lines[..table.lines.len() - 1];
+        if has_others && self.chart.ranks_by_rows() && named.iter().any(|line| !table.has_data(line)) {
+            (table, has_others) = self.ranked(top, true).await?;
         }
-        Ok(leading)
+        if let Some(previous) = table.previous.clone() {
+            self.measure(&mut table, PREVIOUS, &previous).await?;
+        }
+        // The previous period may have groups that the time range lacks.
+        if !has_others && !table.lines.last().is_some_and(|others| table.has_data(others)) {
+            table.lines.pop();
+        }
+        self.add_links(&mut table);
+        Ok(table)
     }
 
-    /// The groups, with only the values that they are ranked by.
-    async fn rank(
-        request: &RequestContext,
-        chart: &Grouped,
-        top: usize,
-        needs_field: bool,
-    ) -> Result<Leading, ViewError> {
-        if chart.by.is_empty() {
-            return Ok(Leading { has_others: true, ..Leading::default() });
-        }
-        let rows = request.query_over(chart.ranking_sql(top + 1, needs_field), &request.range).await?;
-        let mut leading = Leading { has_others: rows.len() > top, ..Leading::default() };
-        for (rank, row) in rows.iter().take(top).enumerate() {
-            let (keys, values) = row.split_at(chart.by.len());
-            leading.groups.push(keys.iter().map(|key| (*key != Cell::Null).then(|| key.text())).collect());
-            leading.values.found.insert((rank, None), values.iter().map(Cell::number).collect());
-        }
-        Ok(leading)
+    fn empty_table(&self) -> ChartTable {
+        let Reader { request, chart, shift } = *self;
+        let seconds = (chart.show == Show::Time).then(|| self.bucket_length());
+        let shift = seconds.map_or(shift, |seconds| shift.in_buckets(seconds));
+        let previous = chart.has_previous.then(|| shift.period(&request.range));
+        let buckets = seconds.map(|it| Buckets::new(it, request.bucket_starts(it), shift, previous.as_ref()));
+        let keys = chart.key_names();
+        ChartTable { title: chart.title(), keys, columns: chart.columns(), buckets, previous, ..ChartTable::default() }
     }
 
-    /// The values of these groups and of the others in any range, by buckets if their seconds are given.
-    pub(super) async fn measure(
-        &self,
-        request: &RequestContext,
-        chart: &Grouped,
-        range: &Range,
-        bucket: Option<i64>,
-    ) -> Result<Values, ViewError> {
+    /// The chosen seconds of a bucket, unless those make too many.
+    fn bucket_length(&self) -> i64 {
+        let range = &self.request.range;
+        let least = if self.chart.events.source == Source::Counters { EVERY_MIN } else { 1 };
+        let chosen = self.chart.every.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64);
+        chosen.unwrap_or_else(|| bucket_seconds(range).max(least))
+    }
+
+    /// The leading groups and a line for the others, with their values in the time range; and whether there are others.
+    /// A chart without fields has no groups, so all its rows are the others.
+    async fn ranked(&self, top: usize, needs_field: bool) -> Result<(ChartTable, bool), ViewError> {
+        let Reader { request, chart, .. } = *self;
+        let mut table = self.empty_table();
+        let mut has_others = true;
+        if !chart.by.is_empty() {
+            let rows = request.query_over(chart.ranking_sql(top + 1, needs_field), &request.range).await?;
+            has_others = rows.len() > top;
+            for (rank, row) in rows.iter().take(top).enumerate() {
+                let (keys, values) = row.split_at(chart.by.len());
+                let group = group_of(keys);
+                table.lines.push(Line { label: self.label(&group), group, ..Line::default() });
+                if table.buckets.is_none() {
+                    table.insert(rank, CURRENT, None, values.iter().map(Cell::number).collect());
+                }
+            }
+        }
+        table.lines.push(Line { label: OTHER.to_owned(), ..Line::default() });
+        if has_others || table.buckets.is_some() {
+            self.measure(&mut table, CURRENT, &request.range).await?;
+        }
+        Ok((table, has_others))
+    }
+
+    /// Adds the values of one period to the lines of [`Reader::ranked`].
+    async fn measure(&self, table: &mut ChartTable, period: usize, range: &Range) -> Result<(), ViewError> {
+        let named = table.lines.len() - 1;
         // By name, so that the query stays the same, and cached, while groups overtake each other.
-        let mut sorted = self.groups.clone();
-        sorted.sort();
-        let rank_of = |place: usize| self.groups.iter().position(|group| Some(group) == sorted.get(place));
-        let rows = request.query_over(chart.folded_sql(&sorted, bucket), range).await?;
-        let positions = rows.parse::<Position>()?.into_iter();
-        let keys = positions.map(|Position { place, time }| (rank_of(place).unwrap_or(sorted.len()), time));
-        let found = keys.zip(rows.numbers(&chart.names()));
-        Ok(Values { found: found.collect(), otherwise: chart.is_total().then_some(0.0) })
+        let mut ranks = Vec::from_iter(0..named);
+        ranks.sort_by_key(|rank| &table.lines[*rank].group);
+        let groups = Vec::from_iter(ranks.iter().map(|rank| table.lines[*rank].group.clone()));
+        let sql = self.chart.folded_sql(&groups, table.buckets.as_ref().map(|buckets| buckets.seconds));
+        let rows = self.request.query_over(sql, range).await?;
+        for (Position { place, time }, values) in rows.parse()?.into_iter().zip(rows.numbers(&self.chart.names())) {
+            table.insert(ranks.get(place).copied().unwrap_or(named), period, time, values);
+        }
+        Ok(())
+    }
+
+    fn label(&self, group: &Group) -> String {
+        let words = self.chart.by.iter().zip(group).map(|(field, value)| match value.as_deref() {
+            Some(number) if field.name == "severity" => severity_label(number),
+            other => value_label(other).to_owned(),
+        });
+        Vec::from_iter(words).join(" · ")
+    }
+
+    fn add_links(&self, table: &mut ChartTable) {
+        let Reader { request, chart, .. } = *self;
+        let link = |narrowing: &[&str]| {
+            let searches = [chart.search()].into_iter().chain(narrowing.iter().map(|&search| search.to_owned()));
+            described::rows(request, chart.events.source, &all_of(searches))
+        };
+        let named = table.lines.iter().filter(|line| !line.group.is_empty());
+        let of_others = all_of(named.map(|line| format!("not ({})", chart.group_search(&line.group))));
+        // A row with another token may have a leading one too.
+        let is_by_list = chart.by.iter().any(|field| field.is_list());
+        for line in table.lines.iter_mut().filter(|line| !line.group.is_empty() || !is_by_list) {
+            let of_group = if line.group.is_empty() { of_others.clone() } else { chart.group_search(&line.group) };
+            line.links = table.columns.iter().map(|column| link(&[&column.search, &of_group])).collect();
+        }
+        table.link = link(&[]).unwrap_or_default();
+    }
+}
+
+fn group_of(keys: &[Cell]) -> Group {
+    keys.iter().map(|key| (*key != Cell::Null).then(|| key.text())).collect()
+}
+
+/// What a group with this value of a field is called.
+pub(super) fn value_label(value: Option<&str>) -> &str {
+    match value {
+        None => "(none)",
+        Some("") => "(empty)",
+        Some(text) => text,
     }
 }

@@ -1,21 +1,23 @@
 //! Draws metrics of statsd or OTLP over time, with a table of each line's value over the whole range.
+use super::drawing::{Drawing, Form, Look, Order};
+use super::table::{Buckets, CURRENT, ChartTable, Line};
 use crate::part::block;
-use crate::part::chart::{Chart, Links, Series};
-use crate::part::pivot::{Missing, POINTS_MAX, Pivot};
+use crate::part::chart::SERIES_MAX;
+use crate::part::pivot::POINTS_MAX;
 use crate::part::source::in_explore;
-use crate::part::style::Style;
 use crate::part::window::{overlapping, seconds_covered};
-use crate::query::{ResultSet, ViewError};
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
-use metlog_reports::chart::{EVERY_MIN, Metric, ROWS_MAX, Statistic};
-use metlog_reports::number::{length, span, with_unit};
+use metlog_reports::chart::{Column, EVERY_MIN, Metric, ROWS_MAX, Statistic};
+use metlog_reports::number::with_unit;
+use metlog_reports::period::Shift;
 use metlog_reports::range::Range;
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// Buckets per chart.
 const BUCKETS: i64 = 120;
@@ -34,39 +36,62 @@ pub(crate) fn bucket_seconds(range: &Range, chosen: Option<i64>) -> i64 {
     chosen.unwrap_or_else(|| range.bucket_seconds(BUCKETS).max(EVERY_MIN))
 }
 
-pub(super) async fn draw(request: &RequestContext, metric: &Metric, style: &Style) -> Result<Markup, ViewError> {
-    let every = bucket_seconds(&request.range, metric.every);
+/// The seconds of a chart's buckets, unless it is shown as numbers.
+fn buckets_of(request: &RequestContext, metric: &Metric) -> Option<i64> {
+    (!metric.is_number).then(|| bucket_seconds(&request.range, metric.every))
+}
+
+/// `shift` leads to the previous period.
+pub(super) async fn draw(
+    request: &RequestContext,
+    metric: &Metric,
+    look: &Look,
+    shift: Shift,
+) -> Result<Markup, ViewError> {
+    let every = buckets_of(request, metric);
+    let has_ends = every.is_some() && look.form == Form::Auto;
+    let of_range = async { if has_ends { read(request, metric, None, shift).await.map(Some) } else { Ok(None) } };
     let within = overlapping(&request.range, request.now);
-    let sql = metric.page_sql(&within, Some((request.calendar(), every)));
-    let whole_sql = metric.page_sql(&within, None);
-    let (rows, whole, units) =
-        futures::try_join!(request.query(&sql), request.query(&whole_sql), units(request, metric, &within))?;
-    let (mut chart, links) = chart(request, metric, every, &rows)?;
-    chart.unit = style.or_unit(if let [unit] = units.as_slice() { unit } else { "" }).unit;
-    chart.caption = format!("{}, per {}", metric.title(), span(every as f64));
-    let ends = ends(&chart, &links, &whole_range(request, metric, &whole)?);
-    chart.series.iter_mut().for_each(|series| series.name = style.name(&series.name, |_| None));
+    let ((mut table, is_truncated), whole, units) =
+        futures::try_join!(read(request, metric, every, shift), of_range, units(request, metric, &within))?;
+    if table.lines.is_empty() {
+        return Ok(block::empty("No data in this time range.", ""));
+    }
+    let unit = look.style.or_unit(if let [unit] = units.as_slice() { unit } else { "" }).unit;
+    for column in &mut table.columns {
+        column.unit.clone_from(&unit);
+    }
+    let drawing = Drawing::new(request, &table, look, 0..table.columns.len())?;
     Ok(html! {
         @if units.len() > 1 { p.banner.warn {
             "These series have different units. Choose one with a filter such as " code { "tags.unit=s" } "."
         } }
-        @if rows.len() == ROWS_MAX { (block::truncated(ROWS_MAX, None)) }
-        (chart.show_marked(chart.series.len(), &links, None, &style.levels()))
-        @if !rows.is_empty() {
-            (block::incomplete(request, request.range.start, &chart.times, every))
-            (ends)
-            p.note {
-                "In buckets of " (length(every)) "."
-                @if metric.statistics.iter().any(|statistic| statistic.percent().is_some()) {
-                    " Percentiles are estimates: accurate to 1 %, and those of a histogram only to its buckets."
+        @if is_truncated { (block::truncated(ROWS_MAX, None)) }
+        div.grouped {
+            @match (&table.buckets, look.form) {
+                (None, Form::Bars) => (drawing.ranked(&Order { column: 0, is_ascending: false, links: Vec::new() })),
+                (None, _) => (drawing.numbers()),
+                (Some(buckets), Form::Number(summary)) => (drawing.summaries(buckets, summary, true)),
+                (Some(buckets), _) => {
+                    (drawing.over_time(buckets, false))
+                    @if let Some((whole, _)) = &whole { (ends(&drawing, &table, buckets, whole)) }
                 }
-                @if metric.kind == "set" {
-                    " A set counts distinct values within each flush interval, not across them."
-                }
-                @if metric.sums_gauges() { " A sum of gauges adds up the mean of each series." }
             }
+            (block::footnotes(html! { (drawing.notes()) (notes(metric)) }))
         }
     })
+}
+
+fn notes(metric: &Metric) -> Markup {
+    html! {
+        @if metric.statistics.iter().any(|statistic| statistic.percent().is_some()) {
+            p.note { "Percentiles are estimates: accurate to 1 %, and those of a histogram only to its buckets." }
+        }
+        @if metric.kind == "set" {
+            p.note { "A set counts distinct values within each flush interval, not across them." }
+        }
+        @if metric.sums_gauges() { p.note { "A sum of gauges adds up the mean of each series." } }
+    }
 }
 
 /// The units of a chart's values, up to two.
@@ -83,88 +108,123 @@ async fn units(request: &RequestContext, metric: &Metric, within: &str) -> Resul
     Ok(request.query(&metric.units_sql(within)).await?.texts().iter().map(|unit| visible_plain(unit)).collect())
 }
 
-fn chart(request: &RequestContext, metric: &Metric, every: i64, rows: &ResultSet) -> Result<(Chart, Links), ViewError> {
-    let statistics = metric.statistics.as_slice();
-    let values = metric.columns();
-    let missing = if metric.is_filled { Missing::Zero } else { Missing::Gap };
-    let pivot = Pivot {
-        time: "time",
-        name: Some("series"),
-        values: values.iter().map(String::as_str).collect(),
-        bucket_seconds: every,
-        missing,
-    };
-    let mut chart = pivot.chart_for(rows, request)?;
-    let calendar = request.calendar();
-    let end_of = |start: i64| calendar.shifted(every, start, 1);
-    // The first bucket may begin long before the range.
-    let first = chart.times.first().copied().unwrap_or(request.range.start);
-    chart.range = Some((request.range.start.min(first), request.range.end));
-    let links = Links::by_name(&chart, every, |series| {
-        in_explore(request, Table::Metrics, &metric.condition(series.map(|series| pivot.name_of(series))))
-    });
-    let window = |point: Point| Some(((point.series, point.time?), point.window_seconds?));
-    let windows: BTreeMap<(String, i64), f64> = rows.parse::<Point>()?.into_iter().filter_map(window).collect();
-    // The last bucket is still open, so its count is incomplete.
-    let open = chart.times.partition_point(|at| end_of(*at) <= request.now);
-    for series in &mut chart.series {
-        let is_rate = match statistics {
-            [one] => *one == Statistic::Rate,
-            _ => series.name.ends_with(" rate"),
-        };
-        let is_count = is_rate || series.name.ends_with(" count") || matches!(statistics, [Statistic::Count]);
-        for (at, value) in series.values.iter_mut().enumerate() {
-            if is_count && at >= open {
-                *value = None;
-            } else if is_rate {
-                let start = chart.times[at];
-                let window = windows.get(&(pivot.name_of(&series.name).to_owned(), start)).copied().unwrap_or_default();
-                *value = value.map(|count| count / seconds_covered(&request.range, start..end_of(start), window));
-            }
-        }
+/// The table for a file, which has no place to say that rows are missing.
+pub(super) async fn all(request: &RequestContext, metric: &Metric, shift: Shift) -> Result<ChartTable, ViewError> {
+    let (table, is_truncated) = read(request, metric, buckets_of(request, metric), shift).await?;
+    if is_truncated {
+        return Err(ViewError::new(format!("The chart has {ROWS_MAX} points or more. Choose longer buckets.")));
     }
-    Ok((chart, links))
+    Ok(table)
 }
 
-/// The value of each of the chart's series over the whole time range, by its name in the chart.
-fn whole_range(
+/// The table, by buckets if their seconds are given; and whether it had more rows than are read.
+async fn read(
     request: &RequestContext,
     metric: &Metric,
-    rows: &ResultSet,
-) -> Result<BTreeMap<String, f64>, ViewError> {
-    let statistics = &metric.statistics;
-    let mut values = BTreeMap::new();
-    for (point, numbers) in rows.parse::<Point>()?.into_iter().zip(rows.numbers(&metric.columns())) {
-        let line = point.series;
-        let seconds = seconds_covered(&request.range, i64::MIN..request.now, point.window_seconds.unwrap_or_default());
-        for (statistic, value) in statistics.iter().zip(numbers) {
-            let column = statistic.name();
-            let Some(value) = value else { continue };
-            let name = if statistics.len() == 1 { line.clone() } else { format!("{line} {column}") };
-            values.insert(name, if *statistic == Statistic::Rate { value / seconds } else { value });
+    every: Option<i64>,
+    shift: Shift,
+) -> Result<(ChartTable, bool), ViewError> {
+    let shift = every.map_or(shift, |seconds| shift.in_buckets(seconds));
+    let previous = metric.has_previous.then(|| shift.period(&request.range));
+    let mut periods = Vec::new();
+    for range in [Some(&request.range), previous.as_ref()].into_iter().flatten() {
+        periods.push(points(request, metric, range, every).await?);
+    }
+    let buckets = every.map(|seconds| {
+        // A window that overlaps the range may end after it.
+        let found = periods[CURRENT].iter().filter_map(|(point, _)| point.time);
+        let starts = BTreeSet::from_iter(request.bucket_starts(seconds).into_iter().chain(found));
+        Buckets::new(seconds, starts.into_iter().collect(), shift, previous.as_ref())
+    });
+    let column = |statistic: &Statistic| Column {
+        is_total: metric.is_filled,
+        adds_up: metric.kind != "gauge" && matches!(statistic, Statistic::Count | Statistic::Sum),
+        ..Column::new(statistic.name(), "")
+    };
+    let link = |series: Option<&str>| in_explore(request, Table::Metrics, &metric.condition(series));
+    let mut table = ChartTable {
+        title: metric.title(),
+        keys: vec!["series".to_owned()],
+        columns: metric.statistics.iter().map(column).collect(),
+        buckets,
+        previous,
+        lines: Vec::new(),
+        link: link(None),
+    };
+    let is_truncated = periods.iter().any(|points| points.len() == ROWS_MAX);
+    let mut ranks = HashMap::new();
+    for (period, points) in periods.into_iter().enumerate() {
+        for (Point { series, time, .. }, values) in points {
+            let rank = *ranks.entry(series.clone()).or_insert(table.lines.len());
+            if rank == table.lines.len() {
+                table.lines.push(Line { group: vec![Some(series.clone())], label: series, ..Line::default() });
+            }
+            table.insert(rank, period, time, values);
         }
     }
-    Ok(values)
+    sort_by_size(&mut table.lines);
+    for line in table.lines.iter_mut().take(SERIES_MAX) {
+        line.links = vec![Some(link(Some(&line.label))); metric.statistics.len()];
+    }
+    Ok((table, is_truncated))
+}
+
+/// The points of one period, each with its statistics. A bucket that is still open has no rate, since its last window
+/// has yet to arrive.
+async fn points(
+    request: &RequestContext,
+    metric: &Metric,
+    range: &Range,
+    every: Option<i64>,
+) -> Result<Vec<(Point, Vec<Option<f64>>)>, ViewError> {
+    let calendar = request.calendar();
+    let sql = metric.page_sql(&overlapping(range, request.now), every.map(|seconds| (calendar, seconds)));
+    let rows = request.query(&sql).await?;
+    let mut points = Vec::from_iter(rows.parse::<Point>()?.into_iter().zip(rows.numbers(&metric.columns())));
+    if let Some(rate) = metric.statistics.iter().position(|statistic| *statistic == Statistic::Rate) {
+        for (point, values) in &mut points {
+            let bucket = match point.time.zip(every) {
+                Some((start, seconds)) => start..calendar.end(seconds, start),
+                None => i64::MIN..request.now,
+            };
+            let count = values[rate].filter(|_| bucket.end <= request.now);
+            let seconds = seconds_covered(range, bucket, point.window_seconds.unwrap_or_default());
+            values[rate] = count.map(|count| count / seconds);
+        }
+    }
+    Ok(points)
+}
+
+/// Puts the lines with the largest sums first, and those with the same by their names.
+fn sort_by_size(lines: &mut Vec<Line>) {
+    let size = |line: &Line| line.cells[CURRENT].values().flatten().flatten().filter(|it| it.is_finite()).sum::<f64>();
+    let mut sized = Vec::from_iter(lines.drain(..).map(|line| (size(&line), line)));
+    sized.sort_by(|(one, first), (two, second)| two.total_cmp(one).then_with(|| first.label.cmp(&second.label)));
+    lines.extend(sized.into_iter().map(|(_, line)| line));
 }
 
 /// Each series' value over the whole range, and its last, lowest and highest point.
-fn ends(chart: &Chart, links: &Links, whole: &BTreeMap<String, f64>) -> Markup {
-    let numbers = |series: &Series| {
-        let points = || series.values.iter().flatten().copied().filter(|value| value.is_finite());
-        [whole.get(&series.name).copied(), points().next_back(), points().reduce(f64::min), points().reduce(f64::max)]
+fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &ChartTable) -> Markup {
+    let (chart, count, links) = drawing.plot(buckets, drawing.shown(), false);
+    let numbers = |line: &Line, column: usize| {
+        let course = table.course(line, CURRENT, column);
+        let points = || course.iter().flatten().copied().filter(|value| value.is_finite());
+        let of_range = whole.lines.iter().find(|other| other.label == line.label);
+        let of_range = of_range.and_then(|line| whole.value(line, CURRENT, 0, column));
+        [of_range, points().next_back(), points().reduce(f64::min), points().reduce(f64::max)]
     };
-    html! {
-        div.scroll tabindex="0" role="region" aria-label="Series" {
-            table.data.ends {
-                thead { tr { th scope="col" { "series" } @for head in ["whole range", "last point", "lowest point", "highest point"] { th.n scope="col" { (head) } } } }
-                tbody { @for (series, colour) in chart.series.iter().zip(chart.colours(chart.series.len(), links)) { tr {
-                    th scope="row" class=(colour) { i.swatch {} (visible(&series.name)) }
-                    @for number in numbers(series) { td.n title=[number] { @match number {
-                        Some(number) => { (with_unit(number, &chart.unit)) }
-                        None => { span.null { "–" } }
-                    } } }
-                } } }
-            }
-        }
-    }
+    let rows = drawing.pairs(drawing.shown()).into_iter().zip(chart.colours(count, &links));
+    html! { div.scroll tabindex="0" role="region" aria-label="Series" { table.data.ends {
+        thead { tr {
+            th scope="col" { "series" }
+            @for head in ["whole range", "last point", "lowest point", "highest point"] { th.n scope="col" { (head) } }
+        } }
+        tbody { @for ((line, column), colour) in rows { tr {
+            th scope="row" class=(colour) { i.swatch {} (visible(&drawing.name(line, column))) }
+            @for number in numbers(line, column) { td.n title=[number] { @match number {
+                Some(number) => { (with_unit(number, &chart.unit)) }
+                None => { span.null { "–" } }
+            } } }
+        } } }
+    } } }
 }

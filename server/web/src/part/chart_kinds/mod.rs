@@ -1,37 +1,54 @@
 //! The controls of a described chart, and a file that draws each kind, wherever it is shown.
 //!
-//! [`metlog_reports::chart`] has the description and its queries.
+//! [`metlog_reports::chart`] has the description and its queries. Measures and metrics are read into a `table`, from
+//! which `drawing` and their files are made. The table of any other kind is the result of its one query.
 pub(crate) mod controls;
+mod drawing;
 mod funnel;
 mod grouped;
 mod groups;
+mod histogram;
 pub(crate) mod metric;
 mod retention;
 mod scraped;
+mod table;
+
+pub(crate) use drawing::{Form, Look};
 
 use crate::part::save::described::with_its_range;
-use crate::part::style::Style;
 use crate::part::table::Table;
-use crate::query::ViewError;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use maud::Markup;
 use metlog_reports::chart::{Description, Kind};
 
 const ONLY_STORED: &str = "Only stored spans count, not those that sampling dropped.";
 
-/// Draws a chart for the time range, with the reader's permissions. `style` is that of its report.
-pub(crate) async fn draw(request: &RequestContext, chart: &Description, style: &Style) -> Result<Markup, ViewError> {
-    let period = request.range.end - request.range.start;
+/// Draws a chart for the time range, with the reader's permissions.
+pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &Look) -> Result<Markup, ViewError> {
+    let shift = request.shift();
     let request = &with_its_range(request, chart);
     match &chart.kind {
-        Kind::Grouped(chart) => grouped::draw(request, chart, style, period).await,
-        Kind::Funnel(chart) => funnel::draw(request, chart).await,
-        Kind::Retention(chart) => retention::draw(request, chart).await,
-        Kind::Metric(chart) => metric::draw(request, chart, style).await,
-        Kind::Scraped(metric) => scraped::draw(request, metric, &chart.statement(), style).await,
+        Kind::Grouped(grouped) => grouped::draw(request, grouped, &chart.keys, look, shift).await,
+        Kind::Histogram(it) => histogram::draw(request, chart, it, &look.style.or_unit(&it.unit).unit).await,
+        Kind::Funnel(funnel) => funnel::draw(request, chart, funnel, shift).await,
+        Kind::Retention(retention) => retention::draw(request, retention).await,
+        Kind::Metric(metric) => metric::draw(request, metric, look, shift).await,
+        Kind::Scraped(metric) => scraped::draw(request, metric, &chart.statement(), &look.style).await,
         Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => {
             let rows = request.run(&chart.statement().over(&request.range)).await?;
             Ok(Table::new(&rows, chart.title()).show())
         }
+    }
+}
+
+/// The numbers that [`draw`] shows, with every group.
+pub(crate) async fn rows(request: &RequestContext, chart: &Description) -> Result<ResultSet, ViewError> {
+    let shift = request.shift();
+    let request = &with_its_range(request, chart);
+    match &chart.kind {
+        Kind::Grouped(chart) => groups::Reader { request, chart, shift }.all().await?.to_rows(),
+        Kind::Metric(metric) => metric::all(request, metric, shift).await?.to_rows(),
+        _ => request.run(&chart.statement().over(&request.range)).await,
     }
 }

@@ -1,4 +1,4 @@
-//! Draws retention: a row for the users who began in each day or week, and a column for each later one.
+//! Draws retention: a row for the users who began in each period, and a column for that and each later one.
 use super::ONLY_STORED;
 use crate::part::block;
 use crate::part::measure::percent;
@@ -15,60 +15,81 @@ use std::collections::HashMap;
 
 /// The table grows with the square of this.
 const PERIODS_MAX: i64 = 100;
+/// As many as SQL's `cohorts` takes, less those that the ends of the time range cut, and the one for earlier users.
+const IN_MEMORY_PERIODS_MAX: i64 = 125;
+/// The number of the darkest shade in the style sheet.
+const SHADES: f64 = 9.0;
 
 /// The users of a cohort who came back in a period.
 #[derive(Deserialize)]
 struct Returned {
     cohort: Micros,
     period: Micros,
+    returned: u64,
+    /// In the cohort's own period, its size.
     users: u64,
+}
+
+/// The cells of the cohorts, whose returns are read until `end`.
+async fn read(request: &RequestContext, retention: &Retention, end: Micros) -> Result<Vec<Returned>, ViewError> {
+    let range = &request.range;
+    if (end - range.start) / SECOND / retention.every <= IN_MEMORY_PERIODS_MAX {
+        match request.query_over(retention.in_memory_sql(), range).await {
+            Err(error) if error.is_out_of_memory() => {}
+            found => return found?.parse(),
+        }
+    }
+    request.query_over(retention.sql(), range).await?.parse()
 }
 
 pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Result<Markup, ViewError> {
     let range = &request.range;
     let period = retention.period();
-    let end = range.end.min(request.now);
-    if (end - range.start) / SECOND / retention.every > PERIODS_MAX {
+    if (range.end.min(request.now) - range.start) / SECOND / retention.every > PERIODS_MAX {
         return Err(ViewError::new(format!("The time range has more than {PERIODS_MAX} {period}s.")));
     }
-    let found = match request.query_over(retention.in_memory_sql(), range).await {
-        Err(error) if error.is_out_of_memory() => request.query_over(retention.sql(), range).await,
-        found => found,
-    };
-    let rows: Vec<Returned> = found?.parse()?;
-    let users: HashMap<[Micros; 2], u64> = rows.iter().map(|row| ([row.cohort, row.period], row.users)).collect();
-    let Some(first) = users.keys().map(|[cohort, _]| *cohort).min() else {
+    let end = (range.end + retention.beyond * SECOND).min(request.now);
+    let rows = read(request, retention, end).await?;
+    let cells: HashMap<[Micros; 2], &Returned> = rows.iter().map(|row| ([row.cohort, row.period], row)).collect();
+    let Some(first) = rows.iter().map(|row| row.cohort).min() else {
         return Ok(block::empty("No users in this time range.", "Check the user field, or choose a longer range."));
     };
+    let size = |cohort: Micros| cells.get(&[cohort, cohort]).map(|cell| cell.users);
+    // Nearly everybody may be there in the first period, which would leave all later ones equally pale.
+    let later = rows.iter().filter(|row| row.period > row.cohort);
+    let highest = later.filter_map(|row| Some(row.returned as f64 / size(row.cohort)? as f64)).fold(0.0, f64::max);
+    let shade = |back: u64, all: u64| (SHADES * back as f64 / all as f64 / highest.max(1e-9)).ceil().min(SHADES);
     let calendar = request.calendar();
     let starts = calendar.starts(retention.every, first..end);
-    let is_cut = |start: Micros| start < range.start || calendar.shifted(retention.every, start, 1) > end;
-    let mark = |start: Micros| if is_cut(start) { "*" } else { "" };
-    Ok(html! {
+    let is_cut = |start: Micros, end: Micros| start < range.start || calendar.end(retention.every, start) > end;
+    let mark = |start: Micros, end: Micros| if is_cut(start, end) { "*" } else { "" };
+    let end_of_cohorts = range.end.min(end);
+    Ok(html! { div.grouped {
         div.scroll tabindex="0" role="region" aria-label="Retention" { table.heat.retention {
             thead { tr {
                 th scope="col" { "first " (period) }
                 th scope="col" { "users" }
-                @for later in 1..starts.len() { th scope="col" { (period) " " (later) } }
+                @for later in 0..starts.len() { th scope="col" { (period) " " (later) } }
             } }
-            tbody { @for (at, &cohort) in starts.iter().enumerate() {
-                @if let Some(&all) = users.get(&[cohort, cohort]) { tr {
-                    th scope="row" { (calendar.date(cohort)) (mark(cohort)) }
-                    td.n { (grouped(all)) }
-                    @for &start in &starts[at + 1..] {
-                        @let back = users.get(&[cohort, start]).copied().unwrap_or_default();
-                        td class={ "n h" ((9 * back).div_ceil(all)) } {
-                            (percent(back, all)) (mark(start)) " " small { (grouped(back)) }
-                        }
+            tbody { @for (at, &cohort) in starts.iter().enumerate() { @if let Some(all) = size(cohort) { tr {
+                th scope="row" { (calendar.date(cohort)) (mark(cohort, end_of_cohorts)) }
+                td.n { (grouped(all)) }
+                @for &start in &starts[at..] {
+                    @let back = cells.get(&[cohort, start]).map_or(0, |cell| cell.returned);
+                    td class={ "n h" (shade(back, all) as u8) } {
+                        (percent(back, all)) (mark(start, end)) " " small { (grouped(back)) }
                     }
-                } }
-            } }
+                }
+            } } } }
         } }
-        p.note {
+        (block::footnotes(html! { p.note {
             "Each value of " code { (visible(&retention.user.name)) } " counts for its first " (period)
-            " in the time range, in " (calendar.name()) "."
-            @if retention.events.source == Source::Spans { " " (ONLY_STORED) }
-            @if starts.iter().copied().any(is_cut) { " * This " (period) " is incomplete." }
+            " in the time range, in " (calendar.name())
+            @if retention.is_only_new { ", unless it was there at any time before" } "."
+        } }))
+        @if starts.iter().any(|start| is_cut(*start, end_of_cohorts)) {
+            p.note.incomplete { "* This " (period) " is incomplete." }
         }
-    })
+        @if retention.events.source == Source::Spans { p.note { (ONLY_STORED) } }
+    } })
 }

@@ -39,7 +39,7 @@ pub(super) async fn most_frequent(
 ) -> Result<(Vec<(String, Pattern)>, u64), ViewError> {
     let start = request.calendar().bucket_sql(bucket, "timestamp");
     // Only as a column of a subquery is the pattern taken from the search index.
-    let buckets = over(&periods(&request.range), |time| {
+    let buckets = over(&periods(request), |time| {
         format!(
             "select pattern, {start} as at, count(*) as n, \
                min(timestamp) as earliest, max(timestamp) as latest \

@@ -4,7 +4,7 @@ use crate::part::source::in_explore;
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_read::filter::Filter;
-use metlog_reports::chart::{Description, Keys, Kind, Measure, Source};
+use metlog_reports::chart::{Description, Keys, Kind, Source};
 use metlog_reports::number::length;
 
 /// Precedes a description's keys in a report's form.
@@ -49,10 +49,14 @@ pub(crate) fn rows(request: &RequestContext, source: Source, search: &str) -> Op
     })
 }
 
+pub(crate) fn suggested_title(words: &str) -> String {
+    words.chars().take(TITLE_MAX).collect()
+}
+
 /// What a report's form is filled in with.
 pub(crate) fn fields(keys: &Keys, title: &str) -> Fields {
     let mut fields = keys.clone().with("kind", keys.kind()).to_fields(PREFIX);
-    fields.push(("title".to_owned(), title.chars().take(TITLE_MAX).collect()));
+    fields.push(("title".to_owned(), suggested_title(title)));
     fields
 }
 
@@ -61,7 +65,7 @@ fn alert_fields(chart: &Description) -> Fields {
     fields.extend(chart.alert_window().map(|seconds| ("alert.window".to_owned(), length(seconds))));
     match &chart.kind {
         // Whoever searched for some rows wants to hear of the first.
-        Kind::Grouped(it) if it.is_total() && matches!(it.measure, Measure::Count) => {
+        Kind::Grouped(it) if it.is_count() => {
             fields.push(("alert.threshold".to_owned(), "0".to_owned()));
         }
         Kind::Funnel(_) => fields.push(("alert.comparison".to_owned(), "<".to_owned())),
@@ -79,14 +83,19 @@ pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &
     }
 }
 
+/// The URL of its numbers as a file.
+pub(crate) fn file(request: &RequestContext, chart: &Description, format: &str) -> String {
+    let fields = chart.keys.to_fields(PREFIX);
+    request.link_with_range("/explore/export", &[&[("format", format)], borrowed(&fields).as_slice()].concat())
+}
+
 /// The links to its query in the editor, and to its numbers as a file.
 pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
-    let request = with_its_range(request, chart);
     let statement = chart.statement();
-    let file = request.link_with_range("/explore/export", &[("format", "spreadsheet"), statement.pair()]);
+    let in_editor = with_its_range(request, chart).link_with_range("/explore", &[statement.pair()]);
     html! {
-        a href=(request.link_with_range("/explore", &[statement.pair()])) { "Show " (statement.language.title()) }
-        a href=(file) download { "CSV" }
+        a href=(in_editor) { "Show " (statement.language.title()) }
+        a href=(file(request, chart, "spreadsheet")) download { "CSV" }
     }
 }
 

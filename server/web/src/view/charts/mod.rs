@@ -3,9 +3,8 @@ mod compare;
 mod differences;
 
 use crate::part::block;
-use crate::part::chart_kinds::{controls, draw};
+use crate::part::chart_kinds::{Look, controls, draw};
 use crate::part::save::described;
-use crate::part::style::Style;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
@@ -13,10 +12,6 @@ use crate::view::route::Route;
 use crate::view::{messages, traces};
 use maud::{Markup, html};
 use metlog_reports::chart::{Description, Keys, Source};
-
-/// The kinds that Logs and Traces offer.
-const KINDS: [(&str, &str); 4] =
-    [("measure", "Measure"), ("ratio", "Ratio"), ("funnel", "Funnel"), ("retention", "Retention")];
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -44,6 +39,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
     match keys.kind() {
         "funnel" => request.begin_at("-7d"),
         "retention" if keys.get("every") == Some("7d") => request.begin_at("-56d"),
+        "retention" if keys.get("every") == Some("1mo") => request.begin_at("-180d"),
         "retention" => request.begin_at("-14d"),
         _ => {}
     }
@@ -54,28 +50,30 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
         (block::restricted(&request))
         section.card #controls {
             @if source != Source::Counters { (kinds(&request, &keys)) }
-            form method="get" action=(request.path) {
+            form method="get" action=(request.path) data-redraws {
                 (controls::frame(&request))
                 (controls::show(&keys, ""))
                 div.actions { button.primary type="submit" { "Draw" } }
             }
         }
     });
+    page.begin("redrawn");
     match Description::from_keys(&keys) {
         Ok(chart) => page.card("Result", described::actions(&request, &chart), async move {
-            let drawn = draw(&request, &chart, &Style::default()).await?;
+            let drawn = draw(&request, &chart, &Look::default()).await?;
             Ok(html! { h3.chart-title { (visible(&chart.title())) } (drawn) })
         }),
         Err(error) if error.is_missing => page.now(block::empty(&format!("To see the chart, {}.", error.message), "")),
         Err(error) => page.now(block::error(&error.into())),
     }
+    page.end();
     page
 }
 
 fn kinds(request: &RequestContext, keys: &Keys) -> Markup {
-    let kept = keys.only(&["filter", "user", "by", "show", "previous"]);
+    let kept = keys.only(&["filter", "field", "user", "by", "show", "previous"]);
     let link = |kind: &str| request.link(&request.path, &Vec::from_iter(kept.clone().with("kind", kind).pairs()));
-    html! { nav.switch.kinds aria-label="Kind of chart" { @for (kind, title) in KINDS {
+    html! { nav.switch.kinds aria-label="Kind of chart" { @for (kind, title) in controls::KINDS {
         a href=(link(kind)) aria-current=[(keys.kind() == kind).then_some("true")] { (title) }
     } } }
 }

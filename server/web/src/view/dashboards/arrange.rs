@@ -6,7 +6,7 @@ use crate::request::RequestContext;
 use crate::text::visible_plain;
 use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, Panel};
-use crate::view::reports::draft::path;
+use crate::view::reports::draft::{KEEP_RANGE, path};
 use crate::view::reports::edit::WITHOUT_ALERT;
 use crate::view::reports::file::Report;
 use crate::view::reports::form::fields_of_parameter;
@@ -30,7 +30,8 @@ pub(super) fn apply(request: &RequestContext, dashboard: &mut Dashboard) {
 pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &ReportCatalog) -> Markup {
     let settings = format!("{}/edit", request.path);
     let variables = Vec::from_iter(dashboard.parameters(catalog).iter().flat_map(fields_of_parameter));
-    let variables = Vec::from_iter(variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let mut variables = Vec::from_iter(variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    variables.push((KEEP_RANGE, "false"));
     let chart = request.link_with_range(NEW_REPORT, &[variables.as_slice(), &[("query.kind", "measure")]].concat());
     html! {
         form.card.arrange method="post" action=(request.link(&settings, &[])) data-unsaved[request.get(LAYOUT).is_some()] data-panels-max=(PANELS_MAX) {

@@ -4,7 +4,7 @@ use crate::text::{visible, visible_plain};
 use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::{ADD_WITH, Dashboard, PANELS_MAX, Panel};
 use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
-use crate::view::reports::edit::relative;
+use crate::view::reports::edit::range_of;
 use crate::view::reports::fields::{chosen, field};
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
@@ -24,9 +24,7 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
     let catalog = ReportCatalog::all(&request, &library).await;
     let read = |text: &str| Dashboard::read(text).map(|dashboard| fields_of(&dashboard));
     let mut draft = match (name, request.get("copy")) {
-        (None, None) => {
-            Draft::new(Kind::Dashboard, None, Fields(vec![("from".to_owned(), first_range(&request, &catalog))]))
-        }
+        (None, None) => Draft::new(Kind::Dashboard, None, first_range(&request, &catalog)),
         (None, Some(original)) => match library.get(Kind::Dashboard, original).await {
             Ok(item) => match item.and_then(|item| Dashboard::from_item(&item).ok()) {
                 Some(it) => Draft::new(
@@ -51,12 +49,15 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
 }
 
 /// A new dashboard opens with the time range in which its first report was seen.
-fn first_range(request: &RequestContext, catalog: &ReportCatalog) -> String {
+fn first_range(request: &RequestContext, catalog: &ReportCatalog) -> Fields {
+    let mut request = request.clone();
     match request.get("add").and_then(|name| catalog.find(name)) {
-        Some(_) if request.get("from").is_some() => relative(&request.range),
-        Some(report) => report.from.clone().unwrap_or_else(|| metlog_reports::range::FROM.to_owned()),
-        None => "-24h".to_owned(),
+        Some(report) => request.open_saved(report.from.as_deref(), report.to.as_deref()),
+        None => return Fields(vec![("from".to_owned(), "-24h".to_owned())]),
     }
+    let mut fields = Fields::default();
+    fields.set_range(&request.range);
+    fields
 }
 
 pub(super) async fn submit(
@@ -86,7 +87,10 @@ pub(super) async fn submit(
     let next = match draft.action() {
         RESTORE => return draft.restore(&request, &library).await,
         "delete" => draft.delete(&request, &library).await,
-        "save" => draft.save(&request, &library, dashboard.text()).await,
+        "save" => {
+            let range = range_of(&request, &draft.fields).map_err(|error| vec![error.to_string()]);
+            draft.save(&request, &library, range.and_then(|_| dashboard.text())).await
+        }
         _ => None,
     };
     next.map_or_else(|| show(&request, &catalog, &draft, &dashboard, focus.as_deref()), IntoResponse::into_response)
@@ -121,6 +125,7 @@ pub(super) fn fields_of(dashboard: &Dashboard) -> Fields {
     fields.set("title", &dashboard.title);
     fields.set("answers", &dashboard.answers);
     fields.set("from", dashboard.from.clone().unwrap_or_default());
+    fields.set("to", dashboard.to.clone().unwrap_or_default());
     fields.set("refresh", dashboard.refresh.clone().unwrap_or_default());
     for (name, value) in &dashboard.defaults {
         fields.set(&format!("{DEFAULT}{name}"), value);
@@ -153,6 +158,7 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
         title: fields.text("title").unwrap_or_default(),
         answers: fields.text("answers").unwrap_or_default(),
         from: fields.text("from"),
+        to: fields.text("to"),
         refresh: fields.text("refresh"),
         defaults: defaults.into_iter().map(|(name, values)| (name.to_owned(), values.join("\n"))).collect(),
         // One more than the limit, so that exceeding it is reported.

@@ -4,6 +4,7 @@
 //! their parameters from its `variables`. `edit` is the form of its settings, and `arrange` edits it in place.
 mod arrange;
 mod edit;
+mod filter;
 mod list;
 mod one;
 mod panels;

@@ -1,13 +1,13 @@
 //! A dashboard's page: its buttons, the form of its variables, and its panels.
 use super::panels::Panels;
 use super::variables::Variables;
-use super::{arrange, list};
+use super::{arrange, filter, list};
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::dashboard::{Dashboard, refresh_seconds};
+use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, refresh_seconds};
 use crate::view::reports::draft::{copy_link, deleted, edit_link, not_found, refusal, saved_by};
 use crate::view::reports::{choices, fields};
 use axum::extract::Path;
@@ -34,9 +34,7 @@ pub(super) async fn show(Path(name): Path<String>, library: Library, request: Re
 }
 
 async fn page(mut request: RequestContext, library: &Library, item: &Item, mut dashboard: Dashboard) -> Page {
-    if let Some(from) = &dashboard.from {
-        request.begin_at(from);
-    }
+    request.open_saved(dashboard.from.as_deref(), dashboard.to.as_deref());
     let is_editing = item.can_be_changed_by(&request.rights) && request.get(arrange::VERSION).is_some();
     let catalog = if is_editing {
         arrange::apply(&request, &mut dashboard);
@@ -49,6 +47,8 @@ async fn page(mut request: RequestContext, library: &Library, item: &Item, mut d
     choices::fill(&request, &mut parameters).await;
     let typed = fields::read(&parameters, &request.parameters);
     let interval = request.get(REFRESH).or(dashboard.refresh.as_deref()).filter(|it| refresh_seconds(it).is_some());
+    let mut reports = dashboard.panels.iter().filter_map(|panel| catalog.find(&panel.report));
+    let has_charts = reports.any(|report| report.description.is_some());
 
     let mut page = request.page(dashboard.title.clone());
     if is_editing {
@@ -58,8 +58,10 @@ async fn page(mut request: RequestContext, library: &Library, item: &Item, mut d
     }
     page.now(html! {
         p.lead { (visible(&dashboard.answers)) }
-        @if is_editing { (arrange::bar(&request, &dashboard, &catalog)) } @else { (buttons(&request, item, interval)) }
+        @if is_editing { (arrange::bar(&request, &dashboard, &catalog)) }
+        @else { (buttons(&request, item, &dashboard, interval)) }
         (block::restricted(&request))
+        @if has_charts && !is_editing { (filter::form(&request)) }
         (fields::form(&parameters, &request, &typed))
         @if dashboard.panels.is_empty() { (block::empty("This dashboard has no reports yet.", "")) }
     });
@@ -69,9 +71,12 @@ async fn page(mut request: RequestContext, library: &Library, item: &Item, mut d
     page
 }
 
-fn buttons(request: &RequestContext, item: &Item, interval: Option<&str>) -> Markup {
+fn buttons(request: &RequestContext, item: &Item, dashboard: &Dashboard, interval: Option<&str>) -> Markup {
     html! { div.actions.top {
         @if item.can_be_changed_by(&request.rights) {
+            @if dashboard.panels.len() < PANELS_MAX {
+                a.button href=(dashboard.new_chart(request, &item.name)) { "Add a chart" }
+            }
             a.button href=(request.here_with(&[(arrange::VERSION, &item.version.to_string())])) { "Edit" }
         }
         (edit_link(request, Kind::Dashboard, item, "Settings"))

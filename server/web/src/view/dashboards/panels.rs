@@ -1,10 +1,11 @@
 //! The cards of a dashboard's panels.
-use super::arrange;
 use super::variables::Variables;
+use super::{arrange, filter};
 use crate::part::save::described::{self, borrowed};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
+use crate::view::layout::range_title;
 use crate::view::page::Page;
 use crate::view::reports;
 use crate::view::reports::catalog::ReportCatalog;
@@ -42,13 +43,23 @@ impl Panels<'_> {
     }
 
     async fn add_report(&self, page: &mut Page, panel: &Panel, report: Report) {
-        let request = self.request.clone();
+        let mut request = self.request.clone();
+        if report.keeps_range {
+            request.parameters.retain(|(key, _)| key != "from" && key != "to");
+            request.range_error = None;
+            request.open_saved(report.from.as_deref(), report.to.as_deref());
+        }
         let title = panel.title(Some(&report));
-        let filled = self.variables.for_panel(&request, panel, &report).await.fill(&report);
+        let mut filled = self.variables.for_panel(&request, panel, &report).await.fill(&report);
+        let mut is_unfiltered = false;
+        match filled.as_mut().map(|filled| filter::apply(&request, filled)) {
+            Ok(Ok(applies)) => is_unfiltered = !applies,
+            Ok(Err(error)) => filled = Err(error),
+            Err(_) => {}
+        }
         let own_path = path(Kind::Report, &report.name);
         let link = match &filled {
-            // The report's own page would take only one value.
-            Ok(filled) if filled.has_adopted_list => match &filled.query.chart {
+            Ok(filled) if filled.differs_from_report => match &filled.query.chart {
                 Some(chart) => described::address(&request, &chart.keys),
                 None => request.link_with_range("/explore", &[filled.query.statement.pair()]),
             },
@@ -57,9 +68,23 @@ impl Panels<'_> {
         };
         let beside = match self.is_editing {
             true => arrange::tools(&request, panel, Some(&report)),
-            false => html! { a.note.open href=(link) { "Open" span.sr { " " (title) } } },
+            false => html! {
+                a.note.open href=(link) { "Open" span.sr { " " (title) } }
+                // While this is open, the style sheet shows the chart's table, links and footnotes.
+                details.more { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } }
+            },
         };
-        page.card(&title, beside, async move { reports::panel(&report, &request, &filled?.query).await });
+        let beside = html! {
+            @if report.keeps_range { span.badge.own-range { (range_title(&request)) } }
+            @if is_unfiltered { span.badge.warn title="The filter applies only to charts without SQL" { "not filtered" } }
+            (beside)
+        };
+        page.card(&title, beside, async move {
+            if let Some(why) = request.range_error.as_ref().filter(|_| report.keeps_range) {
+                return Err(ViewError::new(why));
+            }
+            reports::panel(&report, &request, &filled?.query).await
+        });
     }
 
     /// Says why a panel's report is not in the catalog, and offers to restore a deleted one.

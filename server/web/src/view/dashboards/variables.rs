@@ -59,8 +59,8 @@ pub(super) struct Filled {
     pub(super) query: fields::ReportQuery,
     /// The text for each parameter, by name.
     pub(super) input: Vec<(String, String)>,
-    /// True if a parameter took several values, although the report declares it with one.
-    pub(super) has_adopted_list: bool,
+    /// True if the report's own page cannot show the same, as when a parameter of one value took several.
+    pub(super) differs_from_report: bool,
 }
 
 /// Of two with the same name, the first applies.
@@ -87,12 +87,12 @@ impl Variables {
     pub(super) fn fill(&self, report: &Report) -> Result<Filled, ViewError> {
         let mut parameters = report.parameters.clone();
         let mut input = Vec::new();
-        let mut has_adopted_list = false;
+        let mut differs_from_report = false;
         for own in &mut parameters {
             let Some(variable) = self.0.iter().find(|variable| variable.declared.name == own.name) else { continue };
             if variable.is_adopted_by(own, &report.query) {
                 own.clone_from(&variable.declared);
-                has_adopted_list = true;
+                differs_from_report = true;
             } else if own.query.is_some() {
                 // The choices were read once, for the whole dashboard.
                 own.choices.clone_from(&variable.declared.choices);
@@ -100,7 +100,7 @@ impl Variables {
             }
             input.extend(variable.input_for(own)?.map(|text| (own.name.clone(), text)));
         }
-        Ok(Filled { query: fields::read(&parameters, &input).fill(report)?, input, has_adopted_list })
+        Ok(Filled { query: fields::read(&parameters, &input).fill(report)?, input, differs_from_report })
     }
 }
 

@@ -2,7 +2,7 @@
 use super::{name_cell, service_cell, unknown_marks};
 use crate::cell::ago;
 use crate::part::block;
-use crate::part::measure::periods;
+use crate::part::measure::with_lead_up;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -15,7 +15,7 @@ use metlog_reports::saved::Library;
 const LISTED_MAX: usize = 8;
 
 pub(in crate::view) async fn card(request: RequestContext, library: Library) -> Result<Markup, ViewError> {
-    let [range, before] = periods(&request.range);
+    let [range, before] = with_lead_up(&request.range);
     let run = request.runner();
     let mut all = exceptions::find(&run, &range, None).await?;
     exceptions::add_history(&run, &mut all, before.start..before.end).await?;

@@ -1,12 +1,18 @@
 //! Exports results as files. The CSV variant opens in a spreadsheet without executing any cell.
-use crate::query::ViewError;
+use crate::part::chart_kinds;
+use crate::part::save::described::{PREFIX, with_its_range};
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use arrow::array::RecordBatch;
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::error::ArrowError;
 use axum::body::Bytes;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use metlog_engine::api::responses::explained;
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::{Error, ErrorKind, Query, Streamed};
+use metlog_reports::chart::{Description, Keys, Kind};
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
@@ -18,7 +24,7 @@ const SPREADSHEET: &str = "spreadsheet";
 pub(super) const FORMATS: [(&str, &str); 5] =
     [(SPREADSHEET, "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
 
-/// `GET /explore/export?format=csv&sql=…`, or `promql=…`.
+/// `GET /explore/export?format=csv&sql=…`, or `promql=…`, or the keys of a chart after `query.`.
 pub(super) async fn download(request: RequestContext) -> Response {
     let refused = |status: StatusCode, why: String| {
         (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], why).into_response()
@@ -42,17 +48,58 @@ fn format_of(name: &str) -> Option<Format> {
     name.parse().ok().filter(|_| FORMATS.iter().any(|(offered, _)| *offered == name))
 }
 
-async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Response, ViewError> {
+/// The rows of a file.
+enum Rows {
+    Streamed(Box<Streamed>),
+    Read(std::vec::IntoIter<RecordBatch>),
+}
+
+/// The rows that the URL asks for, and their columns.
+async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> {
+    let keys = Keys::from_fields(&request.parameters, PREFIX);
+    let chart = keys.get("kind").map(|_| Description::from_keys(&keys)).transpose()?;
+    let prepared = match &chart {
+        Some(chart) if matches!(chart.kind, Kind::Grouped(_) | Kind::Metric(_)) => {
+            let ResultSet { schema, batches, .. } = chart_kinds::rows(request, chart).await?;
+            return Ok((Rows::Read(batches.into_iter()), schema));
+        }
+        Some(chart) => chart.statement().over(&with_its_range(request, chart).range),
+        None => super::statement(request).over(&request.range),
+    };
     let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
-    let query = request.query_of(&super::statement(request).over(&request.range), Query::streamed).await?;
-    let streamed = pool.query_stream(query, watch::Sender::default());
+    let streamed = pool.query_stream(request.query_of(&prepared, Query::streamed).await?, watch::Sender::default());
     // A file has no place to say that rows are missing.
     let streamed = streamed.await?.complete()?;
+    let schema = Arc::clone(&streamed.schema);
+    Ok((Rows::Streamed(Box::new(streamed)), schema))
+}
+
+/// The same columns, with their times in a zone. In UTC, a day of Berlin would begin on the date before.
+fn in_zone(schema: &Schema, zone: &str) -> SchemaRef {
+    let local = |field: &Arc<Field>| match field.data_type() {
+        DataType::Timestamp(unit, Some(_)) => {
+            Field::clone(field).with_data_type(DataType::Timestamp(*unit, Some(zone.into())))
+        }
+        _ => Field::clone(field),
+    };
+    Arc::new(Schema::new_with_metadata(Vec::from_iter(schema.fields().iter().map(local)), schema.metadata().clone()))
+}
+
+fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {
+    let columns = batch.columns().iter().zip(schema.fields());
+    let columns = columns.map(|(column, field)| arrow::compute::cast(column, field.data_type()));
+    RecordBatch::try_new(Arc::clone(schema), columns.collect::<Result<_, _>>()?)
+}
+
+async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Response, ViewError> {
+    let (rows, schema) = rows(request).await?;
+    let zone = request.calendar().name();
+    let local = (name == SPREADSHEET && zone != "UTC").then(|| in_zone(&schema, &zone));
+    let schema = local.clone().unwrap_or(schema);
     let (start, extension) = if name == SPREADSHEET { ("\u{feff}", "csv") } else { ("", name) };
     let out = Shared(Arc::new(Mutex::new(start.into())));
-    let writer =
-        Writer::new(format, &streamed.schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
-    let state = Some(State { streamed, writer, out, format });
+    let writer = Writer::new(format, &schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
+    let state = Some(State { rows, schema, is_local: local.is_some(), writer, out, format });
     let chunks = futures::stream::unfold(state, |state| async {
         let mut state = state?;
         match state.next().await {
@@ -73,7 +120,10 @@ async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Re
 }
 
 struct State {
-    streamed: Streamed,
+    rows: Rows,
+    schema: SchemaRef,
+    /// True if the times of the rows must be given the zone that `schema` has.
+    is_local: bool,
     writer: Writer<Shared>,
     out: Shared,
     format: Format,
@@ -83,13 +133,18 @@ impl State {
     /// The file's next chunk, and whether it is the last.
     async fn next(&mut self) -> Result<(Bytes, bool), Error> {
         let unwritable = |error| Error::new(ErrorKind::Sql, format!("the result cannot be written: {error}"));
-        match self.streamed.next().await? {
+        let next = match &mut self.rows {
+            Rows::Streamed(streamed) => streamed.next().await?,
+            Rows::Read(batches) => batches.next(),
+        };
+        match next {
             Some(batch) => {
+                let batch = if self.is_local { with_schema(&batch, &self.schema).map_err(unwritable)? } else { batch };
                 self.writer.write(&batch).map_err(unwritable)?;
                 Ok((self.out.take(), false))
             }
             None => {
-                let empty = Writer::new(self.format, &self.streamed.schema, Shared::default()).map_err(unwritable)?;
+                let empty = Writer::new(self.format, &self.schema, Shared::default()).map_err(unwritable)?;
                 std::mem::replace(&mut self.writer, empty).finish().map_err(unwritable)?;
                 Ok((self.out.take(), true))
             }

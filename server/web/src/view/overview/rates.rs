@@ -11,7 +11,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_read::filter::term;
-use metlog_reports::number::{grouped, short};
+use metlog_reports::number::{grouped, rate};
 use std::collections::BTreeMap;
 
 /// Points in a sparkline.
@@ -60,7 +60,7 @@ async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, Vi
             tbody { @for (name, (sum, course)) in found.into_iter().take(LISTED_MAX) { tr {
                 th scope="row" { a href=(request.link("/messages", &[("filter", &term(column, "=", &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
                 td.n { (grouped(sum as u64)) }
-                td.n { (short(sum / seconds)) }
+                td.n { (rate(sum / seconds)) }
                 td.course { (spark(&every_bucket(&course, request, bucket), &format!("{name} over time"))) }
             } } }
         } }
@@ -81,7 +81,7 @@ async fn by_table(request: &RequestContext) -> Result<Markup, ViewError> {
             tbody { @for row in &rows { tr {
                 th scope="row" { a href=(request.link("/explore", &[("sql", &row.newest_sql())])) { (row.what) } }
                 td.n { (grouped(row.n)) }
-                td.n { (short(row.n as f64 / seconds)) }
+                td.n { (rate(row.n as f64 / seconds)) }
                 // Whole seconds suffice to show whether anything is arriving.
                 td.t { @match row.newest { Some(at) => { (time(at - at.rem_euclid(1_000_000))) } None => { span.null { "none" } } } }
             } } }

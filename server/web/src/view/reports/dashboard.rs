@@ -1,7 +1,8 @@
 //! A dashboard's TOML: its reports in order, and the defaults of the parameters that they share.
 use super::catalog::ReportCatalog;
-use super::draft::{Fields, path};
-use super::file::{Parameter, Report};
+use super::draft::{Fields, KEEP_RANGE, path};
+use super::file::{Parameter, Report, range_problem};
+use crate::part::save::{FOR_DASHBOARD, NEW_REPORT};
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use axum::response::Redirect;
@@ -14,7 +15,9 @@ use std::collections::BTreeMap;
 /// The URL parameter with the own parameters of a panel that is being added.
 pub(in crate::view) const ADD_WITH: &str = "add-with";
 /// The field of a new panel's form that names its dashboard.
-const CHOSEN: &str = "dashboard";
+pub(super) const CHOSEN: &str = "dashboard";
+/// The action that saves a new panel, and leads to the form of the next.
+pub(super) const ANOTHER: &str = "save-and-add";
 /// Each panel is a query.
 pub(in crate::view) const PANELS_MAX: usize = 24;
 
@@ -25,6 +28,8 @@ pub(in crate::view) struct Dashboard {
     pub(in crate::view) answers: String,
     /// The start of its time range, unless the URL gives one.
     pub(in crate::view) from: Option<String>,
+    /// Its end; otherwise the present.
+    pub(in crate::view) to: Option<String>,
     /// How often it is loaded again, such as `30s`, unless the URL says otherwise.
     pub(in crate::view) refresh: Option<String>,
     /// Values that replace the reports' defaults, by parameter.
@@ -98,16 +103,21 @@ impl Dashboard {
     fn check(&self) -> Result<(), Vec<String>> {
         let problems = [
             self.title.is_empty().then(|| "title: must not be empty".to_owned()),
-            self.from
-                .as_ref()
-                .and_then(|from| metlog_reports::range::moment(from, 0).err())
-                .map(|why| format!("from: {why}")),
+            range_problem(self.from.as_deref(), self.to.as_deref()).map(|(key, why)| format!("{key}: {why}")),
             (self.refresh.as_deref().is_some_and(|interval| refresh_seconds(interval).is_none()))
                 .then(|| "refresh: must be a duration from 1s to 1d".to_owned()),
             (self.panels.len() > PANELS_MAX).then(|| format!("panels: there can be at most {PANELS_MAX}")),
         ];
         let problems: Vec<String> = problems.into_iter().flatten().collect();
         if problems.is_empty() { Ok(()) } else { Err(problems) }
+    }
+
+    /// The URL of the form that adds a chart to it, given its name.
+    pub(in crate::view) fn new_chart(&self, request: &RequestContext, name: &str) -> String {
+        let range =
+            [("from", &self.from), ("to", &self.to)].map(|(key, end)| (key, end.as_deref().unwrap_or_default()));
+        let form = [(FOR_DASHBOARD, "true"), (CHOSEN, name), ("query.kind", "measure"), (KEEP_RANGE, "false")];
+        request.link(NEW_REPORT, &[range.as_slice(), &form].concat())
     }
 
     /// The parameters of its reports, each name once, as the first report declares it that has several values or a query
@@ -175,7 +185,12 @@ pub(super) async fn add_to_chosen(
         if let Ok(text) = dashboard.text()
             && library.change(Kind::Dashboard, &name, item.version, Some(&text), &request.rights).await.is_ok()
         {
-            return Redirect::to(&request.link(&page, &[]));
+            // A range that the panel keeps for itself is not the dashboard's.
+            let own_range: &[_] = if fields.get(KEEP_RANGE) == "true" { &[("from", ""), ("to", "")] } else { &[] };
+            return Redirect::to(&match fields.get("action") {
+                ANOTHER => dashboard.new_chart(request, &name),
+                _ => request.link(&page, own_range),
+            });
         }
     }
     // Its form can try again, and says what is in the way.

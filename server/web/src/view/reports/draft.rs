@@ -8,13 +8,15 @@ use crate::view::page::Page;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_reports::range::Micros;
+use metlog_reports::range::{Micros, Range};
 use metlog_reports::saved::{Error, Item, Kind, Library};
 
 /// Maximum length of a title, in characters.
 const TITLE_MAX: usize = 200;
 /// The action that undoes a deletion.
 pub(in crate::view) const RESTORE: &str = "restore";
+/// The field that makes a report's panels show its own time range.
+pub(in crate::view) const KEEP_RANGE: &str = "keep_range";
 /// The URL parameter that fills the form from an earlier version.
 const EARLIER: &str = "earlier";
 
@@ -45,6 +47,12 @@ impl Fields {
     pub(in crate::view) fn set(&mut self, name: &str, value: impl Into<String>) {
         self.0.retain(|(key, _)| key != name);
         self.0.push((name.to_owned(), value.into()));
+    }
+
+    /// Sets the time range that a report or a dashboard opens with.
+    pub(in crate::view) fn set_range(&mut self, range: &Range) {
+        self.set("from", &range.from);
+        self.set("to", if range.to == "now" { "" } else { &range.to });
     }
 
     pub(in crate::view) fn input(&self, label: &str, name: &str, placeholder: &str) -> Markup {
@@ -218,10 +226,12 @@ impl Draft {
                 @if let Some(version) = request.get(EARLIER).filter(|_| !is_posted) {
                     p.banner.warn { "This is version " (visible(version)) ". Save it to make it the current one." }
                 }
-                label { "Title" input name="title" value=(self.fields.get("title")) required maxlength=(TITLE_MAX) autocomplete="off" autofocus[!is_posted && self.failure.is_none()]; }
+                @let is_chart = self.fields.find("query.kind").is_some();
+                label { "Title" input name="title" value=(self.fields.get("title")) required[!is_chart] placeholder=[is_chart.then_some("automatic")] maxlength=(TITLE_MAX) autocomplete="off" autofocus[!is_posted && self.failure.is_none()]; }
                 div.row {
                     div.grow { (self.fields.input("Description", "answers", "")) }
-                    (self.fields.input("Default time range", "from", "-1h"))
+                    (self.fields.input("From", "from", "-1h"))
+                    (self.fields.input("To", "to", "now"))
                 }
                 (body)
                 @if !self.history.is_empty() {

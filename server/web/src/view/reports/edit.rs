@@ -1,12 +1,13 @@
 //! Creating, copying, changing and deleting a saved report, with a preview of its result and its alert.
 use super::catalog::ReportCatalog;
-use super::draft::{self, Draft, Fields, not_found, refusal};
+use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, pasted};
 use crate::part::block;
+use crate::part::chart_kinds::controls;
 use crate::part::save::FOR_DASHBOARD;
 pub(in crate::view) use crate::part::save::NEW_ALERT;
-use crate::part::save::described::PREFIX;
+use crate::part::save::described::{self, PREFIX};
 use crate::query::{ViewError, examples};
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -14,9 +15,9 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, receivers_of};
-use metlog_reports::chart::{is_search, write_out};
+use metlog_reports::chart::{Description, is_search, write_out};
 use metlog_reports::number::{counted, span};
-use metlog_reports::range::{Range, moment};
+use metlog_reports::range::{FROM, InvalidRange, Range};
 use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
 use std::time::Duration;
@@ -56,7 +57,12 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
 /// The form for a new report, filled in from the URL.
 pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let mut fields = Fields(request.parameters.clone());
-    fields.set("from", relative(&request.range));
+    fields.set_range(&request.range);
+    // Yesterday's revenue must stay that on any dashboard, and in its usual day retention would be a single cell.
+    let is_retention = form::keys(&fields).is_some_and(|keys| keys.kind() == "retention");
+    if fields.find(KEEP_RANGE).is_none() && (is_retention || !request.range.is_trailing()) {
+        fields.set(KEEP_RANGE, "true");
+    }
     fields.set("action", "");
     let fields = as_meant(&request, fields);
     show(request, library, Draft::new(Kind::Report, None, fields)).await
@@ -91,8 +97,10 @@ pub(super) async fn copy(Path(name): Path<String>, library: Library, mut request
     for (parameter, text) in report.parameters.iter().zip(fields::read(&report.parameters, &request.parameters).texts) {
         fields.set(&format!("parameters.{}.default", parameter.name), text);
     }
-    request.begin_at(fields.get("from"));
-    fields.set("from", relative(&request.range));
+    request.open_saved(report.from.as_deref(), report.to.as_deref());
+    if !report.keeps_range {
+        fields.set_range(&request.range);
+    }
     show(request, library, Draft::new(Kind::Report, None, fields)).await
 }
 
@@ -129,7 +137,8 @@ pub(in crate::view) async fn submit(
     let next = match draft.action() {
         draft::RESTORE => return draft.restore(&request, &library).await,
         "delete" => draft.delete(&request, &library).await,
-        "save" => {
+        "save" | dashboard::ANOTHER => {
+            name_after_chart(&mut draft.fields);
             let text = checked_text(&request, &library, &draft).await;
             let saved = draft.save(&request, &library, text).await;
             if saved.is_some() && request.path == NEW_ALERT {
@@ -158,6 +167,28 @@ fn write_out_searches(fields: &mut Fields) {
     }
 }
 
+/// Gives a chart without a title its description in words.
+fn name_after_chart(fields: &mut Fields) {
+    let chart = form::keys(fields).and_then(|keys| Description::from_keys(&keys).ok());
+    if let Some(chart) = chart.filter(|_| fields.text("title").is_none()) {
+        fields.set("title", described::suggested_title(&chart.title()));
+    }
+}
+
+/// The kinds of chart that a panel can be, for a form that a dashboard has opened.
+fn kinds(request: &RequestContext, chosen: &str) -> Markup {
+    let link = |kind: &str| match kind {
+        // Retention needs more days than most dashboards show.
+        "retention" => request.here_with(&[("query.kind", kind), ("from", "-14d"), ("to", ""), (KEEP_RANGE, "true")]),
+        _ => request.here_with(&[("query.kind", kind), (KEEP_RANGE, "false")]),
+    };
+    html! { nav.switch.kinds aria-label="Kind of chart" {
+        @for (kind, title) in controls::KINDS.into_iter().chain([("metric", "Metric")]) {
+            a href=(link(kind)) aria-current=[(chosen == kind).then_some("true")] { (title) }
+        }
+    } }
+}
+
 /// Waits until the rule that was just saved has a state.
 async fn until_listed(request: &RequestContext, draft: &Draft) {
     let Some(alerts) = &request.site.alerts else { return };
@@ -166,19 +197,16 @@ async fn until_listed(request: &RequestContext, draft: &Draft) {
     }
 }
 
-/// A report opens on a range that ends now, so a fixed one becomes its length.
-pub(in crate::view) fn relative(range: &Range) -> String {
-    let is_relative = moment(&range.from, 0) != moment(&range.from, 86_400_000_000);
-    if is_relative && range.to == "now" {
-        return range.from.clone();
-    }
-    let minutes = (range.end - range.start).unsigned_abs().div_ceil(60_000_000);
-    if minutes.is_multiple_of(60) { format!("-{}h", minutes / 60) } else { format!("-{minutes}m") }
+/// The time range in a form's fields.
+pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Result<Range, InvalidRange> {
+    let [from, to] = ["from", "to"].map(|name| fields.text(name));
+    Range::read_in(request.calendar(), from.as_deref().unwrap_or(FROM), to.as_deref().unwrap_or("now"), request.now)
 }
 
 /// The text to save. A rule that cannot be evaluated would notify someone, so it is tried first.
 async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
     let (report, rule) = form::read(&draft.fields)?;
+    range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
     let Some(rule) = rule else {
         return if request.path == NEW_ALERT {
             Err(vec!["alert.threshold: is required".to_owned()])
@@ -234,7 +262,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     let mut titled = draft.fields.clone();
     titled.set("title", draft.fields.text("title").unwrap_or_else(|| "Preview".to_owned()));
     let read = form::read(&titled);
-    if let Ok(range) = Range::read_in(request.calendar(), draft.fields.get("from"), "now", request.now) {
+    if let Ok(range) = range_of(&request, &draft.fields) {
         request.range = range;
     }
     let mut page = request.page(match draft.base() {
@@ -243,7 +271,12 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         None if request.get(FOR_DASHBOARD).is_some() => "New panel",
         None => "Save as report",
     });
+    let is_from_dashboard = request.get(FOR_DASHBOARD).and(request.get(dashboard::CHOSEN)).is_some();
+    if is_from_dashboard {
+        page.now(kinds(&request, draft.fields.get("query.kind")));
+    }
     let preview = html! {
+        @if is_from_dashboard { button type="submit" name="action" value=(dashboard::ANOTHER) { "Save and add another" } }
         button type="submit" name="action" value="preview" formnovalidate autofocus[draft.action() == "preview"] { "Preview" }
     };
     draft.read_history(&library).await;
@@ -306,21 +339,4 @@ async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, Vi
             p.note { "The alert reads only these loggers: " @for logger in loggers { code { (visible(logger)) } " " } }
         }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fixed_ranges_become_their_length() {
-        for (from, to, expected) in [
-            ("-7d", "now", "-7d"),
-            ("today", "now", "today"),
-            ("-3h", "-1h", "-2h"),
-            ("2026-01-01 00:00:00", "2026-01-01 00:10:30", "-11m"),
-        ] {
-            assert_eq!(relative(&Range::read(from, to, 1_767_323_045_000_000).unwrap()), expected);
-        }
-    }
 }

@@ -1,10 +1,11 @@
 //! Renders a report's parameters as form fields, and parses the input into values.
-use super::file::{Parameter, ParameterType, Report};
+use super::file::{ChartKind, Parameter, ParameterType, Report};
+use crate::part::style::Summary;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
-use metlog_reports::chart::Description;
+use metlog_reports::chart::{Description, InvalidChart, Kind, Show};
 use metlog_reports::parameter::Value;
 use metlog_reports::statement::Statement;
 
@@ -37,11 +38,29 @@ impl Typed {
     pub(in crate::view) fn fill(&self, report: &Report) -> Result<ReportQuery, ViewError> {
         let Values { single, lists } = self.values.as_ref().map_err(ViewError::clone)?;
         let chart = report.description.as_ref().map(|template| template.fill(single, lists)).transpose()?;
+        let chart = chart.map(|chart| as_chart_type(chart, report)).transpose()?;
         let statement = match &chart {
             Some(chart) => chart.statement(),
             None => metlog_reports::lists::fill(&report.query.with(single), lists),
         };
         Ok(ReportQuery { statement, chart })
+    }
+}
+
+/// A description, shown as the report's type of chart needs them.
+fn as_chart_type(chart: Description, report: &Report) -> Result<Description, InvalidChart> {
+    let Some(settings) = &report.chart else { return Ok(chart) };
+    match (&chart.kind, settings.kind) {
+        (Kind::Grouped(_) | Kind::Metric(_), ChartKind::Line | ChartKind::Columns) => chart.with("show", "time"),
+        (Kind::Grouped(_), ChartKind::Bars) => chart.with("show", "top"),
+        (Kind::Metric(_), ChartKind::Bars) => chart.with("show", "number"),
+        // A user of several days is still one, so a total is not the sum of the points.
+        (Kind::Grouped(grouped), ChartKind::Number)
+            if grouped.show != Show::Time || settings.summary == Summary::Sum =>
+        {
+            chart.with("show", "number")?.with("previous", "true")
+        }
+        _ => Ok(chart),
     }
 }
 

@@ -1,9 +1,10 @@
 //! Report files. Every error names the line and key.
 pub(super) use super::reader::Problem;
 use super::reader::{Reader, line_of};
-use crate::part::style::Style;
+use crate::part::style::{Style, Summary};
 use metlog_reports::chart::{self, Template};
 use metlog_reports::parameter::{OF_GRAFANA, TIME_ZONE};
+use metlog_reports::range::moment;
 use metlog_reports::saved::Item;
 use metlog_reports::statement::{Language, Statement};
 use toml::Spanned;
@@ -27,9 +28,13 @@ pub(in crate::view) struct Report {
     pub(super) answers: String,
     /// The start of its time range, unless the URL gives one.
     pub(in crate::view) from: Option<String>,
+    /// Its end; otherwise the present.
+    pub(in crate::view) to: Option<String>,
+    /// True if its panels show that range, whatever their dashboard's is.
+    pub(in crate::view) keeps_range: bool,
     pub(in crate::view) query: Statement,
     /// What the query is made from, unless the file has its text.
-    pub(super) description: Option<Template>,
+    pub(in crate::view) description: Option<Template>,
     pub(in crate::view) parameters: Vec<Parameter>,
     /// `None` if the chart should be inferred.
     pub(super) chart: Option<Chart>,
@@ -100,17 +105,6 @@ pub(super) const CHART_KINDS: [(&str, ChartKind, &str); 7] = [
     ("none", ChartKind::None, "table only"),
 ];
 
-/// Which number stands for values over time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(in crate::view) enum Summary {
-    #[default]
-    Last,
-    Sum,
-    Mean,
-    Min,
-    Max,
-}
-
 pub(super) const SUMMARIES: [(&str, Summary, &str); 5] = [
     ("last", Summary::Last, "the latest value"),
     ("sum", Summary::Sum, "the total"),
@@ -124,6 +118,16 @@ pub(super) fn is_built_in(name: &str) -> bool {
     ["from", "to", "bucket", TIME_ZONE, metlog_reports::exceptions::PARAMETER, metlog_reports::incidents::PARAMETER]
         .contains(&name)
         || OF_GRAFANA.contains(&name)
+}
+
+/// The key and the reason, if an end of a saved time range is no time.
+pub(super) fn range_problem(from: Option<&str>, to: Option<&str>) -> Option<(&'static str, String)> {
+    for (key, typed) in [("from", from), ("to", to)] {
+        if let Some(Err(why)) = typed.map(|typed| moment(typed, 0)) {
+            return Some((key, why));
+        }
+    }
+    None
 }
 
 /// Names reserved by the time range.
@@ -163,23 +167,35 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
         text: text.to_owned(),
         answers: table.text("answers", false).unwrap_or_default(),
         from: table.text("from", false),
+        to: table.text("to", false),
+        keeps_range: table.truth("keep_range"),
         query,
         description,
         title: title.unwrap_or_default(),
         parameters: Vec::new(),
         chart: None,
     };
-    if let Some(from) = &report.from
-        && let Err(why) = metlog_reports::range::moment(from, 0)
-    {
-        table.problem("from", why);
+    if let Some((key, why)) = range_problem(report.from.as_deref(), report.to.as_deref()) {
+        table.problem(key, why);
     }
     let parameters = table.tables("parameters").into_iter().enumerate();
     let parameters: Vec<_> = parameters.collect();
     let chart = table.take("chart");
     // The alert evaluator parses this.
     table.take("alert");
-    table.finish(&["title", "answers", "from", "sql", "promql", chart::TABLE, "parameters", "chart", "alert"]);
+    table.finish(&[
+        "title",
+        "answers",
+        "from",
+        "to",
+        "keep_range",
+        "sql",
+        "promql",
+        chart::TABLE,
+        "parameters",
+        "chart",
+        "alert",
+    ]);
     let parameters = parameters.into_iter().map(|(at, value)| reader.parameter(at, value)).collect::<Vec<_>>();
     let parameters: Vec<Parameter> = parameters.into_iter().flatten().collect();
     let chart = chart.and_then(|value| reader.chart(value));
@@ -320,8 +336,8 @@ mod tests {
         assert_eq!(problems("title = 'T'\nsql = 'select :n'"), ["line 2, sql: `:n` is not declared in [[parameters]]"]);
         assert_eq!(
             problems("title = 'T'\nsql = 'select 1'\n\ntitel = 'x'"),
-            ["line 4, titel: unknown key, expected one of: title, answers, from, sql, promql, query, \
-                 parameters, chart, alert"]
+            ["line 4, titel: unknown key, expected one of: title, answers, from, to, keep_range, sql, \
+                 promql, query, parameters, chart, alert"]
         );
         assert_eq!(
             problems("title = 'T'\npromql = ':a:b > $n'"),

@@ -1,12 +1,12 @@
 //! A report as the fields of its form, and back. Fields are named after their keys in the file: `chart.type`,
 //! `alert.for`, `parameters.NAME.default`.
-use super::draft::Fields;
+use super::draft::{Fields, KEEP_RANGE};
 use super::file::{self, CHART_KINDS, Parameter, ParameterType, Report, SUMMARIES};
 use crate::part::chart_kinds::controls;
 use crate::part::save::described::PREFIX;
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule, receivers_of};
-use metlog_reports::chart::{Keys, Template};
+use metlog_reports::chart::{Keys, MEASURE_KEYS, Template};
 use metlog_reports::statement::Language;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -40,6 +40,8 @@ struct File<'f> {
     title: &'f str,
     answers: Option<String>,
     from: Option<String>,
+    to: Option<String>,
+    keep_range: Option<bool>,
     sql: Option<&'f str>,
     promql: Option<&'f str>,
     query: Option<Table>,
@@ -132,6 +134,8 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         title: fields.get("title").trim(),
         answers: fields.text("answers"),
         from: fields.text("from"),
+        to: fields.text("to"),
+        keep_range: (fields.get(KEEP_RANGE) == "true").then_some(true),
         sql: query(Language::Sql),
         promql: query(Language::Promql),
         query: description.as_ref().map(|description| description.keys.to_table()),
@@ -182,6 +186,8 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
     fields.set("title", report.title);
     fields.set("answers", report.answers);
     fields.set("from", report.from.unwrap_or_default());
+    fields.set("to", report.to.unwrap_or_default());
+    fields.set(KEEP_RANGE, if report.keeps_range { "true" } else { "" });
     if let Some(description) = report.description {
         fields.0.extend(description.keys.to_fields(PREFIX));
     } else {
@@ -347,7 +353,12 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
         fields.set("alert.window", WINDOW);
     }
     let keys = keys(&fields);
+    let has_one_value = keys.as_ref().is_some_and(|keys| MEASURE_KEYS[1..].iter().all(|it| keys.get(it[0]).is_none()));
     html! {
+        label.check {
+            input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
+            "Keep this time range on dashboards"
+        }
         @match &keys {
             Some(keys) => (chart(&fields, keys)),
             None => (query(&fields)),
@@ -357,7 +368,7 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
             div.row {
                 (fields.select("When a value is", "alert.comparison", &COMPARISONS))
                 (fields.input("Threshold", "alert.threshold", "no alert"))
-                @if keys.is_none() || fields.text("alert.column").is_some() {
+                @if !has_one_value || fields.text("alert.column").is_some() {
                     (fields.input("Column", "alert.column", "last numeric"))
                 }
                 (fields.input("Over the last", "alert.window", "time range"))

@@ -22,7 +22,8 @@ pub(super) mod threshold;
 use crate::cell::Cell;
 use crate::part::alert::runbook;
 use crate::part::block;
-use crate::part::chart_kinds;
+use crate::part::chart::Shape;
+use crate::part::chart_kinds::{self, Form, Look};
 use crate::part::save::{self, described};
 use crate::part::source::Origin;
 use crate::part::table::Table;
@@ -35,13 +36,14 @@ use axum::extract::Path;
 use catalog::{Broken, ReportCatalog};
 use dashboard::{ADD_WITH, Panel};
 use fields::ReportQuery;
-use file::{ChartKind, Report};
+use file::{Chart, ChartKind, Report};
 use maud::{Markup, html};
 use metlog_reports::alert::Details;
+use metlog_reports::chart::{self, Description};
 use metlog_reports::exceptions;
 use metlog_reports::number::counted;
 use metlog_reports::saved::{Kind, Library};
-use metlog_reports::statement::Statement;
+use metlog_reports::statement::{Language, Statement};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -114,9 +116,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
             }
         };
     };
-    if let Some(from) = &report.from {
-        request.begin_at(from);
-    }
+    request.open_saved(report.from.as_deref(), report.to.as_deref());
     let mut page = request.page(report.title.clone());
     let mut parameters = report.parameters.clone();
     choices::fill(&request, &mut parameters).await;
@@ -166,7 +166,10 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
     let query = alert::with_its_buckets(report, &query.statement, &request.range);
     let read = chart.map(|chart| described::with_its_range(request, chart));
     let read = read.as_ref().unwrap_or(request);
-    let file = |format: &str| read.link_with_range("/explore/export", &[("format", format), query.pair()]);
+    let file = |format: &str| match chart {
+        Some(chart) => described::file(request, chart, format),
+        None => request.link_with_range("/explore/export", &[("format", format), query.pair()]),
+    };
     let copy = RequestContext { path: format!("{}/copy", request.path), ..request.clone() }.here_with(&[]);
     html! {
         p.actions {
@@ -239,11 +242,28 @@ struct ResultParts {
     is_marked: bool,
 }
 
+/// How a described chart is drawn; `None` if its table is drawn like the result of any query.
+fn look(chart: &Description, settings: &Chart) -> Option<Look> {
+    let has_groups = matches!(chart.kind, chart::Kind::Grouped(_) | chart::Kind::Metric(_));
+    let form = match settings.kind {
+        ChartKind::Auto => return Some(Look { style: settings.style.clone(), ..Look::default() }),
+        ChartKind::Line => Form::OverTime(Shape::Line),
+        ChartKind::Columns => Form::OverTime(Shape::Stack),
+        ChartKind::Bars => Form::Bars,
+        ChartKind::Number => Form::Number(settings.summary),
+        ChartKind::Heat | ChartKind::None => return None,
+    };
+    has_groups.then(|| Look { style: settings.style.clone(), form, columns: settings.values.clone() })
+}
+
 /// Runs a report's query, whose own parameters are filled in, with the reader's permissions.
 async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<ResultParts, ViewError> {
     let settings = report.chart.clone().unwrap_or_default();
-    if let Some(chart) = query.chart.as_ref().filter(|_| settings.kind == ChartKind::Auto) {
-        let chart = Some(chart_kinds::draw(request, chart, &settings.style).await?);
+    let description = query.chart.as_ref();
+    if let Some(chart) = description
+        && let Some(look) = look(chart, &settings)
+    {
+        let chart = Some(chart_kinds::draw(request, chart, &look).await?);
         return Ok(ResultParts { notes: html! {}, chart, table: html! {}, left_out: None, is_marked: false });
     }
     let query = &query.statement;
@@ -251,8 +271,11 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
     let charted = alert::charted(report, query, &request.range).filter(|_| is_over_time);
     let query =
         &charted.as_ref().map_or_else(|| alert::with_its_buckets(report, query, &request.range), |it| it.0.clone());
-    let mut rows =
-        request.run(&if is_over_time { query.over(&request.range) } else { query.at_end_of(&request.range) }).await?;
+    let mut rows = match description.filter(|_| query.language == Language::Sql) {
+        Some(chart) => chart_kinds::rows(request, chart).await?,
+        None if is_over_time => request.run(&query.over(&request.range)).await?,
+        None => request.run(&query.at_end_of(&request.range)).await?,
+    };
     let notes = html! { (block::partial(rows.partial.take().as_deref())) (block::notes(&rows)) };
     if rows.is_empty() {
         let advice = match request.rights.is_restricted() {

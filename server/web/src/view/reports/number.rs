@@ -1,10 +1,8 @@
 //! A result as big numbers. One over time shows its course; any other is compared with the period before the range.
-use super::file::{Chart, Summary};
-use crate::cell::time;
-use crate::part::measure::{change, periods};
+use super::file::Chart;
+use crate::part::measure::periods;
 use crate::part::pivot::{Missing, Pivot, spread};
 use crate::part::source::Origin;
-use crate::part::spark::spark;
 use crate::part::style::Style;
 use crate::part::suggest::{Drawn, columns_of, is_text, is_time};
 use crate::query::{ResultSet, ViewError};
@@ -15,9 +13,6 @@ use metlog_reports::statement::Statement;
 
 /// Maximum numbers in a panel.
 const NUMBERS_MAX: usize = 12;
-/// A latest value is out of date once it is this many buckets old, and older than senders of metrics usually wait, in µs.
-const BUCKETS_MAX: i64 = 3;
-const AGE_MIN: i64 = 120_000_000;
 
 /// True for a result that is nothing but one number.
 pub(super) fn is_one(rows: &ResultSet) -> bool {
@@ -71,24 +66,10 @@ fn over_time(
     gaps.sort_unstable();
     let length = declared.or(gaps.get(gaps.len().saturating_sub(1) / 2).copied()).unwrap_or_default();
     spread(&mut drawn, declared, Some(&request.range));
-    let current = request.range.end.min(request.now).saturating_sub(BUCKETS_MAX.saturating_mul(length).max(AGE_MIN));
+    let end = request.range.end.min(request.now);
     let tiles = drawn.series.iter().take(NUMBERS_MAX).filter_map(|series| {
-        let points = drawn.times.iter().zip(&series.values).filter_map(|(at, value)| Some((*at, (*value)?)));
-        let (at, last) = points.clone().next_back()?;
-        let all = points.map(|(_, value)| value);
-        let (value, note) = match chart.summary {
-            Summary::Last if at < current => {
-                (None, html! { "no value since " (time(at - at.rem_euclid(1_000_000))) ", when it was " (chart.style.format(Some(last))) })
-            }
-            Summary::Last => (Some(last), html! { "latest" }),
-            Summary::Sum => (Some(all.sum()), html! { "total" }),
-            Summary::Mean => (Some(all.clone().sum::<f64>() / all.count() as f64), html! { "mean of the points" }),
-            Summary::Min => (all.reduce(f64::min), html! { "lowest" }),
-            Summary::Max => (all.reduce(f64::max), html! { "highest" }),
-        };
-        let course: Vec<f64> = series.values.iter().map(|value| value.unwrap_or(f64::NAN)).collect();
-        let trend = html! { span.note { (note) } (spark(&course, "Its course over the time range")) };
-        Some(chart.style.tile(&origin.legend(pivot, &series.name), value, trend))
+        let points = Vec::from_iter(drawn.times.iter().copied().zip(series.values.iter().copied()));
+        chart.style.summary(chart.summary, &origin.legend(pivot, &series.name), &points, length, end)
     });
     Ok(tiles.collect())
 }
@@ -115,23 +96,20 @@ async fn compared(
     query: &Statement,
     columns: (Option<&str>, &[&str]),
 ) -> Vec<Markup> {
-    let [_, before] = periods(&origin.request.range);
+    let [_, before] = periods(origin.request);
     let names = query.language.names(&query.text);
     let earlier = match names.contains(&"from") && names.contains(&"to") {
         true => Some(origin.request.run(&query.over(&before)).await.map(|rows| named(&rows, columns))),
         false => None,
     };
     let tiles = named(rows, columns).into_iter().take(NUMBERS_MAX + 1).map(|(label, value)| {
-        let trend = html! { @if let Some(earlier) = &earlier { span.note.previous {
-            @match earlier.as_ref().map(|all| all.iter().find(|(other, _)| *other == label).and_then(|(_, value)| *value)) {
-                Ok(Some(previous)) => {
-                    @if let Some(change) = change([value, Some(previous)], false) { b { (change) } ", " }
-                    "was " (style.format(Some(previous)))
-                }
-                Ok(None) => "no earlier data",
-                Err(error) => span title=(error.message) { "the previous period cannot be read" },
+        let trend = match &earlier {
+            Some(Ok(all)) => style.comparison([value, all.iter().find(|it| it.0 == label).and_then(|it| it.1)]),
+            Some(Err(error)) => {
+                html! { span.note.previous title=(error.message) { "the previous period cannot be read" } }
             }
-        } } };
+            None => html! {},
+        };
         let name = style.name(&label, |column| (Some(column) == columns.0).then(|| label.clone()));
         style.tile(&name, value, trend)
     });

@@ -2,9 +2,8 @@
 use super::choice::Choice;
 use super::names::{self, Name};
 use crate::part::block;
-use crate::part::chart_kinds;
+use crate::part::chart_kinds::{self, Look};
 use crate::part::save::described;
-use crate::part::style::Style;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -31,17 +30,22 @@ async fn all(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewEr
     }
     Ok(html! {
         (choice.form(request, &tags))
-        @if names.is_empty() { (block::empty("Nothing to plot.", "Choose names from the list.")) }
-        @else if choice.names.is_empty() { p.note { "Showing the most active metrics. Choose others from the list." } }
-        @else { (ratios(request, choice, &names)) }
-        @for chart in shown { (chart) }
+        div.redrawn {
+            @if names.is_empty() { (block::empty("Nothing to plot.", "Choose names from the list.")) }
+            @else if choice.names.is_empty() {
+                p.note { "Showing the most active metrics. Choose others from the list." }
+            }
+            @else { (ratios(request, choice, &names)) }
+            @for chart in shown { (chart) }
+        }
     })
 }
 
 fn describe(request: &RequestContext, choice: &Choice, names: &[Name]) -> Vec<Keys> {
     let every = if request.get("every").is_some() { length(choice.every) } else { String::new() };
     let statistics = Vec::from_iter(choice.statistics.iter().map(Statistic::name));
-    let given = ["find", "by", "gaps", "per", "milliseconds"].map(|key| (key, request.get(key).unwrap_or_default()));
+    let given = ["find", "by", "gaps", "per", "milliseconds", "show", "previous"]
+        .map(|key| (key, request.get(key).unwrap_or_default()));
     let (scraped, sent): (Vec<&Name>, Vec<&Name>) = names.iter().partition(|it| it.is_scraped);
     let mut all = Vec::new();
     for kind in BTreeSet::from_iter(sent.iter().map(|it| it.kind.as_str())) {
@@ -69,7 +73,7 @@ async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<M
         true => Description::from_keys(&keys.clone().with("every", &length(choice.every)))?,
         false => chart.clone(),
     };
-    let drawn = chart_kinds::draw(request, &shown, &Style::default()).await?;
+    let drawn = chart_kinds::draw(request, &shown, &Look::default()).await?;
     Ok(html! { section.drawn-series {
         div.card-head {
             h3 { (visible(&heading)) }
@@ -77,6 +81,9 @@ async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<M
                 (described::save_links(request, &chart, &shown.keys))
                 (described::query_links(request, &shown))
             }
+        }
+        @if chart.keys.kind() == "scraped" && request.get("show").or(request.get("previous")).is_some() {
+            p.note { "A scraped metric is shown only over time, and without the previous period." }
         }
         (drawn)
     } })

@@ -7,6 +7,7 @@ use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError};
+use metlog_reports::calendar::{MONTH_SECONDS, WEEK_SECONDS};
 use metlog_reports::chart::{Keys, Statistic};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
@@ -16,8 +17,17 @@ pub(super) const NAMES_MAX: usize = 10;
 /// Maximum statistics per chart.
 const STATISTICS_MAX: usize = 6;
 /// Selectable bucket lengths: seconds and label.
-const EVERY: [(i64, &str); 7] =
-    [(10, "10 s"), (60, "1 min"), (300, "5 min"), (900, "15 min"), (3_600, "1 h"), (21_600, "6 h"), (86_400, "1 d")];
+const EVERY: [(i64, &str); 9] = [
+    (10, "10 s"),
+    (60, "1 min"),
+    (300, "5 min"),
+    (900, "15 min"),
+    (3_600, "1 h"),
+    (21_600, "6 h"),
+    (86_400, "1 d"),
+    (WEEK_SECONDS, "week"),
+    (MONTH_SECONDS, "month"),
+];
 
 /// What is drawn.
 #[derive(Debug, Clone)]
@@ -48,7 +58,7 @@ impl Choice {
         let mut statistics: Vec<Statistic> = named.filter_map(|name| Statistic::read(&name)).collect();
         statistics.dedup();
         statistics.truncate(STATISTICS_MAX);
-        let every = Keys::from_fields(&request.parameters, "").seconds("every").unwrap_or_default();
+        let every = Keys::from_fields(&request.parameters, "").every().unwrap_or_default();
         Choice {
             text,
             filter,
@@ -107,7 +117,7 @@ impl Choice {
         let typed =
             names.iter().find(|name| !is_offered(name)).map(|name| name.trim_start_matches('p')).unwrap_or_default();
         html! {
-            form.drawing method="get" action=(PATH) {
+            form.drawing method="get" action=(PATH) data-redraws {
                 @for (key, value) in &request.parameters {
                     @if matches!(key.as_str(), "from" | "to" | "zone" | "find" | "under" | "name" | "per" | "milliseconds") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
                 }
@@ -124,6 +134,12 @@ impl Choice {
                         @for tag in tags { option value=(format!("tag:{tag}")) selected[by(&format!("tag:{tag}"))] { "name and tag " (visible_plain(tag)) } }
                     }
                 }
+                label { "Show"
+                    select name="show" {
+                        option value="" { "over time" }
+                        option value="number" selected[request.get("show") == Some("number")] { "one number" }
+                    }
+                }
                 label { "Interval"
                     select name="every" {
                         option value="" selected[request.get("every").is_none()] { "automatic" }
@@ -138,6 +154,10 @@ impl Choice {
                         option value="" selected[!self.is_filled] { "gap" }
                         option value="zero" selected[self.is_filled] { "0" }
                     }
+                }
+                label.check {
+                    input type="checkbox" name="previous" value="true" checked[request.get("previous") == Some("true")];
+                    "Previous period"
                 }
                 button.primary type="submit" { "Plot" }
             }

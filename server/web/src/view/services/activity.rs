@@ -1,7 +1,7 @@
 //! What each version of each service sent in the time range and the period before. It takes one pass over each table,
 //! which the lists of services, deploys and versions all share.
 use super::service::{ERRORS, filter};
-use crate::part::measure::periods;
+use crate::part::measure::with_lead_up;
 use crate::query::periods::over;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
@@ -10,7 +10,7 @@ use metlog_incidents::activity::{Seen, Sender};
 use metlog_model::table::Table;
 use metlog_read::filter::term;
 use metlog_read::service::OF_MESSAGE;
-use metlog_reports::range::Micros;
+use metlog_reports::range::{Micros, Range};
 use metlog_reports::version;
 use serde::Deserialize;
 
@@ -39,9 +39,9 @@ pub(super) struct Senders {
 }
 
 impl Senders {
-    fn new(request: &RequestContext, table: Table, service: Option<&str>) -> Senders {
+    fn new(request: &RequestContext, table: Table, service: Option<&str>, periods: &[Range]) -> Senders {
         let seconds = request.range.bucket_seconds(BUCKETS);
-        let sql = sql(request, table, service, seconds);
+        let sql = sql(periods, table, service, seconds);
         let request = request.clone();
         Senders { rows: async move { request.query(&sql?).await }.boxed().shared(), bucket: seconds * 1_000_000 }
     }
@@ -59,7 +59,7 @@ impl Senders {
     }
 }
 
-fn sql(request: &RequestContext, table: Table, service: Option<&str>, seconds: i64) -> Result<String, ViewError> {
+fn sql(periods: &[Range], table: Table, service: Option<&str>, seconds: i64) -> Result<String, ViewError> {
     let wanted = filter(table, &service.map(|name| term("service", "=", name)).unwrap_or_default())?.to_sql();
     let [owner, environment, raw_version, is_error] = match table == Table::Messages {
         true => {
@@ -68,7 +68,7 @@ fn sql(request: &RequestContext, table: Table, service: Option<&str>, seconds: i
         }
         false => ["service", version::ENVIRONMENT_OF_SPAN, version::OF_SPAN, "false"].map(str::to_owned),
     };
-    let buckets = over(&periods(&request.range), |time| {
+    let buckets = over(periods, |time| {
         format!(
             "select {owner} as owner, {environment} as environment, {raw_version} as raw_version, \
                time_bucket(interval '{seconds} seconds', timestamp) as at, count(*) as n, \
@@ -92,10 +92,15 @@ pub(super) struct Activity {
 }
 
 impl Activity {
+    /// For the time range and the time right before it, since a deploy shows only where no time is left out.
     pub(super) fn new(request: &RequestContext, service: Option<&str>) -> Activity {
+        Activity::from_periods(request, service, &with_lead_up(&request.range))
+    }
+
+    pub(super) fn from_periods(request: &RequestContext, service: Option<&str>, periods: &[Range]) -> Activity {
         Activity {
-            messages: Senders::new(request, Table::Messages, service),
-            spans: Senders::new(request, Table::Spans, service),
+            messages: Senders::new(request, Table::Messages, service, periods),
+            spans: Senders::new(request, Table::Spans, service, periods),
         }
     }
 }

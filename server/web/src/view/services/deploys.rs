@@ -3,7 +3,7 @@ use super::activity::Activity;
 use super::service::Service;
 use crate::cell::time;
 use crate::part::block;
-use crate::part::measure::periods;
+use crate::part::measure::with_lead_up;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
@@ -21,7 +21,7 @@ const MARKED_MAX: usize = 100;
 /// The deploys in the time range, the latest first.
 pub(super) async fn find(request: &RequestContext, activity: &Activity) -> Result<Vec<Deploy>, ViewError> {
     let (spans, messages) = try_join!(activity.spans.get(), activity.messages.get())?;
-    let [_, before] = periods(&request.range);
+    let [_, before] = with_lead_up(&request.range);
     let mut deploys = between(&spans, &messages, before.start);
     deploys.retain(|deploy| deploy.at >= request.range.start);
     Ok(deploys)

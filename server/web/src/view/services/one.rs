@@ -94,7 +94,7 @@ pub(super) fn page(service: Service) -> Page {
     };
     page.card(
         "Summary",
-        html! { span.note { "Compared with the previous period of the same length. Percentiles are estimates." } },
+        html! { span.note { "Compared with the previous period. Percentiles are estimates." } },
         summary(data.clone()),
     );
     // A service that sends only events leads with its users, and a traced one with its requests.

@@ -4,9 +4,10 @@ mod standards;
 
 use super::offer;
 use super::service::Service;
+use crate::part::block;
+use crate::part::chart_kinds::{self, Look};
 use crate::part::save::{Forms, described};
 use crate::part::style::Style;
-use crate::part::{block, chart_kinds};
 use crate::query::ViewError;
 use crate::view::reports::threshold::{SUGGEST, Suggestion};
 use futures::future::try_join_all;
@@ -31,8 +32,8 @@ async fn charts(service: &Service) -> Result<Markup, ViewError> {
 
 async fn chart(service: &Service, Found { standard, keys }: Found) -> Result<Markup, ViewError> {
     let request = &service.request;
-    let style = Style::default().or_unit(standard.unit);
-    let drawn = chart_kinds::draw(request, &Description::from_keys(&keys)?, &style).await?;
+    let look = Look { style: Style::default().or_unit(standard.unit), ..Look::default() };
+    let drawn = chart_kinds::draw(request, &Description::from_keys(&keys)?, &look).await?;
     let comparison = if standard.trouble < 1.0 { "<" } else { ">" };
     // A share never exceeds 1.
     let suggestion = Suggestion { factor: standard.trouble, min: None, max: (standard.unit == "ratio").then_some(0.9) };

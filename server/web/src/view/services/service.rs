@@ -31,7 +31,7 @@ pub(super) struct Service {
 
 impl Service {
     pub(super) fn new(request: &RequestContext, name: &str) -> Service {
-        Service { request: request.clone(), name: name.to_owned(), periods: measure::periods(&request.range) }
+        Service { request: request.clone(), name: name.to_owned(), periods: measure::periods(request) }
     }
 
     /// The filter for its rows, of any table, that match `more`.

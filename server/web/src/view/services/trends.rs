@@ -178,13 +178,13 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let length = bucket_seconds(request) * 1_000_000;
     let times = request.bucket_starts(bucket_seconds(request));
     let calendar = request.calendar();
-    let shifted = |at: i64, count: i64| calendar.shifted(bucket_seconds(request), at, count);
-    // By whole buckets, since those of both periods start at multiples of their length.
-    let shifts = [0, (range.end - range.start + length / 2) / length];
+    let shift = request.shift().in_buckets(bucket_seconds(request));
+    let start_in =
+        |period: usize, at: i64| if period == 0 { Some(at) } else { shift.bucket(bucket_seconds(request), at) };
     // A period cuts its first and last bucket, and a small part of one gives a wild rate.
     let seconds = |period: usize, at: i64| {
         let within = &service.periods[period];
-        let covered = shifted(at, 1).min(within.end).min(request.now) - at.max(within.start);
+        let covered = calendar.end(bucket_seconds(request), at).min(within.end).min(request.now) - at.max(within.start);
         (2 * covered >= length.min(within.end - within.start)).then_some(covered as f64 / 1e6)
     };
     let lines: Vec<_> = lines
@@ -195,9 +195,9 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let mut series = Vec::new();
     for (period, suffix) in ["", ", previous period"].into_iter().enumerate().take(1 + usize::from(has_previous)) {
         for (name, rows, value) in &lines {
-            let starts = times.iter().map(|at| shifted(*at, -shifts[period]));
+            let starts = times.iter().map(|at| start_in(period, *at));
             let values = starts
-                .map(|at| value(rows.get(&at).map(|totals| totals[period]).unwrap_or_default(), seconds(period, at)));
+                .map(|at| value(rows.get(&at?).map(|totals| totals[period]).unwrap_or_default(), seconds(period, at?)));
             series.push(Series { name: format!("{name}{suffix}"), values: values.collect() });
         }
     }

@@ -11,7 +11,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_read::filter::term;
-use metlog_reports::number::{grouped, short};
+use metlog_reports::number::{grouped, rate};
 use read::{Totals, is_scaled};
 
 /// Points per chart.
@@ -63,7 +63,7 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
                         @else { (visible(&name)) }
                     }
                     td.n { (grouped(calls)) }
-                    td.n { (short(calls as f64 / seconds)) }
+                    td.n { (rate(calls as f64 / seconds)) }
                     td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
                     @for percentile in [p50, p95, p99] { td.n { @match percentile {
                         Some(ms) => { (format::nanos((ms * 1e6).round() as u64)) }
@@ -95,7 +95,7 @@ async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) 
     for series in chart.series.iter_mut().filter(|_| unit == "/s") {
         // The range cuts its first and last bucket, and days differ in length.
         for (start, value) in chart.times.iter().zip(&mut series.values) {
-            let end = request.calendar().shifted(bucket, *start, 1).min(request.range.end);
+            let end = request.calendar().end(bucket, *start).min(request.range.end);
             let seconds = (end - request.range.start.max(*start)) as f64 / 1e6;
             *value = value.map(|count| count / seconds.max(1.0));
         }

@@ -31,8 +31,8 @@ struct Owned {
 }
 
 pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>, ViewError> {
-    let activity = Activity::new(request, None);
-    let periods = periods(&request.range);
+    let periods = periods(request);
+    let activity = Activity::from_periods(request, None, &periods);
     let of_spans = async {
         let traced = activity.spans.get().await?;
         if traced.is_empty() {

@@ -1,0 +1,80 @@
+//! A histogram: how many rows have a field's number in each of a series of equal bins.
+use super::events::Events;
+use super::field::Field;
+use super::keys::{InvalidChart, Keys};
+
+pub(super) const KEYS: &[&str] = &["of", "filter", "field", "width", "scaled", "unit"];
+/// About how many bins there are, unless their width is chosen.
+const BINS: usize = 25;
+/// The most bins of a chosen width. One more holds all greater numbers.
+pub const BINS_MAX: usize = 100;
+
+/// The kind `histogram`.
+#[derive(Debug, Clone)]
+pub struct Histogram {
+    /// Its rows.
+    pub events: Events,
+    /// Where their numbers are.
+    pub field: Field,
+    /// The width of a bin, unless it follows the numbers.
+    width: Option<f64>,
+    /// True if a span counts for those that sampling dropped.
+    pub is_scaled: bool,
+    /// May be empty.
+    pub unit: String,
+}
+
+impl Histogram {
+    pub(super) fn from_keys(keys: &Keys) -> Result<Histogram, InvalidChart> {
+        let events = Events::from_keys(keys)?;
+        let field = Field::new(events.source.table(), keys.required("field", "the field to measure")?);
+        let width = match keys.get("width").map(|text| text.trim().parse::<f64>()) {
+            None => None,
+            Some(Ok(width @ 1e-6..=1e18)) => Some(width),
+            Some(_) => return Err(InvalidChart::new("width", "must be a positive number, such as 10 or 0.5")),
+        };
+        let unit = keys.get("unit").unwrap_or(field.unit()).to_owned();
+        Ok(Histogram { events, field, width, is_scaled: keys.is_set("scaled")?, unit })
+    }
+
+    /// What it shows, in words.
+    pub fn title(&self) -> String {
+        self.events.titled(&format!("Distribution of {}", self.field.name))
+    }
+
+    /// The `count` of the numbers that are `at_least` one bound and `below` another, for each bin that has any. A few
+    /// extreme numbers would squeeze the rest into one bin, so the last bin may have no upper bound.
+    pub(super) fn sql(&self) -> String {
+        let weight = self.events.weight(self.is_scaled).unwrap_or("1");
+        let round_width = "power_of_ten * case when least_width <= power_of_ten then 1 \
+                           when least_width <= 2 * power_of_ten then 2 \
+                           when least_width <= 5 * power_of_ten then 5 else 10 end";
+        let (width, last) = match self.width {
+            Some(width) => (format!("{width:?}"), format!("least(highest, lowest + {} * {width:?})", BINS_MAX - 1)),
+            None => (round_width.to_owned(), "usual_end".to_owned()),
+        };
+        // Without the addition, 0.3 would fall into the bin before its own, since 0.3 / 0.1 is less than 3.
+        let bin = |number: &str| format!("floor({number} / width + 1e-9)");
+        format!(
+            "with numbers as (\n  select * from (select {number} as x, {weight} as weight\n      from {rows})\n  \
+               where x is not null),\n\
+             bounds as (\n  select min(x) as lowest, max(x) as highest, binned_quantile(x, 0.99, 1) as p99,\n         \
+               bool_and(x = floor(x)) as are_whole from numbers),\n\
+             extent as (\n  select *, case when p99 > lowest and highest - lowest > 2 * (p99 - lowest) then p99 \
+               else highest end as usual_end from bounds),\n\
+             scale as (\n  select {width} as width, {last} as last\n  \
+               from (select *, power(10.0, floor(log10(least_width))) as power_of_ten\n        \
+               from (select *, greatest((usual_end - lowest) / {BINS}, \
+                 case when are_whole or usual_end = lowest then 1 else 1e-6 end) as least_width from extent)))\n\
+             select round(bin * width, 9) as at_least,\n       \
+               case when bin <= last_bin then round((bin + 1) * width, 9) end as below, sum(weight) as count\n\
+             from (select least({of_number}, {of_last} + 1) as bin, {of_last} as last_bin, width, weight\n      \
+               from scale cross join numbers)\n\
+             group by bin, last_bin, width\norder by 1",
+            number = self.field.finite_number(),
+            rows = self.events.since(":from"),
+            of_number = bin("x"),
+            of_last = bin("last"),
+        )
+    }
+}

@@ -1,0 +1,67 @@
+// Draws a chart again as soon as one of its controls changes. The form stays as it is, so typing can go on.
+import { all } from "./elements.js";
+
+/** The controls in a report's form that change its preview. */
+const OF_PREVIEW = "form.draft :is(.chart-controls, .chart-settings) *, form.draft :is([name=from], [name=to])";
+
+let pending = new AbortController();
+
+/** Gives the links and the other forms of the page the address that the fresh page has.
+ * @param {Document} fresh */
+function follow(fresh) {
+  const [shown, wanted] = [document, fresh].map((page) => all(page, "header.bar a, main a:not(.redrawn *)"));
+  if (shown.length === wanted.length) {
+    for (const [at, link] of shown.entries()) link.setAttribute("href", wanted[at].getAttribute("href") ?? "");
+  }
+  const [forms, freshForms] = [document, fresh].map((page) => all(page, "form[method=get]:not([data-redraws])"));
+  for (const [at, form] of forms.entries()) {
+    for (const input of all(form, "input[type=hidden]")) input.remove();
+    form.append(...all(freshForms[at], "input[type=hidden]"));
+  }
+}
+
+/** @param {HTMLFormElement} form
+ * @param {AbortSignal} signal
+ * @returns {Promise<Response>} */
+function send(form, signal) {
+  const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+  const address = form.getAttribute("action") ?? location.href;
+  if (form.hasAttribute("data-redraws")) return fetch(`${address}?${fields}`, { signal });
+  fields.set("action", "preview");
+  return fetch(address, { method: "POST", body: fields, signal });
+}
+
+/** @param {HTMLFormElement} form
+ * @param {(root: ParentNode) => void} enliven */
+async function redraw(form, enliven) {
+  const selector = form.hasAttribute("data-redraws") ? ".redrawn" : ".previews";
+  const place = document.querySelector(selector);
+  if (!place) return;
+  pending.abort();
+  pending = new AbortController();
+  const { signal } = pending;
+  // The old chart stays dimmed if no new one comes, since it no longer fits the controls.
+  place.setAttribute("aria-busy", "true");
+  const response = await send(form, signal);
+  const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+  const drawn = fresh.querySelector(selector);
+  if (!drawn || signal.aborted) return;
+  if (selector === ".redrawn") {
+    history.replaceState(null, "", response.url);
+    follow(fresh);
+  }
+  place.replaceChildren(...drawn.childNodes);
+  place.removeAttribute("aria-busy");
+  enliven(place);
+}
+
+/** @param {(root: ParentNode) => void} enliven */
+export function redrawOnChange(enliven) {
+  document.addEventListener("change", ({ target }) => {
+    if (!(target instanceof Element) || !target.matches(`form[data-redraws] *, ${OF_PREVIEW}`)) return;
+    const form = target.closest("form");
+    // The form's button tries again, and shows what is wrong.
+    if (form) redraw(form, enliven).catch(() => undefined);
+  });
+  document.addEventListener("submit", () => pending.abort());
+}

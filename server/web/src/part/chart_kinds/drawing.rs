@@ -1,0 +1,280 @@
+//! Draws a [`ChartTable`]: over time, as a table with bars, or as big numbers.
+use super::table::{Buckets, CURRENT, ChartTable, Line, OF_PREVIOUS, PREVIOUS};
+use crate::cell::time;
+use crate::part::bars::{link_to, track};
+use crate::part::block;
+use crate::part::chart::{Chart, Links, Series, Shape};
+use crate::part::colour;
+use crate::part::measure::change;
+use crate::part::style::{Style, Summary};
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::time::SECOND;
+use metlog_reports::number::length;
+use metlog_reports::range::{Micros, Range};
+
+/// Maximum big numbers that stand for lines over time.
+const SUMMARIES_MAX: usize = 12;
+
+/// What a report's "Chart type" asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub(crate) enum Form {
+    #[default]
+    Auto,
+    OverTime(Shape),
+    Bars,
+    Number(Summary),
+}
+
+/// What a report says about the look of its chart.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Look {
+    pub(crate) style: Style,
+    pub(crate) form: Form,
+    /// The names of the columns to show; empty for the usual ones.
+    pub(crate) columns: Vec<String>,
+}
+
+/// The order of a table's groups.
+pub(super) struct Order {
+    pub(super) column: usize,
+    pub(super) is_ascending: bool,
+    /// For each column, the URL of the table in its order; empty if the order is fixed.
+    pub(super) links: Vec<String>,
+}
+
+pub(super) struct Drawing<'d> {
+    request: &'d RequestContext,
+    table: &'d ChartTable,
+    look: &'d Look,
+    /// The positions of the columns that are shown; at least one.
+    shown: Vec<usize>,
+}
+
+impl<'d> Drawing<'d> {
+    /// `usual` are the columns to show unless the look names some.
+    pub(super) fn new(
+        request: &'d RequestContext,
+        table: &'d ChartTable,
+        look: &'d Look,
+        usual: std::ops::Range<usize>,
+    ) -> Result<Drawing<'d>, ViewError> {
+        let position = |name: &String| {
+            let missing = || ViewError::new(format!("[chart] names the column `{name}`, which is not in the result"));
+            table.columns.iter().position(|column| column.name == *name).ok_or_else(missing)
+        };
+        let named: Vec<usize> = look.columns.iter().map(position).collect::<Result<_, _>>()?;
+        Ok(Drawing { request, table, look, shown: if named.is_empty() { usual.collect() } else { named } })
+    }
+
+    pub(super) fn shown(&self) -> &[usize] {
+        &self.shown
+    }
+
+    /// Each line with each of some columns in which it has values.
+    pub(super) fn pairs(&self, columns: &[usize]) -> Vec<(&'d Line, usize)> {
+        let table = self.table;
+        let all = table.lines.iter().flat_map(|line| columns.iter().map(move |&column| (line, column)));
+        let has_value = |line: &Line, column: usize| {
+            line.cells.iter().flat_map(|cells| cells.values()).any(|values| values[column].is_some())
+        };
+        all.filter(|&(line, column)| table.columns[column].is_total || has_value(line, column)).collect()
+    }
+
+    /// The name of a series or a number.
+    pub(super) fn name(&self, line: &Line, column: usize) -> String {
+        let column = &self.table.columns[column].name;
+        match self.shown.len() {
+            _ if self.table.keys.is_empty() => self.in_legend(line, column),
+            1 => self.in_legend(line, &line.label),
+            _ => self.in_legend(line, &format!("{} {column}", line.label)),
+        }
+    }
+
+    fn in_legend(&self, line: &Line, own: &str) -> String {
+        if line.group.is_empty() && !self.table.keys.is_empty() {
+            return own.to_owned();
+        }
+        self.look.style.name(own, |wanted| line.group[self.table.keys.iter().position(|key| key == wanted)?].clone())
+    }
+
+    /// The style of a column's values. Thresholds are in the unit of the first one that is shown.
+    fn style(&self, column: usize) -> Style {
+        let unit = self.table.columns[column].unit.clone();
+        let is_first = unit == self.table.columns[self.shown[0]].unit;
+        if is_first { Style { unit, ..self.look.style.clone() } } else { Style { unit, ..Style::default() } }
+    }
+
+    /// Whether the time range cuts the first bucket, and the last.
+    fn cut(&self, buckets: &Buckets) -> [bool; 2] {
+        block::cut_ends(self.request, self.request.range.start, &buckets.starts, buckets.seconds)
+    }
+
+    /// A plot for each unit. `can_stack` allows bars where a sum of the series means something.
+    pub(super) fn over_time(&self, buckets: &Buckets, can_stack: bool) -> Markup {
+        let has_same_unit = |one: &usize, two: &usize| self.table.columns[*one].unit == self.table.columns[*two].unit;
+        html! { @for columns in self.shown.chunk_by(has_same_unit) {
+            @let (chart, current, links) = self.plot(buckets, columns, can_stack);
+            (chart.show_buckets(current, &links, &self.style(columns[0]).levels(), self.cut(buckets)))
+        } }
+    }
+
+    /// A chart of some columns, how many of its series are of the time range, and their links.
+    pub(super) fn plot(&self, buckets: &Buckets, columns: &[usize], can_stack: bool) -> (Chart, usize, Links) {
+        let table = self.table;
+        let pairs = self.pairs(columns);
+        let series_of = |period: usize, suffix: &str| {
+            let each =
+                pairs.iter().map(|&(line, column)| (self.name(line, column), table.course(line, period, column)));
+            Vec::from_iter(each.map(|(name, values)| Series { name: name + suffix, values }))
+        };
+        let mut series = series_of(CURRENT, "");
+        let shape = match self.look.form {
+            Form::OverTime(shape) => shape,
+            _ if can_stack && self.stacks_by_itself(columns, &series) => Shape::Stack,
+            _ => Shape::Line,
+        };
+        if table.previous.is_some() {
+            let earlier = series_of(PREVIOUS, OF_PREVIOUS);
+            series.extend(if shape == Shape::Stack && earlier.len() > 1 { vec![sum_of(&earlier)] } else { earlier });
+        }
+        let mut links = Links { bucket: buckets.seconds * SECOND, all: table.link.clone(), series: Vec::new() };
+        if !table.keys.is_empty() || columns.iter().any(|column| !table.columns[*column].search.is_empty()) {
+            links.series.extend(pairs.iter().map(|(line, column)| line.link(*column).unwrap_or(table.link.clone())));
+        }
+        let range = &self.request.range;
+        let chart = Chart {
+            caption: table.title.clone(),
+            unit: table.columns[columns[0]].unit.clone(),
+            shape,
+            times: buckets.starts.clone(),
+            series,
+            range: Some((range.start, range.end)),
+        };
+        (chart, pairs.len(), links)
+    }
+
+    /// One user can be in several groups, so distinct values make bars only without groups.
+    fn stacks_by_itself(&self, columns: &[usize], series: &[Series]) -> bool {
+        let [column] = columns else { return false };
+        let column = &self.table.columns[*column];
+        let is_summable = column.adds_up || (column.is_total && column.unit != "/s" && self.table.keys.is_empty());
+        let is_positive = series.iter().flat_map(|it| it.values.iter().flatten()).all(|value| *value >= 0.0);
+        is_summable && is_positive && self.table.previous.is_none()
+    }
+
+    /// What a reader should know of the buckets and of the previous period.
+    pub(super) fn notes(&self) -> Markup {
+        let request = self.request;
+        html! {
+            @if let Some(buckets) = &self.table.buckets {
+                p.note { "In buckets of " (length(buckets.seconds)) "." }
+                (block::incomplete(request, request.range.start, &buckets.starts, buckets.seconds))
+            }
+            @if let Some(previous) = &self.table.previous { (period_note(previous)) }
+        }
+    }
+
+    /// A row for each group, with a bar for the column that orders them.
+    pub(super) fn ranked(&self, order: &Order) -> Markup {
+        let table = self.table;
+        let barred = if self.shown.contains(&order.column) { order.column } else { self.shown[0] };
+        // The others together would often dwarf every bar, so they get none.
+        let size = |line: &Line| table.value(line, CURRENT, 0, barred).filter(|it| *it > 0.0 && !line.group.is_empty());
+        let most = table.lines.iter().filter_map(size).fold(0.0, f64::max);
+        let colour = colour::of_chart(&table.title, &[""], true).concat();
+        let mut lines = Vec::from_iter(self.pairs(&self.shown).into_iter().map(|(line, _)| line));
+        lines.dedup_by(|one, two| std::ptr::eq(*one, *two));
+        html! { div.scroll tabindex="0" role="region" aria-label=(table.title) { table.bars.ranked.(colour) {
+            thead { tr {
+                th scope="col" { (visible(&table.keys.join(" · "))) }
+                @for &column in &self.shown { (self.headings(column, order)) }
+                th aria-hidden="true" {}
+            } }
+            tbody { @for line in lines { tr {
+                th scope="row" { (link_to(line.link(self.shown[0]), visible(&self.in_legend(line, &line.label)))) }
+                @for &column in &self.shown { (self.cells(line, column)) }
+                td.track aria-hidden="true" { @if let Some(size) = size(line) {
+                    a href=[line.link(barred)] tabindex="-1" { (track(size / most)) }
+                } }
+            } } }
+        } } }
+    }
+
+    fn headings(&self, column: usize, order: &Order) -> Markup {
+        let direction = if order.is_ascending { "ascending" } else { "descending" };
+        html! {
+            th.n scope="col" aria-sort=[(column == order.column).then_some(direction)] {
+                (link_to(order.links.get(column).cloned(), visible(&self.table.columns[column].name)))
+            }
+            @if self.table.previous.is_some() { th.n scope="col" { "previous period" } th.n scope="col" { "change" } }
+        }
+    }
+
+    fn cells(&self, line: &Line, column: usize) -> Markup {
+        let style = self.style(column);
+        let values = [CURRENT, PREVIOUS].map(|period| self.table.value(line, period, 0, column));
+        let own_rows = line.link(column).filter(|_| !self.table.columns[column].search.is_empty());
+        let cell = |value: Option<f64>, link: Option<String>| match value {
+            // As in a list of when each user was last seen.
+            Some(micros) if self.table.columns[column].is_time => html! { td.n { (time(micros as Micros)) } },
+            _ => html! { td.n title=[value] { (link_to(link, html! { (style.format(value)) })) } },
+        };
+        html! {
+            (cell(values[CURRENT], own_rows))
+            @if self.table.previous.is_some() {
+                (cell(values[PREVIOUS], None))
+                td.n { (change(values, style.unit == "%").unwrap_or_default()) }
+            }
+        }
+    }
+
+    /// A big number for each group and column, over the whole time range.
+    pub(super) fn numbers(&self) -> Markup {
+        html! { div.big-numbers { @for (line, column) in self.pairs(&self.shown) {
+            @let style = self.style(column);
+            @let values = [CURRENT, PREVIOUS].map(|period| self.table.value(line, period, 0, column));
+            (style.tile(&self.name(line, column), values[CURRENT], html! {
+                @if self.table.previous.is_some() { (style.comparison(values)) }
+                @if let Some(link) = line.link(column) { a.note href=(link) { "Show rows" } }
+            }))
+        } } }
+    }
+
+    /// A big number that stands for each line over time. The total of a bucket that is cut would seem too low, so
+    /// only a sum has those, and the latest value unless it `waits_for_bucket`.
+    pub(super) fn summaries(&self, buckets: &Buckets, summary: Summary, waits_for_bucket: bool) -> Markup {
+        let [is_first_cut, is_last_cut] = self.cut(buckets);
+        let complete = usize::from(is_first_cut)..buckets.starts.len().saturating_sub(usize::from(is_last_cut));
+        let needs_complete = match summary {
+            Summary::Sum | Summary::Max => false,
+            Summary::Last => waits_for_bucket,
+            Summary::Mean | Summary::Min => true,
+        };
+        let end = self.request.range.end.min(self.request.now);
+        let mut tiles = Vec::new();
+        for (line, at) in self.pairs(&self.shown).into_iter().take(SUMMARIES_MAX) {
+            let column = &self.table.columns[at];
+            let course = self.table.course(line, CURRENT, at);
+            let is_narrowed = needs_complete && (column.is_total || column.adds_up) && !complete.is_empty();
+            let within = if is_narrowed { complete.clone() } else { 0..course.len() };
+            let points = Vec::from_iter(within.map(|bucket| (buckets.starts[bucket], course[bucket])));
+            tiles.extend(self.style(at).summary(summary, &self.name(line, at), &points, buckets.seconds * SECOND, end));
+        }
+        html! { div.big-numbers { @for tile in tiles { (tile) } } }
+    }
+}
+
+/// Names the period that a chart is compared with.
+pub(super) fn period_note(previous: &Range) -> Markup {
+    let [start, end] = [previous.start, previous.end].map(|at| time(at - at.rem_euclid(SECOND)));
+    html! { p.note { "The previous period is " (start) " to " (end) "." } }
+}
+
+/// The height that a stack of these series would have.
+fn sum_of(series: &[Series]) -> Series {
+    let sum = |bucket: usize| series.iter().filter_map(|it| it.values[bucket]).reduce(|one, two| one + two);
+    Series { name: format!("all{OF_PREVIOUS}"), values: (0..series[0].values.len()).map(sum).collect() }
+}

@@ -1,0 +1,106 @@
+//! Draws a histogram: a column for each bin, which leads to its rows.
+use super::ONLY_STORED;
+use crate::part::bars::link_to;
+use crate::part::block;
+use crate::part::save::described;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_reports::chart::{BINS_MAX, Description, Histogram, Source, all_of};
+use metlog_reports::number::with_unit;
+use serde::Deserialize;
+
+/// Maximum labels on the axis.
+const LABELS_MAX: usize = 6;
+
+#[derive(Deserialize)]
+struct Bin {
+    at_least: f64,
+    /// `None` for the last bin, if it has all greater numbers.
+    below: Option<f64>,
+    count: f64,
+}
+
+/// The bins, with the empty ones between them.
+fn filled(found: Vec<Bin>) -> Vec<Bin> {
+    let mut all: Vec<Bin> = Vec::new();
+    for bin in found {
+        if let Some(&Bin { at_least, below: Some(end), .. }) = all.last() {
+            let width = end - at_least;
+            let bound = |step: usize| ((end + step as f64 * width) * 1e9).round() / 1e9;
+            let missing = (((bin.at_least - end) / width).round() as usize).min(BINS_MAX);
+            all.extend((0..missing).map(|step| Bin {
+                at_least: bound(step),
+                below: Some(bound(step + 1)),
+                count: 0.0,
+            }));
+        }
+        all.push(bin);
+    }
+    all
+}
+
+pub(super) async fn draw(
+    request: &RequestContext,
+    chart: &Description,
+    histogram: &Histogram,
+    unit: &str,
+) -> Result<Markup, ViewError> {
+    let bins = filled(request.run(&chart.statement().over(&request.range)).await?.parse()?);
+    if bins.is_empty() {
+        let advice = "Check the filter and the field, or choose a longer range.";
+        return Ok(block::empty("No numbers in this time range.", advice));
+    }
+    let Histogram { events, field, .. } = histogram;
+    let total: f64 = bins.iter().map(|bin| bin.count).sum();
+    let most = bins.iter().map(|bin| bin.count).fold(0.0, f64::max);
+    let bounds = |bin: &Bin| match bin.below {
+        Some(below) => format!("{} to under {}", with_unit(bin.at_least, unit), with_unit(below, unit)),
+        None => format!("{} or more", with_unit(bin.at_least, unit)),
+    };
+    let link = |bin: &Bin| {
+        let search = all_of([events.filter.to_string(), field.search_between(bin.at_least, bin.below)]);
+        described::rows(request, events.source, &search)
+    };
+    let share = |bin: &Bin| with_unit(100.0 * bin.count / total, "%");
+    Ok(html! { div.grouped {
+        figure.histogram {
+            figcaption.note { "The highest column has " (with_unit(most, "")) " of " (with_unit(total, "")) "." }
+            // The table has the same numbers and links, for keyboards and screen readers.
+            ol aria-hidden="true" { @for (at, bin) in bins.iter().enumerate() { li.rest[bin.below.is_none()] {
+                @let height = 100.0 * bin.count / most;
+                @let tip = format!("{}: {} ({})", bounds(bin), with_unit(bin.count, ""), share(bin));
+                a href=[link(bin)] tabindex="-1" title=(tip) {
+                    svg viewBox="0 0 1 100" preserveAspectRatio="none" {
+                        @if bin.count > 0.0 { rect y=(100.0 - height.max(0.7)) width="1" height="100" {} }
+                    }
+                }
+                @if at % bins.len().div_ceil(LABELS_MAX) == 0 { span { (with_unit(bin.at_least, unit)) } }
+            } } }
+            details.numbers {
+                summary { "Data table" }
+                div.scroll tabindex="0" role="region" aria-label=(histogram.title()) { table.data {
+                    thead { tr {
+                        th scope="col" { (visible(&field.name)) }
+                        @for head in ["count", "share"] { th.n scope="col" { (head) } }
+                    } }
+                    tbody { @for bin in &bins { tr {
+                        th scope="row" { (link_to(link(bin), html! { (bounds(bin)) })) }
+                        td.n title=(bin.count) { (with_unit(bin.count, "")) }
+                        td.n { (share(bin)) }
+                    } } }
+                } }
+            }
+        }
+        (block::footnotes(html! {
+            p.note { "Rows without a number in " code { (visible(&field.name)) } " are left out." }
+            @if let Some(last) = bins.last().filter(|bin| bin.below.is_none()) {
+                p.note { "The last column has " (bounds(last)) "." }
+            }
+        }))
+        @if events.source == Source::Spans { p.note {
+            @if histogram.is_scaled { "These are estimates, scaled by sampling probability." } @else { (ONLY_STORED) }
+        } }
+    } })
+}

@@ -1,0 +1,188 @@
+// A shop's owner makes a dashboard from nothing, and asks what one measure cannot tell. The numbers are counted here.
+import assert from "node:assert/strict";
+import { Server } from "../server.mjs";
+
+const HOUR = 3600;
+const NOW = Math.floor(Date.now() / 1000);
+const CLICKS_MAX = 25;
+
+/** Visits of the last ten days, none of them near an end of the last 24 hours. */
+function generate() {
+  let seed = 7;
+  const below = (bound) => { seed = (seed * 48_271) % 2_147_483_647; return seed % bound; };
+  const events = [];
+  for (const hours of [220, 100, 50, 30, 20, 12, 2]) {
+    for (let visit = 0; visit < 25; visit += 1) {
+      const user = below(40);
+      const who = { user: `u${user}`, country: ["DE", "DE", "FR"][user % 3], variant: "AB"[user % 2] };
+      for (const [step, token] of ["visit", "basket", "paid"].slice(0, 1 + below(3)).entries()) {
+        const request = { route: `/${token}`, status: below(5) === 0 ? 500 : 200, ms: 5 + below(200) };
+        const order = token === "paid" ? { amount: 400 + below(2000) / 4 } : {};
+        events.push({ at: NOW - hours * HOUR + 3 * visit + step, token, ...who, ...request, ...order });
+      }
+    }
+  }
+  return events;
+}
+
+const EVENTS = generate();
+const LAST_DAY = EVENTS.filter(({ at }) => at > NOW - 24 * HOUR);
+const having = (events, key, value) => events.filter((event) => event[key] === value);
+const users = (events) => new Set(events.map(({ user }) => user));
+const revenue = (events) => events.reduce((sum, { amount }) => sum + (amount ?? 0), 0);
+const money = (value) => value.toLocaleString("en-US");
+
+async function send(server) {
+  const messages = EVENTS.map(({ at, token, ...fields }) => ({ type: "event", logger: "shop", timestamp: new Date(at * 1000).toISOString(), tokens: [token], fields }));
+  const has = (table, rows) => server.until(`${rows} ${table}`, async () => (await server.sql(`select count(*) as n from ${table}`))[0].n === rows);
+  // A socket's buffer holds this many.
+  for (let sent = 0; sent < messages.length; sent += 100) {
+    await server.send(...messages.slice(sent, sent + 100));
+    await has("messages", Math.min(sent + 100, messages.length));
+  }
+  const counts = [[30, 40], [20, 100], [12, 70], [2, 180]].map(([hours, count]) => `shop.mails:${count}|c|T${NOW - hours * HOUR}`);
+  await server.datagrams(server.statsd, [counts.join("\n")]);
+  await has("metrics", counts.length);
+}
+
+/** Somebody who uses the controls, and counts each click and each filled field. */
+class Owner {
+  clicks = 0;
+
+  constructor(page) {
+    this.page = page;
+  }
+
+  async press(label) {
+    this.clicks += 1;
+    await Promise.all([this.page.waitForEvent("load"), this.page.locator(`:is(a, button):text-is("${label}")`).first().click()]);
+    assert.deepEqual(await this.page.locator(".fault").allTextContents(), [], label);
+  }
+
+  /** Sets controls by their names, and waits for the chart that follows by itself. */
+  async set(values, prefix = "") {
+    for (const [name, value] of Object.entries(values)) {
+      this.clicks += 1;
+      const control = this.page.locator(`main [name="${prefix}${name}"]`);
+      if (value === true) await control.check();
+      else if (await control.evaluate(({ tagName }) => tagName === "SELECT")) await control.selectOption(value);
+      else await control.fill(value).then(() => control.blur());
+    }
+    await this.page.locator("[aria-busy]").waitFor({ state: "detached" });
+  }
+
+  /** The texts in each row of a table. */
+  rows(table) {
+    return this.page.locator(`${table} tbody tr`).evaluateAll((all) => all.map(({ cells }) => [...cells].map((cell) => cell.textContent)));
+  }
+
+  numbers() {
+    return this.page.locator(".big strong").allTextContents();
+  }
+}
+
+async function fivePanels(owner, browser) {
+  const { page } = owner;
+  await owner.press("Dashboards");
+  await owner.press("New dashboard");
+  await owner.set({ title: "Shop" });
+  await owner.press("Save");
+  await owner.press("Add a chart");
+  await owner.set({ measure: "distinct", field: "user" }, "query.");
+  await owner.press("Save and add another");
+  await owner.set({ measure: "sum", field: "amount", show: "number" }, "query.");
+  assert.deepEqual(await owner.numbers(), [money(revenue(LAST_DAY))], "the preview follows the controls");
+  await browser.judge(page, "panels-form");
+  await owner.press("Save and add another");
+  await owner.press("Funnel");
+  await owner.set({ step: "token:visit", "step.2": "token:basket", "step.3": "token:paid" }, "query.");
+  await owner.press("Save and add another");
+  await owner.press("Retention");
+  await owner.press("Save and add another");
+  await owner.press("Metric");
+  await owner.set({ name: "shop.mails" }, "query.");
+  await owner.press("Save");
+  assert.ok(owner.clicks <= CLICKS_MAX, `${owner.clicks} clicks`);
+  assert.deepEqual([await page.locator(".panel").count(), await page.locator(".own-range").allTextContents()], [5, ["Last 14 days"]]);
+  await browser.judge(page, "panels-five");
+  const [plot, panel] = await Promise.all([".u-over", ".panel"].map((selector) => page.locator(selector).first().boundingBox()));
+  assert.ok(plot.height >= (2 / 3) * panel.height, `the plot has ${plot.height} of ${panel.height} px`);
+
+  await owner.set({ "panel-filter": "country:FR" });
+  await owner.press("Filter");
+  const french = having(LAST_DAY, "country", "FR");
+  assert.deepEqual(await owner.numbers(), [money(revenue(french))]);
+  assert.equal((await owner.rows("table.funnel"))[0][1], `${users(french).size}`);
+}
+
+async function severalMeasures(owner, browser, chart) {
+  const { page } = owner;
+  await page.goto(chart);
+  await owner.set({ measure2: "count", only2: "status:500", measure3: "max", field3: "ms", divide: "2/1", by: "route", show: "top" });
+  const expected = ["/visit", "/basket", "/paid"].map((route) => {
+    const events = having(LAST_DAY, "route", route);
+    const errors = having(events, "status", 500).length;
+    return [route, `${events.length}`, `${errors}`, `${Math.max(...events.map(({ ms }) => ms))} ms`, `${Number(((100 * errors) / events.length).toPrecision(3))} %`, ""];
+  });
+  assert.deepEqual(await owner.rows("table.ranked"), expected);
+  await browser.judge(page, "panels-measures");
+  await owner.press("count");
+  assert.deepEqual(await owner.rows("table.ranked"), expected.toReversed());
+
+  await page.goto(chart);
+  await owner.set({ filter: "token:paid", measure2: "distinct", field2: "user", divide: "1/2", show: "number" });
+  const orders = having(LAST_DAY, "token", "paid");
+  assert.deepEqual(await owner.numbers(), [`${Number((orders.length / users(orders).size).toFixed(2))}`]);
+
+  // The links of a page follow its redrawn chart.
+  await owner.press("Histogram");
+  await owner.set({ field: "amount", width: "50" });
+  await page.locator(".picker summary").click();
+  await owner.press("Last 30 days");
+  const amounts = having(EVENTS, "token", "paid").map(({ amount }) => amount);
+  const bins = Array.from({ length: 10 }, (_, at) => `${amounts.filter((amount) => Math.floor(amount / 50) === 8 + at).length}`);
+  assert.deepEqual((await owner.rows(".histogram")).map(([, count]) => count), bins);
+  await browser.judge(page, "panels-histogram");
+}
+
+async function comparisons(owner, browser, chart) {
+  const { page } = owner;
+  await page.goto(`${chart}&kind=funnel`);
+  await owner.set({ step: "token:visit", "step.2": "token:paid", within: "10m", by: "variant" });
+  for (const [variant, started, paid] of await owner.rows(".funnel-groups")) {
+    const events = having(LAST_DAY, "variant", variant);
+    assert.deepEqual([started, paid.split(" ")[0]], [`${users(events).size}`, `${users(having(events, "token", "paid")).size}`]);
+  }
+  await browser.judge(page, "panels-funnel");
+  const buyers = users(having(LAST_DAY, "token", "paid"));
+  const left = [...users(LAST_DAY)].filter((user) => !buyers.has(user));
+  await owner.press(`−${left.length}`);
+  assert.deepEqual((await owner.rows("#result")).map(([user]) => user).sort(), left.sort());
+
+  await page.goto(new URL("/series?name=shop.mails&stat=count&from=-24h", chart).href);
+  await owner.set({ show: "number", previous: true });
+  assert.deepEqual([await owner.numbers(), await page.locator(".previous").textContent()], [["350"], "+775 %, was 40"]);
+  await browser.judge(page, "panels-metric");
+
+  await page.goto(chart.replace("-24h", "-7d"));
+  await owner.set({ measure: "sum", field: "amount", every: "7d" });
+  await page.locator(".u-over").hover();
+  const [shown] = await page.locator(".tip div span:last-child").allTextContents();
+  assert.ok((await owner.rows(".numbers")).some(([, value]) => value === shown), `the tooltip has ${shown}`);
+  await owner.set({ every: "1d", by: "country" });
+  await browser.judge(page, "panels-days");
+}
+
+export default async function panels(browser, { binary }) {
+  const server = await Server.startWith(binary, [], "");
+  try {
+    await send(server);
+    const owner = new Owner(await browser.open("/messages?zone=utc", { base: server.base }));
+    const chart = `${server.base}/messages/chart?zone=utc&from=-24h`;
+    await fivePanels(owner, browser);
+    await severalMeasures(owner, browser, chart);
+    await comparisons(owner, browser, chart);
+  } finally {
+    await server.stop();
+  }
+}
