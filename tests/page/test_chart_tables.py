@@ -1,5 +1,5 @@
-"""One chart, one table: its page, its file, its report with any type of chart, and its panel have the numbers that plain
-Python computes, in three time zones and across a change of clocks."""
+"""One chart, one table: its page, its file, its report with any type of chart, and its panel have the numbers that
+plain Python computes, in three time zones and across a change of clocks."""
 
 import csv
 import io
@@ -33,7 +33,7 @@ SEVERAL = {"measure": "count", "measure2": "count", "only2": "fields.status>=500
 def generate():
     chance = random.Random(1)
     times = [FIRST + day * DAY + hour * HOUR + at for day in range(12) for hour in HOURS for at in range(1, HOUR, 2)]
-    for at in sorted(chance.sample(times, 900)):
+    for number, at in enumerate(sorted(chance.sample(times, 900))):
         user = chance.randrange(5 + (at - FIRST) // (2 * HOUR))
         yield SimpleNamespace(
             at=at,
@@ -43,7 +43,7 @@ def generate():
             route=chance.choice(["/", "/", "/", "/cart", "/cart", "/pay"]),
             status=chance.choice([200, 200, 200, 500, 503]),
             ms=chance.randrange(1, 200),
-            amount=chance.randrange(100, 20_000) / 100 if chance.randrange(300) else 90_000.25,
+            amount=chance.randrange(100, 20_000) / 100 if number % 300 != 150 else 90_000.25,
         )
 
 
@@ -184,8 +184,14 @@ class Reader:
             assert list(found) == ["/", "/cart", "/pay"]
             assert found == {route: pytest.approx(it) for route, it in expected.items()}
 
+        compared = self.page("2025-10-30", "2025-11-03", by="route", show="top", previous="true")
+        periods = [self.between("2025-10-30", "2025-11-03"), self.between("2025-10-26", "2025-10-30")]
+        counts = {route: [sum(it.route == route for it in events) for events in periods] for route in expected}
+        file = {row.pop("route"): [int(it) for it in row.values()] for row in in_file(self.metlog, compared)}
+        assert exact_rows(compared) == file == counts
+
         by_share = sorted(expected, key=lambda route: expected[route][3])
-        heading = "count with fields.status&gt;=500 in % of count"
+        heading = "count with status&gt;=500 in % of count"
         descending = get(self.metlog, dict(links(page))[heading] + "&top=1")
         others = [event for event in within if event.route != by_share[-1]]
         assert exact_rows(descending) == {
@@ -241,7 +247,11 @@ class Reader:
         for address in losses:
             left = {user for user in variants.get(query_of(address).get("group"), starts) if not bought[user]}
             listed = get(self.metlog, address)
-            assert {row.split()[0] for row in rows(listed)} == {row["user"] for row in in_file(self.metlog, listed)} == left
+            assert (
+                {row.split()[0] for row in rows(listed)}
+                == {row["user"] for row in in_file(self.metlog, listed)}
+                == left
+            )
 
     def check_new_users(self):
         visits = grouped([event for event in EVENTS if event.token == "visit"], user_of)
@@ -318,7 +328,9 @@ def test_today_meets_yesterday_morning_and_yesterday_stays_yesterday(start_metlo
 def test_total_of_a_counter_has_its_incomplete_buckets(start_metlog):
     metlog = start_metlog()
     zone, midnight = zone_at_noon()
-    metlog.send(metlog.statsd, [f"mails:{count}|c|T{midnight + hours * HOUR}" for hours, count in [(-30, 100), (9, 250)]])
+    metlog.send(
+        metlog.statsd, [f"mails:{count}|c|T{midnight + hours * HOUR}" for hours, count in [(-30, 100), (9, 250)]]
+    )
     until("the counters", lambda: metlog.one("select count(*) from metrics") == 2)
     page = get(metlog, "/series", name="mails", stat="count", every=DAY, zone=zone, **{"from": "-7d"})
     assert [it for it in chart(page)["values"][0] if it] == [int(row["count"]) for row in in_file(metlog, page)]
@@ -365,4 +377,6 @@ def test_alerts_compare_the_last_of_several_measures(start_metlog):
         rules = json.loads(metlog.get("/api/alerts"))["rules"]
         return {rule["title"]: [(alert["labels"], alert["value"]) for alert in rule["alerts"]] for rule in rules}
 
-    until("they fire", lambda: firing() == {"Share": [({"route": "/pay"}, 25)], "Silent": [({"route": "/old"}, 0)]}, 120)
+    until(
+        "they fire", lambda: firing() == {"Share": [({"route": "/pay"}, 25)], "Silent": [({"route": "/old"}, 0)]}, 120
+    )

@@ -255,7 +255,10 @@ def test_a_relative_range_has_all_of_its_first_day(start_metlog):
     midnight = int(time.time()) // DAY * DAY - 2 * DAY
     send(metlog, [midnight - 1, midnight, midnight + DAY - 1])
     markup = result(metlog, every="1d", **{"from": f"-{int(time.time()) - midnight - DAY // 2}s"})
-    assert chart(markup)["values"][0][0] == 2 and [it["count"] for it in table_in_file(metlog, markup)][:2] == ["2", "0"]
+    assert chart(markup)["values"][0][0] == 2 and [it["count"] for it in table_in_file(metlog, markup)][:2] == [
+        "2",
+        "0",
+    ]
 
 
 def test_a_group_without_the_field_takes_no_line(start_metlog):
@@ -275,8 +278,10 @@ def test_a_field_that_no_row_has_is_named(start_metlog):
 
 def controls(page):
     """What a browser would send of a chart's controls, without the empty ones."""
-    page = page.split('class="chart-controls"')[1]
-    found = re.findall(r'<input (?:type="hidden" )?name="([^"]*)" value="([^"]+)"', page)
+    page = page.split("<main")[1]
+    found = re.findall(
+        r'<input (?:type="hidden" |id="filter" )?name="([^"]*)" (?:type="search" )?value="([^"]+)"', page
+    )
     found += re.findall(r'name="([^"]*)" value="(true)" checked', page)
     found += re.findall(r'<select name="([^"]*)">(?:(?!</select>).)*?value="([^"]+)" selected', page)
     return {name.removeprefix("query."): html.unescape(value) for name, value in found}

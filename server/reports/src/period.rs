@@ -42,11 +42,11 @@ pub struct Shift {
 impl Shift {
     /// For a range that is read at `now`, by someone with this calendar.
     pub fn new(range: &Range, calendar: Calendar, now: Micros) -> Shift {
-        let count = |seconds: i64| calendar.starts(seconds, range.start..range.end).len() as i64;
         let distance = match unit_of(range, calendar) {
-            Some(MONTH_SECONDS) => Distance::Months(count(MONTH_SECONDS)),
-            Some(DAY_SECONDS) => Distance::from_buckets(DAY_SECONDS, days_end(range, calendar) - range.start),
-            Some(seconds) => Distance::Days(count(seconds) * seconds / DAY_SECONDS),
+            Some(seconds) => {
+                let end_of_last = calendar.end(seconds, calendar.start(seconds, range.end - 1));
+                Distance::from_buckets(seconds, end_of_last - range.start)
+            }
             None => Distance::Micros(range.end - range.start),
         };
         let shift = Shift { calendar, distance, length: 0, now };
@@ -92,11 +92,6 @@ impl Shift {
         let is_exact = matches!(self.distance, Distance::Micros(_));
         Some(self.calendar.start(seconds, earlier + if is_exact { seconds * SECOND / 2 } else { 0 }))
     }
-}
-
-/// The midnight at which the last day of a range ends.
-fn days_end(range: &Range, calendar: Calendar) -> Micros {
-    calendar.end(DAY_SECONDS, calendar.start(DAY_SECONDS, range.end - 1))
 }
 
 /// The seconds of the unit of the calendar that a range is counted in, if there is one.

@@ -1,4 +1,5 @@
 // Charts over time: uPlot in the place of what the server has drawn, from the numbers that the server sent with it.
+import { cutPieces, hatchBars } from "./incomplete.js";
 import { short, withUnit } from "./number.js";
 import { offset, readable, zone } from "./time.js";
 
@@ -33,49 +34,6 @@ const faint = (rgb, share) => rgb.replace(/^rgb\((.*)\)$/, (_, parts) => `rgb(${
 /** True for a series that is drawn as bars. That of an earlier period is always a line. */
 const isBar = (data, at) => data.stack && at < data.current;
 
-/** For each bucket that the time range cuts, its index and that of its neighbour. */
-function cutBuckets({ cut: [isFirstCut, isLastCut], times: { length } }) {
-  if (length === 1) return isFirstCut || isLastCut ? [[0, 0]] : [];
-  return [...(isFirstCut ? [[0, 1]] : []), ...(isLastCut ? [[length - 1, length - 2]] : [])];
-}
-
-/** Hatches the bars of incomplete buckets, which would otherwise look like a fall. */
-function hatchBars({ ctx, bbox, valToPos }, data) {
-  for (const [index] of cutBuckets(data)) {
-    const [left, right] = [data.times[index], data.times[index] + 0.9 * data.bucket].map((seconds) => valToPos(seconds, "x", true));
-    ctx.save();
-    ctx.beginPath();
-    ctx.rect(left, bbox.top, right - left, bbox.height);
-    ctx.clip();
-    ctx.beginPath();
-    for (let x = left - bbox.height; x < right; x += 8 * uPlot.pxRatio) {
-      ctx.moveTo(x, bbox.top + bbox.height);
-      ctx.lineTo(x + bbox.height, bbox.top);
-    }
-    Object.assign(ctx, { strokeStyle: colour("--card"), lineWidth: 2 * uPlot.pxRatio });
-    ctx.stroke();
-    ctx.restore();
-  }
-}
-
-/** Dashes the ends of lines that lead to an incomplete bucket. `gapsAtCuts` leaves them out of the lines themselves. */
-function dashEnds(plot, data) {
-  for (const [at, values] of data.values.slice(0, data.current).entries()) {
-    for (const ends of cutBuckets(data)) {
-      if (plot.series[plot.metlogOrder?.[at]]?.show === false || ends.some((index) => values[index] == null)) continue;
-      const [from, to] = ends.map((index) => [plot.valToPos(data.times[index], "x", true), plot.valToPos(values[index], "y", true)]);
-      drawDashed(plot.ctx, `--${data.colours[at]}`, from, to);
-    }
-  }
-}
-
-/** The gaps of a line in pixels, with those that `dashEnds` fills. */
-function gapsAtCuts(plot, data, values, gaps) {
-  const drawn = cutBuckets(data).filter((ends) => ends.every((index) => values[index] != null));
-  const more = drawn.map((ends) => ends.map((index) => Math.round(plot.valToPos(data.times[index], "x", true))).sort((one, two) => one - two));
-  return [...gaps, ...more].sort(([one], [two]) => one - two);
-}
-
 /** Shades the times at which an alert would have fired. */
 function drawFiring({ ctx, bbox, valToPos }, { firing }) {
   ctx.save();
@@ -101,6 +59,13 @@ function drawDashed(ctx, name, from, to) {
   ctx.lineTo(...to);
   ctx.stroke();
   ctx.restore();
+}
+
+/** Dashes the pieces of lines that lead to an incomplete bucket, where the lines themselves have a gap. */
+function dashEnds(plot, data) {
+  for (const [nth, at] of drawingOrder(data).entries()) {
+    for (const [from, to] of plot.series[nth + 1].show ? cutPieces(plot, data, at) : []) drawDashed(plot.ctx, `--${data.colours[at]}`, from, to);
+  }
 }
 
 /** Draws the thresholds across the chart. */
@@ -342,7 +307,7 @@ export function chart(figure, choose) {
     width: isBar(data, at) ? 0 : 1.5,
     alpha: at >= data.current ? 0.6 : 1,
     paths: isBar(data, at) ? bars : undefined,
-    gaps: (plot, _, __, ___, gaps) => (at < data.current ? gapsAtCuts(plot, data, data.values[at], gaps) : gaps),
+    gaps: (plot, _, __, ___, gaps) => [...gaps, ...cutPieces(plot, data, at).map(([[left], [right]]) => [left, right])].sort(([one], [two]) => one - two),
     points: {
       show: !data.stack && isLonely(at),
       filter: (_, __, show) => (show || data.stack ? null : isolated(data.values[at])),
@@ -376,12 +341,13 @@ export function chart(figure, choose) {
       { ...axis(), size: 36, gap: 2, space: 90, values: ticks },
       { ...axis(), size: isBytes ? 76 : 56, values: (_, ticks) => ticks.map((tick) => withUnit(tick, axisUnit, short)) },
     ],
+    padding: [14, null, 0, null],
     series: [{}, ...series],
     cursor: { drag: { x: true, y: false, setScale: false }, points: { size: data.stack ? 0 : 6 }, sync: { key: "time" }, ...(data.stack && { dataIdx: barAt }) },
     legend: { show: false },
     hooks: {
       drawAxes: [(plot) => drawFiring(plot, data)],
-      draw: [(plot) => (data.stack ? hatchBars : dashEnds)(plot, data), (plot) => drawThresholds(plot, data), (plot) => { figure.dataset.marked = drawDeploys(plot).join(", "); }],
+      draw: [(plot) => (data.stack ? hatchBars(plot, data, colour("--card")) : dashEnds(plot, data)), (plot) => drawThresholds(plot, data), (plot) => { figure.dataset.marked = drawDeploys(plot).join(", "); }],
       setCursor: [draw],
       setSelect: [(plot) => {
         const { left, width } = plot.select;

@@ -58,6 +58,10 @@ async function redraw(form, enliven) {
 /** @param {(root: ParentNode) => void} enliven */
 export function redrawOnChange(enliven) {
   document.addEventListener("change", ({ target }) => {
+    // These choose other rows, and with them other controls, so the whole page is loaded.
+    if (target instanceof window.HTMLSelectElement || target instanceof window.HTMLInputElement) {
+      if (target.hasAttribute("data-submits")) target.form?.requestSubmit();
+    }
     if (!(target instanceof Element) || !target.matches(`form[data-redraws] *, ${OF_PREVIEW}`)) return;
     const form = target.closest("form");
     // The form's button tries again, and shows what is wrong.

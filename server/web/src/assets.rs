@@ -48,6 +48,7 @@ assets! {
     "page.js",
     "time.js",
     "calendar.js",
+    "incomplete.js",
     "number.js",
     "redraw.js",
     "search.js",

@@ -76,7 +76,7 @@ async function choose(browser, page) {
 async function refresh(page, server) {
   await follow(page, link(page, "5s"));
   await page.locator(".legend button").first().click();
-  await page.locator(".more summary").first().press("Enter");
+  await page.locator(".extras summary").first().press("Enter");
   await page.locator(".numbers summary").press("Enter");
   await page.evaluate(() => {
     const look = () => {

@@ -169,8 +169,18 @@ async function comparisons(owner, browser, chart) {
   await page.locator(".u-over").hover();
   const [shown] = await page.locator(".tip div span:last-child").allTextContents();
   assert.ok((await owner.rows(".numbers")).some(([, value]) => value === shown), `the tooltip has ${shown}`);
-  await owner.set({ every: "1d", by: "country" });
+  await owner.set({ measure: "mean", field: "ms", every: "6h" });
+  await browser.judge(page, "panels-line");
+  await owner.set({ measure: "count", every: "1d", by: "country" });
   await browser.judge(page, "panels-days");
+  await page.setViewportSize({ width: 1440, height: 900 });
+  const { y } = await page.locator(".plot").boundingBox();
+  assert.ok(y <= 300, `the plot begins ${y} px down`);
+
+  await owner.press("Search");
+  const heights = await page.locator("#rows tbody tr").evaluateAll((all) => all.map((row) => row.getBoundingClientRect().height));
+  assert.ok(heights.length > 0 && heights.every((height) => height < 36), `each row has one line: ${heights}`);
+  await browser.judge(page, "panels-logs");
 }
 
 export default async function panels(browser, { binary }) {

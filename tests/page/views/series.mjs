@@ -26,7 +26,6 @@ export default async function series(browser, server) {
   // Custom percentile over any window, from merged sketches: within 1 % of the truth, which is 129 for all of them.
   await page.getByLabel("Custom percentile").fill("100");
   await page.getByLabel("Interval").selectOption("3600");
-  await page.getByRole("button", { name: "Plot" }).click();
   await page.waitForURL(/percentile=100/);
   await page.locator("#chart .u-over").first().waitFor();
   const [[highest]] = await values(page);
@@ -34,7 +33,6 @@ export default async function series(browser, server) {
 
   // By a tag.
   await page.getByLabel("Group by").selectOption("tag:node");
-  await page.getByRole("button", { name: "Plot" }).click();
   await page.waitForURL(/by=tag/);
   await page.locator("#chart .legend", { hasText: "api.v1.time b" }).waitFor();
   const apart = (await values(page)).map(([value]) => value).sort((one, two) => one - two);
@@ -48,7 +46,6 @@ export default async function series(browser, server) {
   const isGap = await page.evaluate(() => document.querySelector("#chart figure").metlogPlot.data[1].includes(null));
   check(isGap, "gaps are gaps");
   await page.getByLabel("Missing values").selectOption("zero");
-  await page.getByRole("button", { name: "Plot" }).click();
   await page.waitForURL(/gaps=zero/);
   await page.locator("#chart .u-over").first().waitFor();
   check((await values(page))[0].includes(0), "or 0");

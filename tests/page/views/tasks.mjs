@@ -109,7 +109,7 @@ class Owner {
   /** Begins a new chart of the week. */
   async draw(values, kind = "measure") {
     await this.page.goto(`${this.server.base}/messages/chart?kind=${kind}&from=-7d&zone=utc`);
-    await this.submit("Draw", values);
+    await this.submit("Search", values);
   }
 
   /** The values other than 0 of each series, by time. */
@@ -140,7 +140,7 @@ async function eventsAndUsers(owner) {
     await page.locator(`main [name=${name}]`).fill(typed);
     await page.locator(`#completions option[value="${offered}"]`).waitFor({ state: "attached" });
   }
-  await owner.submit("Draw", { filter: "", by: "plan", every: "1d" });
+  await owner.submit("Search", { filter: "", by: "plan", every: "1d" });
   same(await owner.series(), byPlanAndDay(count), "1. events by plan over time");
   const day = midnight(WEEK.findLast(({ plan, at }) => plan === "pro" && at < NOW - 3 * DAY));
   await clickChart(page, "#result", day + DAY / 2, "pro");
@@ -148,7 +148,7 @@ async function eventsAndUsers(owner) {
 
   await owner.draw({ measure: "distinct", field: "user", every: "1d" });
   same(await owner.series(), { "distinct user": by(WEEK, midnight, users) }, "2. daily users");
-  await owner.submit("Draw", { by: "plan" });
+  await owner.submit("Search", { by: "plan" });
   same(await owner.series(), byPlanAndDay(users), "3. daily users by plan");
   await owner.follow("Add to dashboard");
   await owner.submit("Save", {});
@@ -157,7 +157,7 @@ async function eventsAndUsers(owner) {
 
   await owner.draw({ show: "number", previous: true });
   same([await owner.number(), (await page.locator(".previous").textContent()).split("was ")[1]], [WEEK.length, `${EVENTS.length - WEEK.length}`], "4. this week against last");
-  await owner.submit("Draw", { measure: "mean", field: "ms" });
+  await owner.submit("Search", { measure: "mean", field: "ms" });
   same(await owner.number(), WEEK.reduce((sum, { ms }) => sum + ms, 0) / WEEK.length, "5. average request time");
   await owner.addPanel();
 }
@@ -181,7 +181,7 @@ async function listsAndDashboard(owner, browser) {
 
   await owner.draw({ step: "token:open", "step.2": "token:edit", "step.3": "token:share", within: "1h" }, "funnel");
   // A visit skips no step.
-  const funnel = ["open", "edit", "share"].map((step) => [`tokens=${step}`, users(WEEK.filter(({ token }) => token === step))]);
+  const funnel = ["open", "edit", "share"].map((step) => [step, users(WEEK.filter(({ token }) => token === step))]);
   same(await owner.rows(), funnel, "9. funnel");
   await owner.addPanel();
 
@@ -194,10 +194,11 @@ async function counters(owner) {
   await owner.page.goto(`${owner.server.base}/series?from=-7d`);
   await owner.follow("notes.saves");
   await owner.page.locator("[name=stat][value=count]").check();
-  await owner.submit("Plot", { by: "tag:plan" });
+  await owner.page.locator("[name=by]").selectOption("tag:plan");
+  await owner.page.waitForURL(/by=tag/);
   same(await owner.rows("table.ends"), [["notes.saves free", 30], ["notes.saves pro", 10]], "11. a counter by tag");
   await owner.follow("notes.conflicts", "notes.conflicts in % of notes.saves");
-  await owner.submit("Draw", { show: "top" });
+  await owner.submit("Search", { show: "top" });
   same(await owner.rows(), [["free", 20], ["pro", 0]], "12. ratio of counters");
 }
 

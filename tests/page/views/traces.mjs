@@ -46,15 +46,14 @@ export default async function traces(browser, server) {
   await page.locator("th a", { hasText: "duration" }).click();
   await page.waitForURL(/sort=longest/);
   check(/400 ms/.test(await rows.first().textContent()), "the longest of all comes first");
-  await page.locator("form.find-traces input[name=filter]").fill("service=bank and status=error");
-  await page.locator("form.find-traces select[name=results]").selectOption("spans");
-  await page.locator("form.find-traces button.primary").click();
+  await page.locator("#filter").fill("service=bank and status=error");
+  await page.locator("#search select[name=results]").selectOption("spans");
   await page.waitForURL(/results=spans/);
   check(await rows.count() === 10, "spans that failed");
   await page.locator("[data-save]").click();
   check(/service=bank/.test(await page.locator(".saved li a").textContent()), "a search is kept");
-  await page.locator("form.find-traces input[name=filter]").fill("servce=bank");
-  await page.locator("form.find-traces button.primary").click();
+  await page.locator("#filter").fill("servce=bank");
+  await page.locator("#query button").click();
   await page.locator(".fault", { hasText: "servce" }).waitFor();
 
   const trace = await browser.open("/traces/1");

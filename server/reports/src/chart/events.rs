@@ -5,7 +5,7 @@ use metlog_engine::trace::find::span_weight;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, term};
-use regex::Regex;
+use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
 /// A term or a keyword of a search.
@@ -104,7 +104,7 @@ impl Events {
 
     /// A title with the search after it.
     pub(super) fn titled(&self, title: &str) -> String {
-        if self.filter.is_all() { title.to_owned() } else { format!("{title}: {}", self.filter) }
+        if self.filter.is_all() { title.to_owned() } else { format!("{title}: {}", in_words(&self.filter)) }
     }
 }
 
@@ -133,6 +133,15 @@ impl Buckets {
         let end = format!("coalesce(nullif({}, {start}), {})", bucket_at(""), bucket_at(" + interval '1 hour'"));
         format!("extract(epoch from least({end}, :to) - greatest({start}, :from))")
     }
+}
+
+/// A search for a title, as someone would say it: `paid and status>=500` for `tokens=paid and fields.status>=500`.
+pub fn in_words(filter: &Filter) -> String {
+    let shorten = |word: &Captures<'_>| {
+        let prefixes = ["tokens=", "fields.", "attributes.", "tags."];
+        prefixes.iter().find_map(|prefix| word[0].strip_prefix(prefix)).unwrap_or(&word[0]).to_owned()
+    };
+    WORD.replace_all(&filter.to_string(), shorten).into_owned()
 }
 
 /// The search for the rows that match all of these. Empty ones match every row.

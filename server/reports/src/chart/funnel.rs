@@ -1,6 +1,6 @@
 //! A funnel: how many users took each of several steps in order, within a time of the first. The time range selects
 //! who starts, so later steps are read beyond it.
-use super::events::{Events, service_label};
+use super::events::{Events, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{DAY_SECONDS, interval};
@@ -66,7 +66,7 @@ impl Funnel {
 
     /// What it shows, in words.
     pub fn title(&self) -> String {
-        let steps = Vec::from_iter(self.steps.iter().map(Filter::to_string));
+        let steps = Vec::from_iter(self.steps.iter().map(in_words));
         let narrowed =
             self.by.as_ref().zip(self.group.as_ref()).map(|(by, value)| format!(" with {} {value}", by.name));
         let by = self.by.as_ref().map(|by| format!(" by {}", by.name));
@@ -81,7 +81,8 @@ impl Funnel {
     pub(super) fn alert_sql(&self) -> String {
         let is_by_service = self.by.as_ref().is_some_and(|by| by.name == "service");
         format!(
-            "{histories},\nusers as (\n  select *, funnel_steps(history, {within}, {TO} - {within}) as steps,\n         \
+            "{histories},\nusers as (\n  select *, \
+             funnel_steps(history, {within}, {TO} - {within}) as steps,\n         \
              funnel_steps(history, {within}) > 0 as has_started from histories)\n\
              select {service}{key}coalesce({percent}, 0) as percent\nfrom users{grouping}\n\
              having {first} > 0 or count(*) filter (where has_started) = 0",

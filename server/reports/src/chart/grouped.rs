@@ -3,7 +3,7 @@
 //! A page first asks for the [leading groups](Grouped::ranking_sql), and then [measures](Grouped::folded_sql) those and
 //! the rest. "Other" is so computed from its rows: no mean, percentile or distinct count follows from those of groups.
 //! Files and alerts have every group, and all take their values from the same expressions.
-use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, service_label};
+use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use super::measure::{Measure, Measured, Quotient};
@@ -209,8 +209,11 @@ impl Grouped {
             title[..1].make_ascii_uppercase();
         }
         if let Some(Ratio { part, whole }) = &self.ratio {
-            let whole = if whole.is_all() { "all".to_owned() } else { whole.to_string() };
-            title.push_str(&format!(" with {part} in % of {whole}"));
+            let part = in_words(part);
+            title = match whole.is_all() {
+                true => format!("Share of {}{} with {part}", title[..1].to_lowercase(), &title[1..]),
+                false => format!("{title} with {part} in % of {}", in_words(whole)),
+            };
         }
         for (word, field) in ["by", "and"].iter().zip(&self.by) {
             title.push_str(&format!(" {word} {}", field.name));

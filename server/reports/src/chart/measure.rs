@@ -1,4 +1,5 @@
 //! What is computed from a group of rows.
+use super::events::in_words;
 use super::field::Field;
 use super::keys::{InvalidChart, Keys, MEASURE_KEYS};
 use super::statistic::Statistic;
@@ -173,7 +174,7 @@ impl Measured {
 
     /// The name of each of its values.
     pub(super) fn names(&self) -> Vec<String> {
-        let narrowed = if self.only.is_all() { String::new() } else { format!(" with {}", self.only) };
+        let narrowed = if self.only.is_all() { String::new() } else { format!(" with {}", in_words(&self.only)) };
         self.measure.names().into_iter().map(|name| name + &narrowed).collect()
     }
 

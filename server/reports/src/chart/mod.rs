@@ -20,7 +20,7 @@ mod scraped;
 mod statistic;
 mod template;
 
-pub use events::{Events, Source, all_of};
+pub use events::{Events, Source, all_of, in_words};
 pub use exceptions::Exceptions;
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};

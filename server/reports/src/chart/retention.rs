@@ -56,8 +56,8 @@ impl Retention {
     }
 
     pub(super) fn title(&self) -> String {
-        let new = if self.is_only_new { "new " } else { "" };
-        self.events.titled(&format!("Return of {new}{} by {}", self.user.name, self.period()))
+        let whose = if self.is_only_new { " of new users" } else { "" };
+        self.events.titled(&format!("Retention{whose} by {}", self.period()))
     }
 
     /// How many of each `cohort` `returned` in each `period`. `users` is the same, except in the cohort's own period,

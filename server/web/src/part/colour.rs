@@ -6,6 +6,8 @@ use std::sync::LazyLock;
 
 /// All but `s4`, which is red, and would look like errors.
 const PALETTE: [&str; 9] = ["s0", "s1", "s2", "s3", "s5", "s6", "s7", "s8", "s9"];
+/// The palette by hue: green, blue, amber and purple.
+const HUES: [&[&str]; 4] = [&["s0", "s5"], &["s1", "s6", "s9"], &["s2", "s7"], &["s3", "s8"]];
 const SEVERITIES: [&str; 8] = ["v0", "v1", "v2", "v3", "v4", "v5", "v6", "v7"];
 /// For HTTP's status codes from 1xx to 5xx: grey, green, blue, amber and red, with shades for several codes of a class.
 const STATUS_CLASSES: [&[&str]; 5] =
@@ -30,14 +32,33 @@ fn is_about_failures(text: &str) -> bool {
     is_named && !is_denied
 }
 
-/// Like [`of_series`]. A single series is also red if the chart's caption says that it shows failures.
+/// Like [`of_series`], but neighbours differ in hue. A single series is also red if the chart's caption says that it
+/// shows failures.
 pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'static str> {
     match names {
         [name] if of_severity(name).is_none() && status_class(name).is_none() && is_about_failures(caption) => {
             vec![REDS[0]]
         }
-        _ => of_series(names, is_fixed),
+        _ => of_statuses(names).unwrap_or_else(|| set_apart(of_series(names, is_fixed))),
     }
+}
+
+/// Gives a series that looks like the one before it another colour: an unused one, or that of a later series.
+fn set_apart(mut colours: Vec<&'static str>) -> Vec<&'static str> {
+    let hue = |colour: &str| HUES.iter().position(|alike| alike.contains(&colour));
+    for at in 1..colours.len() {
+        let before = hue(colours[at - 1]);
+        if before.is_none() || hue(colours[at]) != before {
+            continue;
+        }
+        let differs = |colour: &&str| hue(colour).is_some() && hue(colour) != before;
+        if let Some(unused) = PALETTE.into_iter().filter(differs).find(|colour| !colours.contains(colour)) {
+            colours[at] = unused;
+        } else if let Some(later) = colours[at..].iter().position(differs) {
+            colours.swap(at, at + later);
+        }
+    }
+    colours
 }
 
 /// A name's own colour.
@@ -144,6 +165,17 @@ mod tests {
         assert_eq!(of_series(&["502", "200", "404", "500", "301"], false), ["v2", "s0", "v4", "v3", "s1"]);
         assert_eq!(of_series(&["{code=\"5xx\"}", "a{status=\"200\"}"], false), ["v3", "s0"]);
         assert_eq!(of_series(&["500", "1000"], true), ["s0", "s1"]);
+    }
+
+    #[test]
+    fn neighbours_differ_in_hue() {
+        let hue = |colour: &&str| HUES.iter().position(|alike| alike.contains(colour));
+        for first in 0..200 {
+            let names = Vec::from_iter((first..first + 2 + first % 6).map(|number| format!("host-{number}")));
+            let colours = of_chart("", &Vec::from_iter(names.iter().map(String::as_str)), false);
+            assert!(colours.windows(2).all(|pair| hue(&pair[0]) != hue(&pair[1])), "{colours:?}");
+            assert_eq!(std::collections::BTreeSet::from_iter(&colours).len(), names.len());
+        }
     }
 
     #[test]

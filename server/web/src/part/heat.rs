@@ -44,7 +44,8 @@ fn cell(value: Option<f64>, most: f64, link: Option<String>) -> Markup {
         None => html! { td.none { "–" } },
         Some(value) => {
             let shade = if most > 0.0 { (value.max(0.0) / most).sqrt() * SHADES } else { 0.0 };
-            html! { td class=(format!("n h{}", shade.round() as u8)) { (link_to(link, html! { (with_unit(value, "")) })) } }
+            let shown = link_to(link, html! { (with_unit(value, "")) });
+            html! { td class=(format!("n h{}", shade.round() as u8)) { (shown) } }
         }
     }
 }

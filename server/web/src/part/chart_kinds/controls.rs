@@ -76,7 +76,14 @@ enum Takes {
 
 impl Controls<'_> {
     fn filter(&self) -> Markup {
-        html! { div.line { (self.input("Filter", "filter", Takes::Search, &format!("all {}", self.source.name()))) } }
+        self.search_line("filter", self.source.name())
+    }
+
+    /// The search among some kind of rows. A chart's own page has that in its query bar.
+    fn search_line(&self, key: &str, rows: &str) -> Markup {
+        html! { @if !self.prefix.is_empty() {
+            div.line { (self.input("Filter", key, Takes::Search, &format!("all {rows}"))) }
+        } }
     }
 
     /// The controls of one measure. Counters have only their count, so a ratio of them has no choice to offer.
@@ -107,9 +114,7 @@ impl Controls<'_> {
                 } }
                 (self.select("Divide", "divide", &borrowed(&quotients)))
             }
-            @for key in ["sort", "order"] { @if let Some(value) = self.keys.get(key) {
-                input type="hidden" name={ (self.prefix) (key) } value=(value);
-            } }
+            (self.hidden(["sort", "order"]))
         }
     }
 
@@ -167,9 +172,7 @@ impl Controls<'_> {
                 (self.check("Previous period", "previous"))
             }
             // A report keeps its list of users, but on the chart's own page a change leads back to the funnel.
-            @for key in ["left", "group"] { @if let Some(value) = self.keys.get(key).filter(|_| !self.prefix.is_empty()) {
-                input type="hidden" name={ (self.prefix) (key) } value=(value);
-            } }
+            @if !self.prefix.is_empty() { (self.hidden(["left", "group"])) }
         }
     }
 
@@ -227,7 +230,7 @@ impl Controls<'_> {
     fn series(&self, statistics: usize) -> Markup {
         let offered = Statistic::OFFERED.map(|(name, _)| (name, name));
         html! {
-            div.line { (self.input("Filter", "find", Takes::Search, "all series")) }
+            (self.search_line("find", "series"))
             div.line {
                 @for at in 0..statistics {
                     @let none = [("", if at == 0 { "usual" } else { "none" })];
@@ -277,6 +280,13 @@ impl Controls<'_> {
             @if !chosen.is_empty() && choices.iter().all(|(value, _)| *value != chosen) {
                 option value=(chosen) selected { (visible_plain(chosen)) }
             }
+        } } }
+    }
+
+    /// Keeps keys that links set, and that have no control.
+    fn hidden(&self, keys: [&str; 2]) -> Markup {
+        html! { @for key in keys { @if let Some(value) = self.keys.get(key) {
+            input type="hidden" name={ (self.prefix) (key) } value=(value);
         } } }
     }
 

@@ -13,7 +13,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::time::SECOND;
-use metlog_reports::chart::{Description, Funnel, Source, all_of};
+use metlog_reports::chart::{Description, Funnel, Source, all_of, in_words};
 use metlog_reports::number::{grouped, length};
 use metlog_reports::period::Shift;
 use metlog_reports::range::Range;
@@ -101,7 +101,7 @@ impl Drawing<'_> {
             tbody { @for (at, step) in self.funnel.steps.iter().enumerate() { tr {
                 @let search = all_of([events.filter.to_string(), step.to_string()]);
                 @let link = described::rows(self.request, events.source, &search);
-                th scope="row" { (link_to(link.clone(), visible(&step.to_string()))) }
+                th scope="row" { (link_to(link.clone(), visible(&in_words(step)))) }
                 td.n { (grouped(users[at])) }
                 td.n { (percent(users[at], users[0])) }
                 td.n { @if at > 0 { (percent(users[at], users[at - 1])) } }
@@ -140,7 +140,7 @@ impl Drawing<'_> {
         html! { div.scroll tabindex="0" role="region" aria-label="Funnel by group" { table.data.funnel-groups {
             thead { tr {
                 th scope="col" { (visible(field)) }
-                @for step in &self.funnel.steps { th.n scope="col" { (visible(&step.to_string())) } }
+                @for step in &self.funnel.steps { th.n scope="col" { (visible(&in_words(step))) } }
             } }
             tbody {
                 @for Steps { value, users } in named { (row(value_label(value.as_deref()), users, value.as_deref())) }

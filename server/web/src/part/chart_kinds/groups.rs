@@ -7,7 +7,7 @@ use crate::part::save::described;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_model::time::SECOND;
-use metlog_reports::chart::{EVERY_MIN, Group, Grouped, Show, Source, all_of};
+use metlog_reports::chart::{EVERY_MIN, Group, Grouped, ROWS_MAX, Show, Source, all_of};
 use metlog_reports::parameter::bucket_seconds;
 use metlog_reports::period::Shift;
 use metlog_reports::range::{Micros, Range};
@@ -32,14 +32,23 @@ pub(super) struct Reader<'r> {
 }
 
 impl Reader<'_> {
+    /// The query for every group in one period.
+    pub(super) fn sql_of_all(&self) -> String {
+        self.chart.sql((self.chart.show == Show::Time).then(|| self.bucket_length()))
+    }
+
     /// The table with every group.
     pub(super) async fn all(&self) -> Result<ChartTable, ViewError> {
         let mut table = self.empty_table();
-        let sql = self.chart.sql(table.buckets.as_ref().map(|buckets| buckets.seconds));
+        let sql = format!("{} limit {}", self.sql_of_all(), ROWS_MAX + 1);
         let ranges = [Some(self.request.range.clone()), table.previous.clone()];
         let mut ranks: HashMap<Group, usize> = HashMap::new();
         for (period, range) in ranges.iter().flatten().enumerate() {
             let rows = self.request.query_over(sql.clone(), range).await?;
+            if rows.len() > ROWS_MAX {
+                let advice = "Leave out the previous period, or choose longer buckets.";
+                return Err(ViewError::new(format!("The chart has more than {ROWS_MAX} rows. {advice}")));
+            }
             for row in rows.iter() {
                 let (time, rest) = row.split_at(usize::from(table.buckets.is_some()));
                 let (keys, values) = rest.split_at(table.keys.len());

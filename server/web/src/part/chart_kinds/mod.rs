@@ -21,6 +21,7 @@ use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use maud::Markup;
 use metlog_reports::chart::{Description, Kind};
+use metlog_reports::statement::{Language, Prepared, Statement};
 
 const ONLY_STORED: &str = "Only stored spans count, not those that sampling dropped.";
 
@@ -43,12 +44,34 @@ pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &L
 }
 
 /// The numbers that [`draw`] shows, with every group.
-pub(crate) async fn rows(request: &RequestContext, chart: &Description) -> Result<ResultSet, ViewError> {
+pub(crate) enum Numbers {
+    /// They are the result of one query, which a file can stream.
+    Query(Box<Prepared>),
+    Read(ResultSet),
+}
+
+pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Result<Numbers, ViewError> {
     let shift = request.shift();
     let request = &with_its_range(request, chart);
-    match &chart.kind {
-        Kind::Grouped(chart) => groups::Reader { request, chart, shift }.all().await?.to_rows(),
-        Kind::Metric(metric) => metric::all(request, metric, shift).await?.to_rows(),
-        _ => request.run(&chart.statement().over(&request.range)).await,
+    let statement = match &chart.kind {
+        Kind::Grouped(chart) => {
+            let reader = groups::Reader { request, chart, shift };
+            // Without empty buckets to fill or periods to join, a table would only hold the rows in memory.
+            if chart.by.is_empty() || chart.has_previous {
+                return reader.all().await?.to_rows().map(Numbers::Read);
+            }
+            Statement { language: Language::Sql, text: reader.sql_of_all() }
+        }
+        Kind::Metric(metric) => return metric::all(request, metric, shift).await?.to_rows().map(Numbers::Read),
+        _ => chart.statement(),
+    };
+    Ok(Numbers::Query(statement.over(&request.range).into()))
+}
+
+/// The [`numbers`] of a chart, in memory.
+pub(crate) async fn rows(request: &RequestContext, chart: &Description) -> Result<ResultSet, ViewError> {
+    match numbers(request, chart).await? {
+        Numbers::Query(prepared) => request.run(&prepared).await,
+        Numbers::Read(rows) => Ok(rows),
     }
 }

@@ -1,4 +1,5 @@
 //! The message search box: its input, errors, removable terms and SQL.
+pub(crate) mod bar;
 pub(crate) mod complete;
 pub(crate) mod empty;
 pub(crate) mod typed;
@@ -64,15 +65,12 @@ impl Search {
     pub(crate) fn form(&self, request: &RequestContext) -> Markup {
         html! {
             form.search method="get" action=(self.path) role="search" {
-                label.sr for="filter" { "Filter" }
-                input #filter name="filter" type="search" value=(self.text) autocomplete="off" spellcheck="false" maxlength="4096"
-                    placeholder="words, an ID, -word, user:u3, severity<=warning"
-                    aria-invalid=[self.error.is_some().then_some("true")] aria-describedby=[self.error.is_some().then_some("filter-error")];
+                @let error = self.error.as_ref().map(|_| "filter-error");
+                (bar::show("filter", &self.text, "words, an ID, -word, user:u3, severity<=warning", error))
                 @for (key, value) in &request.parameters {
                     @if matches!(key.as_str(), "from" | "to" | "zone" | "by" | "columns") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
                 }
                 (typed::marker(Table::Messages))
-                button.primary type="submit" { "Search" }
             }
             @if let Some(error) = &self.error { (self.wrong(request, error)) }
             (typed::hint(request, Table::Messages, "filter"))

@@ -5,11 +5,12 @@ mod differences;
 use crate::part::block;
 use crate::part::chart_kinds::{Look, controls, draw};
 use crate::part::save::described;
+use crate::part::search::bar;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use crate::view::{messages, traces};
+use crate::view::{messages, series, traces};
 use maud::{Markup, html};
 use metlog_reports::chart::{Description, Keys, Source};
 
@@ -28,7 +29,7 @@ fn tabs(request: &RequestContext, source: Source) -> Markup {
     match source {
         Source::Logs => messages::tabs(request),
         Source::Spans => traces::tabs(request),
-        Source::Counters => html! { p.note { a href=(request.link("/series", &[])) { "← All metrics" } } },
+        Source::Counters => series::tabs(request),
     }
 }
 
@@ -43,19 +44,23 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
         "retention" => request.begin_at("-14d"),
         _ => {}
     }
-    let subject = if source == Source::Counters { "metrics" } else { source.name() };
-    let mut page = request.page(format!("Chart of {subject}"));
+    let mut page = request.page(match source {
+        Source::Logs => "Logs",
+        Source::Spans => "Traces",
+        Source::Counters => "Metrics",
+    });
+    let key = if matches!(keys.kind(), "metric" | "scraped") { "find" } else { "filter" };
     page.now(html! {
         (tabs(&request, source))
-        (block::restricted(&request))
-        section.card #controls {
-            @if source != Source::Counters { (kinds(&request, &keys)) }
-            form method="get" action=(request.path) data-redraws {
-                (controls::frame(&request))
+        form.query #controls method="get" action=(request.path) data-redraws {
+            div.search { (bar::show(key, keys.get(key).unwrap_or_default(), &format!("all {}", source.name()), None)) }
+            (controls::frame(&request))
+            div.card {
+                @if source != Source::Counters { (kinds(&request, &keys)) }
                 (controls::show(&keys, ""))
-                div.actions { button.primary type="submit" { "Draw" } }
             }
         }
+        (block::restricted(&request))
     });
     page.begin("redrawn");
     match Description::from_keys(&keys) {

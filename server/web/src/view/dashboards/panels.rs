@@ -71,12 +71,14 @@ impl Panels<'_> {
             false => html! {
                 a.note.open href=(link) { "Open" span.sr { " " (title) } }
                 // While this is open, the style sheet shows the chart's table, links and footnotes.
-                details.more { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } }
+                details.extras { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } }
             },
         };
         let beside = html! {
             @if report.keeps_range { span.badge.own-range { (range_title(&request)) } }
-            @if is_unfiltered { span.badge.warn title="The filter applies only to charts without SQL" { "not filtered" } }
+            @if is_unfiltered {
+                span.badge.warn title="The filter applies only to charts without SQL" { "not filtered" }
+            }
             (beside)
         };
         page.card(&title, beside, async move {

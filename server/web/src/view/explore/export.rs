@@ -1,6 +1,6 @@
 //! Exports results as files. The CSV variant opens in a spreadsheet without executing any cell.
-use crate::part::chart_kinds;
-use crate::part::save::described::{PREFIX, with_its_range};
+use crate::part::chart_kinds::{self, Numbers};
+use crate::part::save::described::PREFIX;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use arrow::array::RecordBatch;
@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use metlog_engine::api::responses::explained;
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::{Error, ErrorKind, Query, Streamed};
-use metlog_reports::chart::{Description, Keys, Kind};
+use metlog_reports::chart::{Description, Keys};
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
@@ -59,11 +59,10 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
     let keys = Keys::from_fields(&request.parameters, PREFIX);
     let chart = keys.get("kind").map(|_| Description::from_keys(&keys)).transpose()?;
     let prepared = match &chart {
-        Some(chart) if matches!(chart.kind, Kind::Grouped(_) | Kind::Metric(_)) => {
-            let ResultSet { schema, batches, .. } = chart_kinds::rows(request, chart).await?;
-            return Ok((Rows::Read(batches.into_iter()), schema));
-        }
-        Some(chart) => chart.statement().over(&with_its_range(request, chart).range),
+        Some(chart) => match chart_kinds::numbers(request, chart).await? {
+            Numbers::Query(prepared) => *prepared,
+            Numbers::Read(ResultSet { schema, batches, .. }) => return Ok((Rows::Read(batches.into_iter()), schema)),
+        },
         None => super::statement(request).over(&request.range),
     };
     let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;

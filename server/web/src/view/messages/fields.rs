@@ -38,15 +38,16 @@ async fn lists(request: &RequestContext, search: &Search) -> Markup {
     let exact = |facet: &Facet| list_of(request, search, facet, false);
     let parts = [
         services.map(|services| exact(&services)),
-        columns.map(|columns| html! { @for column in &columns { (exact(column)) } }),
-        tokens.map(|tokens| html! { @if tokens.distinct > 0 { (exact(&tokens)) } }),
         fields.map(|(fields, count)| html! {
             @if count > 0 { p.note.apart {
                 @if is_sample { "Fields in a sample, the newest " (grouped(SAMPLE)) " messages:" } @else { "Fields:" }
             } }
             @for field in &fields { (list_of(request, search, field, is_sample)) }
             @if count > fields.len() as u64 { p.note { (grouped(count - fields.len() as u64)) " more" } }
+            @if count > 0 { p.note.apart { "Columns:" } }
         }),
+        columns.map(|columns| html! { @for column in &columns { (exact(column)) } }),
+        tokens.map(|tokens| html! { @if tokens.distinct > 0 { (exact(&tokens)) } }),
     ];
     html! { @for part in parts { (part.unwrap_or_else(|error| block::error(&error))) } }
 }

@@ -227,7 +227,12 @@ impl Draft {
                     p.banner.warn { "This is version " (visible(version)) ". Save it to make it the current one." }
                 }
                 @let is_chart = self.fields.find("query.kind").is_some();
-                label { "Title" input name="title" value=(self.fields.get("title")) required[!is_chart] placeholder=[is_chart.then_some("automatic")] maxlength=(TITLE_MAX) autocomplete="off" autofocus[!is_posted && self.failure.is_none()]; }
+                label {
+                    "Title"
+                    input name="title" value=(self.fields.get("title")) required[!is_chart]
+                        placeholder=[is_chart.then_some("automatic")] maxlength=(TITLE_MAX) autocomplete="off"
+                        autofocus[!is_posted && self.failure.is_none()];
+                }
                 div.row {
                     div.grow { (self.fields.input("Description", "answers", "")) }
                     (self.fields.input("From", "from", "-1h"))

@@ -276,7 +276,9 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         page.now(kinds(&request, draft.fields.get("query.kind")));
     }
     let preview = html! {
-        @if is_from_dashboard { button type="submit" name="action" value=(dashboard::ANOTHER) { "Save and add another" } }
+        @if is_from_dashboard {
+            button type="submit" name="action" value=(dashboard::ANOTHER) { "Save and add another" }
+        }
         button type="submit" name="action" value="preview" formnovalidate autofocus[draft.action() == "preview"] { "Preview" }
     };
     draft.read_history(&library).await;
@@ -294,7 +296,8 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         } });
     }
     page.begin("editing");
-    page.now(draft.form(&request, html! { (dashboards) (form::show(&draft.fields, &receivers(&request))) }, preview));
+    let body = form::show(&draft.fields, &receivers(&request), request.get(FOR_DASHBOARD).is_some());
+    page.now(draft.form(&request, html! { (dashboards) (body) }, preview));
     page.begin("previews");
     match read {
         Ok((mut report, rule)) => {

@@ -342,27 +342,10 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
     }
 }
 
-/// The fields besides title, description and time range. `receivers` are the names of the configured ones.
-pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
-    let mut fields = fields.clone();
-    // A new alert should reach somebody.
-    if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
-        fields.set(RECEIVER, receivers.first().cloned().unwrap_or_default());
-    }
-    if fields.find("alert.window").is_none() {
-        fields.set("alert.window", WINDOW);
-    }
-    let keys = keys(&fields);
-    let has_one_value = keys.as_ref().is_some_and(|keys| MEASURE_KEYS[1..].iter().all(|it| keys.get(it[0]).is_none()));
+/// The fields of the alert. `keys` are those of the chart, if it is a described one.
+fn alert(fields: &Fields, keys: Option<&Keys>, receivers: &[String]) -> Markup {
+    let has_one_value = keys.is_some_and(|keys| MEASURE_KEYS[1..].iter().all(|it| keys.get(it[0]).is_none()));
     html! {
-        label.check {
-            input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
-            "Keep this time range on dashboards"
-        }
-        @match &keys {
-            Some(keys) => (chart(&fields, keys)),
-            None => (query(&fields)),
-        }
         fieldset { legend { "Alert" }
             @if fields.find(IS_EXAMPLE).is_some() { input type="hidden" name=(IS_EXAMPLE) value="true"; }
             div.row {
@@ -375,12 +358,12 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
                 (fields.input("Wait before firing", "alert.for", "0s"))
                 (fields.input("Check every", "alert.every", "60s"))
                 (fields.input("Severity", "alert.severity", "warning"))
-                (notify(&fields, receivers))
+                (notify(fields, receivers))
                 (fields.input("Runbook", "alert.runbook", "https://…"))
                 (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
             }
             p.note {
-                @if keys.as_ref().is_some_and(|keys| keys.kind() == "funnel") {
+                @if keys.is_some_and(|keys| keys.kind() == "funnel") {
                     "The value is the percentage who took all steps. A user counts once the time under “Within” has "
                     "passed, so a shorter one alerts sooner."
                 }
@@ -389,6 +372,31 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
                 " Receivers come from the server's configuration."
             }
         }
+    }
+}
+
+/// The fields besides title, description and time range. `receivers` are the names of the configured ones. A new
+/// panel is offered no alert.
+pub(super) fn show(fields: &Fields, receivers: &[String], is_panel: bool) -> Markup {
+    let mut fields = fields.clone();
+    // A new alert should reach somebody.
+    if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
+        fields.set(RECEIVER, receivers.first().cloned().unwrap_or_default());
+    }
+    if fields.find("alert.window").is_none() {
+        fields.set("alert.window", WINDOW);
+    }
+    let keys = keys(&fields);
+    html! {
+        label.check {
+            input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
+            "Keep this time range on dashboards"
+        }
+        @match &keys {
+            Some(keys) => (chart(&fields, keys)),
+            None => (query(&fields)),
+        }
+        @if !is_panel || fields.text("alert.threshold").is_some() { (alert(&fields, keys.as_ref(), receivers)) }
         details.chart-settings { summary { "Chart settings" } div.row {
             (fields.select("Chart type", "chart.type", &options(&CHART_KINDS)))
             (fields.area("Value columns, one per line", "chart.values", 2))

@@ -18,7 +18,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Cardinality");
     let length = span((request.range.end - request.range.start) as f64 / 1e6);
     page.now(html! {
-        p { a href=(request.link(PATH, &[])) { "← Metrics" } }
+        (super::tabs(&request))
         p.note { "A series is a name with its kind and tags. Each costs memory in the listener and rows in the store. Compared with the previous " (length) "." }
     });
     page.begin("grid");

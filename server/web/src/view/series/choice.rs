@@ -1,7 +1,7 @@
 //! The selection in the view's URL: names, statistics, grouping and resolution.
 use super::PATH;
 use crate::part::chart_kinds::metric::bucket_seconds;
-use crate::part::search::typed;
+use crate::part::search::{bar, typed};
 use crate::request::{RequestContext, address};
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
@@ -90,17 +90,14 @@ impl Choice {
         let kept = |key: &str| key != "find" && key != "under";
         html! {
             form.search method="get" action=(PATH) role="search" {
-                label.sr for="find" { "Find series" }
-                input #find name="find" type="search" value=(self.text) autocomplete="off" spellcheck="false" maxlength="4096"
-                    placeholder="part of a name, tags.host=web-1, kind=timer, name~\"^api\\.\""
-                    aria-invalid=[self.error.is_some().then_some("true")];
+                @let example = r#"part of a name, tags.host=web-1, kind=timer, name~"^api\.""#;
+                (bar::show("find", &self.text, example, self.error.as_ref().map(|_| "find-error")))
                 @for (key, value) in request.parameters.iter().filter(|(key, value)| kept(key) && !value.is_empty()) { input type="hidden" name=(key) value=(value); }
                 (typed::marker(Table::Metrics))
-                button.primary type="submit" { "Find" }
             }
             (typed::hint(request, Table::Metrics, "find"))
             @if let Some(error) = &self.error {
-                div.fault role="alert" {
+                div.fault #find-error role="alert" {
                     p { strong { "Invalid search. " } (visible(&error.to_string())) "." }
                 }
             }
@@ -159,7 +156,7 @@ impl Choice {
                     input type="checkbox" name="previous" value="true" checked[request.get("previous") == Some("true")];
                     "Previous period"
                 }
-                button.primary type="submit" { "Plot" }
+                button.without-script type="submit" { "Draw" }
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use choice::Choice;
-use maud::html;
+use maud::{Markup, html};
 use metlog_model::table::Table;
 
 const PATH: &str = "/series";
@@ -24,16 +24,19 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get(PATH, show), Route::get(CARDINALITY, cardinality::show)]
 }
 
+/// This view's tabs.
+pub(super) fn tabs(request: &RequestContext) -> Markup {
+    let tabs = [(PATH, "Search", ""), (CHART, "Ratio", "ratio"), (CARDINALITY, "Cardinality", "")];
+    html! { nav.tabs aria-label="Metrics" { @for (path, title, kind) in tabs {
+        @let current = (request.path == path).then_some("page");
+        a href=(request.link(path, &[("kind", kind)])) aria-current=[current] { (title) }
+    } } }
+}
+
 async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Metrics");
     let choice = Choice::from_request(&request);
-    page.now(html! {
-        (choice.search(&request))
-        p.files {
-            a href=(request.link(CHART, &[("kind", "ratio")])) { "Ratio of counters" }
-            a href=(request.link(CARDINALITY, &[])) { "Cardinality of names and tags" }
-        }
-    });
+    page.now(html! { (tabs(&request)) (choice.search(&request)) });
     if choice.error.is_some() {
         return page;
     }

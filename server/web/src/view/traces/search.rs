@@ -4,9 +4,10 @@ use super::{colour, format, scatter, searched, tabs, traces, with};
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
+use crate::part::chart_kinds::controls;
 use crate::part::save::described;
 use crate::part::search::empty::Searched;
-use crate::part::search::typed;
+use crate::part::search::{bar, typed};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -25,6 +26,16 @@ const LIMIT_MAX: usize = 1_000;
 
 /// Maximum services named in a trace's row.
 const SERVICES_MAX: usize = 6;
+
+/// The ID of the query bar's form. The controls that need a query arrive later, and join it by that.
+const FORM: &str = "query";
+/// The parameters that limit durations, with their labels and examples.
+const DURATIONS: [(&str, &str, &str); 4] = [
+    ("min", "Min span duration", "100ms"),
+    ("max", "Max span duration", "2s"),
+    ("tracemin", "Min trace duration", "1s"),
+    ("tracemax", "Max trace duration", ""),
+];
 
 /// Labels for the sort orders.
 const ORDERS: [(Order, &str); 6] = [
@@ -79,7 +90,15 @@ pub(super) fn wanted(request: &RequestContext) -> Result<Search, ViewError> {
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Traces");
     page.script("traces.js");
-    page.now(tabs(&request));
+    page.now(html! {
+        (tabs(&request))
+        form.search id=(FORM) method="get" action="/traces" role="search" {
+            @let example = "a trace ID, words, error:true, duration>500ms, http.route:/cart*";
+            (bar::show("filter", request.get("filter").unwrap_or_default(), example, None))
+            (controls::frame(&request))
+            (typed::marker(Table::Spans))
+        }
+    });
     let asking = request.clone();
     page.later("Search", async move { form(&asking).await });
     let asking = request.clone();
@@ -117,45 +136,43 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
     let value = |name: &str| request.get(name).unwrap_or_default().to_owned();
     let sort = request.get("sort").and_then(Order::from_name).unwrap_or_default();
     Ok(html! {
-        form.find-traces method="get" action="/traces" {
-            @for (key, value) in &request.parameters {
-                @if matches!(key.as_str(), "from" | "to" | "zone") { input type="hidden" name=(key) value=(value); }
-            }
-            (typed::marker(Table::Spans))
-            label.wide { "Filter"
-                input name="filter" value=(value("filter")) spellcheck="false" autocomplete="off" placeholder="a trace ID, words, error:true, duration>500ms, http.route:/cart*";
-            }
+        div.find-traces {
             label { "Service"
-                select name="service" {
+                select name="service" form=(FORM) data-submits {
                     option value="" { "all" }
                     @for name in &services { option value=(name) selected[service == Some(name)] { (visible(name)) } }
                 }
             }
             label { "Operation"
-                input name="operation" list="operations" value=(value("operation")) autocomplete="off";
+                input name="operation" form=(FORM) list="operations" value=(value("operation")) autocomplete="off";
                 datalist #operations { @for name in names { option value=(name) {} } }
             }
-            label { "Min span duration" input name="min" value=(value("min")) placeholder="100ms" size="8"; }
-            label { "Max span duration" input name="max" value=(value("max")) placeholder="2s" size="8"; }
-            label { "Min trace duration" input name="tracemin" value=(value("tracemin")) placeholder="1s" size="8"; }
-            label { "Max trace duration" input name="tracemax" value=(value("tracemax")) size="8"; }
             label { "Show"
-                select name="results" {
+                select name="results" form=(FORM) data-submits {
                     option value="" { "traces" }
                     option value="spans" selected[request.get("results") == Some("spans")] { "spans" }
                 }
             }
             label { "Order"
-                select name="sort" {
+                select name="sort" form=(FORM) data-submits {
                     @for (order, words) in ORDERS { option value=(order.name()) selected[order == sort] { (words) } }
                 }
             }
-            label.check { input type="checkbox" name="errors" value="1" checked[request.get("errors") == Some("1")]; "errors only" }
+            label.check {
+                @let has_errors = request.get("errors") == Some("1");
+                input type="checkbox" name="errors" form=(FORM) value="1" checked[has_errors] data-submits;
+                "errors only"
+            }
             div.actions {
-                button.primary type="submit" { "Search" }
-                button type="button" data-save hidden { "Save this search" }
+                button type="button" form=(FORM) data-save hidden { "Save this search" }
                 a.button href=(request.link("/traces", &[])) { "Clear" }
                 (save_links(request))
+            }
+            details.help open[DURATIONS.iter().any(|(name, ..)| request.get(name).is_some())] {
+                summary { "Durations" }
+                div.find-traces { @for (name, label, example) in DURATIONS {
+                    label { (label) input name=(name) form=(FORM) value=(value(name)) placeholder=(example) size="8"; }
+                } }
             }
         }
         (typed::hint(request, Table::Spans, "filter"))
