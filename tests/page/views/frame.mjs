@@ -39,7 +39,7 @@ export default async function frame(browser, server) {
   await page.locator(".picker input[name=from]").fill("-10m");
   await page.getByRole("button", { name: "Apply" }).click();
   await page.waitForURL(/from=-10m/);
-  check((await page.locator(".picker summary").textContent()).includes("-10m"), "a range can be typed");
+  check(await page.locator(".picker summary").textContent() === "Last 10 minutes", "a range can be typed");
   await page.locator("a.zone").click();
   await page.waitForURL(/zone=local/);
   await page.goBack();

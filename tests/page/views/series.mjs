@@ -25,14 +25,14 @@ export default async function series(browser, server) {
 
   // Custom percentile over any window, from merged sketches: within 1 % of the truth, which is 129 for all of them.
   await page.getByLabel("Custom percentile").fill("100");
-  await page.getByLabel("Interval").selectOption("3600");
+  await page.locator("select[name=every]").selectOption("3600");
   await page.waitForURL(/percentile=100/);
   await page.locator("#chart .u-over").first().waitFor();
   const [[highest]] = await values(page);
   check(Math.abs(highest - 129) < 1.3, `the percentile is right: ${highest}`);
 
   // By a tag.
-  await page.getByLabel("Group by").selectOption("tag:node");
+  await page.locator("select[name=by]").selectOption("tag:node");
   await page.waitForURL(/by=tag/);
   await page.locator("#chart .legend", { hasText: "api.v1.time b" }).waitFor();
   const apart = (await values(page)).map(([value]) => value).sort((one, two) => one - two);

@@ -146,7 +146,15 @@ impl Chart {
         self.figure(current, links, None, levels, cut)
     }
 
-    fn figure(&self, current: usize, links: &Links, marks: Option<&Marks>, levels: &[Level], cut: [bool; 2]) -> Markup {
+    /// Both [`Chart::show_marked`] and [`Chart::show_buckets`].
+    pub(super) fn figure(
+        &self,
+        current: usize,
+        links: &Links,
+        marks: Option<&Marks>,
+        levels: &[Level],
+        cut: [bool; 2],
+    ) -> Markup {
         let shown = &self.series[..self.series.len().min(SERIES_MAX)];
         if self.times.is_empty() || shown.is_empty() {
             return crate::part::block::empty("No data in this time range.", "");

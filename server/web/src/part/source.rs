@@ -3,7 +3,7 @@ mod sql;
 
 pub(crate) use sql::in_explore;
 
-use super::block;
+use super::block::{self, cut_ends};
 use super::chart::{Chart, Links, SERIES_MAX, Shape};
 use super::colour::severity_label;
 use super::marks::Marks;
@@ -59,14 +59,20 @@ impl<'o> Origin<'o> {
 
     /// Says which buckets of the result the time range cuts.
     pub(crate) fn incomplete(&self, rows: &ResultSet) -> Markup {
-        let sql = &self.statement.text;
-        let column = columns_of(rows, is_time).first().copied().filter(|_| self.step().is_none());
+        let column = columns_of(rows, is_time).first().copied();
         let mut times: Vec<i64> = rows.rows().filter_map(|row| row[column?].time()).collect();
         times.sort_unstable();
         times.dedup();
-        let Some(length) = self.declared(&times).filter(|_| names(sql).contains(&"from")) else { return html! {} };
+        let Some((from, seconds)) = self.counting(&times) else { return html! {} };
+        block::incomplete(self.request, from, &times, seconds)
+    }
+
+    /// Where the query begins to count, and the seconds of its buckets, if it is SQL with buckets of the time range.
+    fn counting(&self, times: &[i64]) -> Option<(i64, i64)> {
+        let sql = &self.statement.text;
+        let length = self.declared(times).filter(|_| self.step().is_none() && names(sql).contains(&"from"))?;
         let from = if FROM_WHOLE_BUCKET.is_match(sql) { i64::MIN } else { self.request.range.start };
-        block::incomplete(self.request, from, &times, length / 1_000_000)
+        Some((from, length / 1_000_000))
     }
 
     /// The URL of the rows that have these values in columns of the result, if they can be told.
@@ -92,7 +98,9 @@ impl<'o> Origin<'o> {
         if marks.is_some() && chart.series.len() > 1 {
             chart.shape = Shape::Line;
         }
+        let counting = self.counting(&chart.times);
         spread(&mut chart, declared, self.spans_range.then_some(range));
+        let cut = counting.map_or([false; 2], |(from, seconds)| cut_ends(self.request, from, &chart.times, seconds));
         let all = self.link(&[]).unwrap_or_else(|| self.request.link_with_range("/explore", &[self.statement.pair()]));
         let series = chart.series.iter().take(SERIES_MAX).filter_map(|series| {
             let link = self.link(&[(pivot.name?, pivot.name_of(&series.name))]);
@@ -105,8 +113,9 @@ impl<'o> Origin<'o> {
         chart.series.iter_mut().for_each(|series| series.name = self.legend(pivot, &series.name));
         chart.unit.clone_from(&self.style.unit);
         let has_repeats = pivot.has_repeats(rows);
+        let links = Links { bucket, all, series };
         let markup = html! {
-            (chart.show_marked(chart.series.len(), &Links { bucket, all, series }, marks.as_ref(), &self.style.levels()))
+            (chart.figure(chart.series.len(), &links, marks.as_ref(), &self.style.levels(), cut))
             @if has_repeats { p.banner.warn { "Several rows have the same time and series, and the chart shows only the last of them." } }
         };
         let columns = [pivot.time].into_iter().chain(pivot.name).chain(pivot.values.iter().copied());

@@ -1,6 +1,6 @@
 //! `cohorts(user, period, is_first, is_again)`: of the users who began in each period, how many came back in each later
-//! one. A user is given as a [hash](super::hash). In a cohort's own period, `users` are all of its users, and `returned`
-//! only those with `is_again`.
+//! one. A user is given as a [hash](super::hash). In a cohort's own period, `users` are all of its users, and
+//! `returned` only those with `is_again`.
 use arrow::array::{ArrayRef, Int64Array, StructArray, TimestampNanosecondArray};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::cast::{as_binary_array, as_boolean_array, as_int64_array, as_timestamp_nanosecond_array};

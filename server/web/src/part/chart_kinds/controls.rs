@@ -100,10 +100,8 @@ impl Controls<'_> {
     /// A line for each measure, and the choice of two to divide.
     fn measures(&self) -> Markup {
         let offered = if self.source == Source::Counters { &MEASURES[..1] } else { &MEASURES[..] };
-        let last_used = MEASURE_KEYS.iter().rposition(|[key, ..]| self.keys.get(key).is_some()).unwrap_or_default();
-        let numbers = 1..=(last_used + 2).clamp(3, MEASURE_KEYS.len());
-        let pairs = numbers.clone().flat_map(|above| numbers.clone().map(move |below| (above, below)));
-        let pairs = pairs.filter(|(above, below)| above != below);
+        // Pairs of the first measures come first.
+        let pairs = (2..=MEASURE_KEYS.len()).flat_map(|high| (1..high).flat_map(move |low| [(high, low), (low, high)]));
         let quotients = pairs.map(|(above, below)| (format!("{above}/{below}"), format!("measure {above} by {below}")));
         let quotients = Vec::from_iter([(String::new(), "nothing".to_owned())].into_iter().chain(quotients));
         html! {

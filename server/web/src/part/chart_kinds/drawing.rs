@@ -184,7 +184,8 @@ impl<'d> Drawing<'d> {
         // The others together would often dwarf every bar, so they get none.
         let size = |line: &Line| table.value(line, CURRENT, 0, barred).filter(|it| *it > 0.0 && !line.group.is_empty());
         let most = table.lines.iter().filter_map(size).fold(0.0, f64::max);
-        let colour = colour::of_chart(&table.title, &[""], true).concat();
+        let subject = if self.shown.len() == 1 { &table.title } else { &table.columns[barred].name };
+        let colour = colour::of_chart(subject, &[""], true).concat();
         let mut lines = Vec::from_iter(self.pairs(&self.shown).into_iter().map(|(line, _)| line));
         lines.dedup_by(|one, two| std::ptr::eq(*one, *two));
         html! { div.scroll tabindex="0" role="region" aria-label=(table.title) { table.bars.ranked.(colour) {

@@ -41,7 +41,8 @@ async fn over_time(request: &RequestContext, search: &Search, by: &'static str) 
         @if total > 0 {
             p.note { strong { (counted(total, "message")) } ", in buckets of " (metlog_reports::number::span(bucket as f64)) ". Click a bar, or drag to zoom." }
         }
-        (chart.show_linked(&links))
+        @let cut = block::cut_ends(request, request.range.start, &chart.times, bucket);
+        (chart.show_buckets(chart.series.len(), &links, &[], cut))
         (block::incomplete(request, request.range.start, &chart.times, bucket))
     })
 }

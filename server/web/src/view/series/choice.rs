@@ -124,7 +124,7 @@ impl Choice {
                     }
                     label.check title="any percentile, such as 99.9" { "p" input.short name="percentile" value=(typed) inputmode="decimal" size="4" aria-label="Custom percentile"; }
                 }
-                label { "Group by"
+                label { "By"
                     select name="by" {
                         option value="" selected[by("")] { "name" }
                         option value="host" selected[by("host")] { "name and host" }
@@ -137,7 +137,7 @@ impl Choice {
                         option value="number" selected[request.get("show") == Some("number")] { "one number" }
                     }
                 }
-                label { "Interval"
+                label { "Per"
                     select name="every" {
                         option value="" selected[request.get("every").is_none()] { "automatic" }
                         @for (seconds, words) in EVERY { option value=(seconds) selected[request.get("every").is_some() && self.every == seconds] { (words) } }
