@@ -61,11 +61,10 @@ function zoom(picture) {
 const SAVED = "traces.saved";
 const read = () => JSON.parse(localStorage.getItem(SAVED) ?? "[]");
 
-/** Searches that this browser keeps: a name, and the address without its times. */
+/** Lists the searches in this browser's storage: a name, and the address without its times. New ones are reports. */
 function saved() {
-  const button = document.querySelector("[data-save]");
   const list = document.querySelector(".saved");
-  if (!button || !list) return;
+  if (!list) return;
   const show = () => {
     const all = read();
     list.hidden = all.length === 0;
@@ -86,14 +85,6 @@ function saved() {
       return item;
     }));
   };
-  button.hidden = false;
-  button.addEventListener("click", () => {
-    const search = new URLSearchParams(new FormData(button.form));
-    for (const [name, value] of [...search]) if (!value || ["from", "to"].includes(name)) search.delete(name);
-    const name = [...search].filter(([key]) => key !== "typed").map(([, value]) => value).join(" · ") || "all traces";
-    localStorage.setItem(SAVED, JSON.stringify([...read().filter((other) => other.search !== String(search)), { name, search: String(search) }]));
-    show();
-  });
   show();
 }
 

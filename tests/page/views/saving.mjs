@@ -46,7 +46,8 @@ async function fromMessages(browser, server) {
   await page.goto(`${server.base}/alerts`);
   await page.locator("#rules tr", { hasText: "Silence" }).getByText("1 firing").waitFor();
   await page.goto(`${server.base}/messages?filter=type%3Dlogin`);
-  await submit(page, link(page, "Save as list"));
+  await submit(page, link(page, "Save as report"));
+  await submit(page, link(page, "Newest messages"));
   check((await page.locator("#preview").textContent()).includes("signed in"), "the list has the messages");
   return address;
 }

@@ -50,8 +50,12 @@ export default async function traces(browser, server) {
   await page.locator("#search select[name=results]").selectOption("spans");
   await page.waitForURL(/results=spans/);
   check(await rows.count() === 10, "spans that failed");
-  await page.locator("[data-save]").click();
-  check(/service=bank/.test(await page.locator(".saved li a").textContent()), "a search is kept");
+  await page.evaluate(() => localStorage.setItem("traces.saved", JSON.stringify([{ name: "bank", search: "service=bank" }])));
+  await page.reload();
+  check(await page.locator(".saved li a").getAttribute("href") === "/traces?service=bank", "a search in the browser's storage is listed");
+  await page.getByTitle("Forget bank").click();
+  await page.keyboard.press("/");
+  check(await page.evaluate(() => document.activeElement.id) === "filter", "a slash leads to the search box");
   await page.locator("#filter").fill("servce=bank");
   await page.locator("#query button").click();
   await page.locator(".fault", { hasText: "servce" }).waitFor();

@@ -18,13 +18,16 @@ pub struct List {
 }
 
 impl List {
+    /// The columns after the time, unless others are chosen.
+    pub const USUAL_COLUMNS: &str = "severity,service,payload,details";
+
     /// Reads `filter`, and `columns` as the address of Logs has it.
     ///
     /// # Errors
     /// If the filter is invalid.
     pub fn from_keys(keys: &Keys) -> Result<List, InvalidChart> {
         let chosen = keys.all("columns").join(",");
-        let chosen = if chosen.is_empty() { "severity,service,payload,details" } else { &chosen };
+        let chosen = if chosen.is_empty() { List::USUAL_COLUMNS } else { &chosen };
         let mut columns = vec!["timestamp".to_owned()];
         for name in chosen.split(',').map(str::trim) {
             // On the page, the details are a selection of the fields.

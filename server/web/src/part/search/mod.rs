@@ -5,7 +5,7 @@ pub(crate) mod empty;
 pub(crate) mod typed;
 
 use crate::part::colour::severity_label;
-use crate::part::save::{self, described};
+use crate::part::save::described;
 use crate::query::examples;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_lines, visible_plain};
@@ -109,26 +109,23 @@ impl Search {
         Keys::new([("filter", self.text.as_str()), ("by", by)])
     }
 
-    /// The description of the rows, with the `usual` columns unless some are chosen.
-    fn list(&self, request: &RequestContext, usual: &str) -> Keys {
-        Keys::new([("kind", "list"), ("filter", &self.text), ("columns", request.get("columns").unwrap_or(usual))])
+    /// The description of the rows in a file.
+    fn list(&self, request: &RequestContext) -> Keys {
+        Keys::new([("kind", "list"), ("filter", &self.text), ("columns", request.get("columns").unwrap_or(DOWNLOADED))])
     }
 
-    /// Links that save the filter as a count over time, or as a list of the newest messages.
+    /// Links that save the filter as a count over time. Given the columns, the form also offers the newest messages.
     fn save_links(&self, request: &RequestContext) -> Markup {
         let histogram = self.histogram(request);
         // An alert is on all matches, whatever their colours.
         let Ok(count) = Description::from_keys(&histogram.clone().with("by", "")) else { return html! {} };
-        let list = described::fields(&self.list(request, ""), &count.title());
-        html! {
-            (described::save_links(request, &count, &histogram))
-            (save::link(request, "Save as list", &described::borrowed(&list)))
-        }
+        let columns = request.get("columns").unwrap_or(List::USUAL_COLUMNS);
+        described::save_links(request, &count, &histogram.with("columns", columns))
     }
 
     /// Links to the matching messages as a file.
     fn downloads(&self, request: &RequestContext) -> Markup {
-        let Ok(list) = List::from_keys(&self.list(request, DOWNLOADED)) else { return html! {} };
+        let Ok(list) = List::from_keys(&self.list(request)) else { return html! {} };
         let sql = list.sql(DOWNLOAD_MAX);
         html! { span.files { @for (format, title) in [("spreadsheet", "CSV"), ("ndjson", "JSON lines")] {
             a href=(request.link_with_range("/explore/export", &[("format", format), ("sql", &sql)])) download { (title) }

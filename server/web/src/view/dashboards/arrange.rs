@@ -7,7 +7,7 @@ use crate::text::visible_plain;
 use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, Panel};
 use crate::view::reports::draft::{KEEP_RANGE, path};
-use crate::view::reports::edit::WITHOUT_ALERT;
+use crate::view::reports::edit::{AS_PANEL, WITHOUT_ALERT};
 use crate::view::reports::file::Report;
 use crate::view::reports::form::fields_of_parameter;
 use maud::{Markup, html};
@@ -31,7 +31,7 @@ pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &Rep
     let settings = format!("{}/edit", request.path);
     let variables = Vec::from_iter(dashboard.parameters(catalog).iter().flat_map(fields_of_parameter));
     let mut variables = Vec::from_iter(variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    variables.push((KEEP_RANGE, "false"));
+    variables.extend([(KEEP_RANGE, "false"), (AS_PANEL, "true")]);
     let chart = request.link_with_range(NEW_REPORT, &[variables.as_slice(), &[("query.kind", "measure")]].concat());
     html! {
         form.card.arrange method="post" action=(request.link(&settings, &[])) data-unsaved[request.get(LAYOUT).is_some()] data-panels-max=(PANELS_MAX) {

@@ -24,6 +24,8 @@ use std::time::Duration;
 
 /// The URL parameter for a copy that only replaces a panel, and must not notify anyone a second time.
 pub(in crate::view) const WITHOUT_ALERT: &str = "without-alert";
+/// The URL parameter for a form that the editor of a dashboard shows, and adds to the layout by itself.
+pub(in crate::view) const AS_PANEL: &str = "as-panel";
 /// How long saving waits for the first evaluation of an alert, so that the next page can show it.
 const EVALUATION_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -175,18 +177,17 @@ fn name_after_chart(fields: &mut Fields) {
     }
 }
 
-/// The kinds of chart that a panel can be, for a form that a dashboard has opened.
-fn kinds(request: &RequestContext, chosen: &str) -> Markup {
+/// Links to the same form with other kinds of chart, each given with its title.
+fn kinds(request: &RequestContext, chosen: &str, offered: &[(&str, &str)]) -> Markup {
     let link = |kind: &str| match kind {
         // Retention needs more days than most dashboards show.
         "retention" => request.here_with(&[("query.kind", kind), ("from", "-14d"), ("to", ""), (KEEP_RANGE, "true")]),
-        _ => request.here_with(&[("query.kind", kind), (KEEP_RANGE, "false")]),
+        _ if chosen == "retention" => request.here_with(&[("query.kind", kind), (KEEP_RANGE, "false")]),
+        _ => request.here_with(&[("query.kind", kind)]),
     };
-    html! { nav.switch.kinds aria-label="Kind of chart" {
-        @for (kind, title) in controls::KINDS.into_iter().chain([("metric", "Metric")]) {
-            a href=(link(kind)) aria-current=[(chosen == kind).then_some("true")] { (title) }
-        }
-    } }
+    html! { nav.switch.kinds aria-label="Kind of chart" { @for &(kind, title) in offered {
+        a href=(link(kind)) aria-current=[(chosen == kind).then_some("true")] { (title) }
+    } } }
 }
 
 /// Waits until the rule that was just saved has a state.
@@ -272,8 +273,11 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         None => "Save as report",
     });
     let is_from_dashboard = request.get(FOR_DASHBOARD).and(request.get(dashboard::CHOSEN)).is_some();
+    let kind = draft.fields.get("query.kind");
     if is_from_dashboard {
-        page.now(kinds(&request, draft.fields.get("query.kind")));
+        page.now(kinds(&request, kind, &[&controls::KINDS[..], &[("metric", "Metric")]].concat()));
+    } else if request.get("query.columns").is_some() {
+        page.now(kinds(&request, kind, &[("measure", "Count over time"), ("list", "Newest messages")]));
     }
     let preview = html! {
         @if is_from_dashboard {
@@ -296,7 +300,8 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         } });
     }
     page.begin("editing");
-    let body = form::show(&draft.fields, &receivers(&request), request.get(FOR_DASHBOARD).is_some());
+    let is_panel = request.get(FOR_DASHBOARD).or(request.get(AS_PANEL)).is_some();
+    let body = form::show(&draft.fields, &receivers(&request), is_panel);
     page.now(draft.form(&request, html! { (dashboards) (body) }, preview));
     page.begin("previews");
     match read {

@@ -164,7 +164,6 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
                 "errors only"
             }
             div.actions {
-                button type="button" form=(FORM) data-save hidden { "Save this search" }
                 a.button href=(request.link("/traces", &[])) { "Clear" }
                 (save_links(request))
             }
