@@ -152,7 +152,7 @@ def test_a_search_leads_to_an_alert_and_to_a_dashboard(start_metlog):
         120,
     )
     navigation = metlog.get("/reports").decode().split('aria-label="Views"')[1].split("</nav>")[0]
-    assert text(f"<{navigation}") == "Overview Services Exceptions Logs Metrics Traces Dashboards Alerts"
+    assert text(f"<{navigation}") == "Overview Incidents Services Exceptions Logs Metrics Traces Dashboards Alerts"
 
 
 def test_pasted_rule_has_its_runbook_and_no_raw_placeholders(start_metlog):

@@ -55,6 +55,10 @@ export function enliven(root) {
 function picker() {
   const details = document.querySelector(".picker");
   details.addEventListener("toggle", () => calendar(details.querySelector(".calendar")), { once: true });
+}
+
+/** Closes a menu on Escape, and on a click beside it. */
+function dismissible(details) {
   details.addEventListener("keydown", (event) => {
     if (event.key !== "Escape") return;
     details.open = false;
@@ -94,6 +98,7 @@ if (chosen) document.documentElement.dataset.theme = chosen;
 rememberZone();
 offerAges();
 picker();
+for (const menu of document.querySelectorAll(".when > details")) dismissible(menu);
 theme();
 document.addEventListener("keydown", (event) => {
   const box = document.querySelector("main :is(input[type=search], [data-search])");

@@ -22,7 +22,7 @@ export function rememberZone() {
   }
   // The reader may have travelled, and browsers let such cookies expire early.
   if (document.cookie.includes("metlog_zone=")) remember(true);
-  if (zone() === OWN_ZONE) link.textContent = "Local";
+  if (zone() === OWN_ZONE) document.querySelector(".zone-name")?.replaceChildren("Local");
   link.addEventListener("click", () => remember(zone() === "utc"));
 }
 

@@ -42,7 +42,8 @@ export default async function exceptions(browser, server) {
 
   await follow(page, page.getByRole("link", { name: "Show logs" }));
   assert.deepEqual(await page.locator("#rows td.details").allInnerTexts(), Array(2).fill("path=/pay status=500"));
-  const ages = page.getByRole("button", { name: "ago", exact: true });
+  await page.locator(".preferences summary").click();
+  const ages = page.getByRole("button", { name: "3 min ago" });
   await ages.click();
   assert.match(await page.locator("#rows a.row").first().innerText(), /^\d+ min ago$/);
   await ages.click();

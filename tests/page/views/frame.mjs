@@ -40,6 +40,7 @@ export default async function frame(browser, server) {
   await page.getByRole("button", { name: "Apply" }).click();
   await page.waitForURL(/from=-10m/);
   check(await page.locator(".picker summary").textContent() === "Last 10 minutes", "a range can be typed");
+  await page.locator(".preferences summary").click();
   await page.locator("a.zone").click();
   await page.waitForURL(/zone=local/);
   await page.goBack();
@@ -48,9 +49,10 @@ export default async function frame(browser, server) {
   check(await later.locator("#result td").textContent() === "2026-01-02 08:34:05", "the zone is remembered");
   await later.goto(`${server.base}/explore?from=today&sql=${encodeURIComponent("select :from as t")}`);
   check((await later.locator("#result td").textContent()).endsWith(" 00:00:00"), "today begins at the reader's midnight");
-  await Promise.all([later.waitForEvent("load"), later.getByRole("link", { name: "Local", exact: true }).click()]);
+  await later.locator(".preferences summary", { hasText: "Local" }).click();
+  await Promise.all([later.waitForEvent("load"), later.getByRole("link", { name: "Show times in UTC" }).click()]);
   await later.goto(`${server.base}/messages`);
-  check(await later.locator("a.zone").textContent() === "UTC", "and so is the way back");
+  check(await later.locator(".zone-name").textContent() === "UTC", "and so is the way back");
   await later.keyboard.press("/");
   check(await later.evaluate(() => document.activeElement.id) === "filter", "a slash leads to the search box");
   await later.close();
@@ -74,6 +76,7 @@ export default async function frame(browser, server) {
 
   await page.goto(`${server.base}/reports/unique-users`);
   await page.locator(".u-over").waitFor();
+  await page.locator(".preferences summary").click();
   await page.locator("button.theme").click();
   // The bars take the colour of the dark theme.
   await page.waitForFunction(() => {

@@ -185,10 +185,17 @@ fn picker(request: &RequestContext) -> Markup {
                     }
                 }
             }
-            a.zone href=(request.here_with(&[("zone", other.name())])) title=(format!("Times are in {zone}; switch to {}", other.name())) { (zone) }
-            button.relative type="button" hidden aria-pressed="false" title="Show times as “3 min ago”" { "ago" }
+            details.preferences {
+                summary title="Time zone and appearance" { span.zone-name { (zone) } }
+                div.menu {
+                    a.zone href=(request.here_with(&[("zone", other.name())])) {
+                        @if other == Zone::Utc { "Show times in UTC" } @else { "Show local times" }
+                    }
+                    button.relative type="button" hidden aria-pressed="false" { "Show times as “3 min ago”" }
+                    button.theme type="button" hidden { "Switch light and dark" }
+                }
+            }
             a.reload href=(request.here_with(&[])) title="Refresh" { "↻" span.sr { " Refresh" } }
-            button.theme type="button" hidden title="Toggle theme" { "◐" span.sr { " Toggle theme" } }
         }
     }
 }

@@ -17,8 +17,9 @@ const MESH: Link = Link { title: "Mesh", path: "/mesh" };
 const LOGS: Link = Link { title: "Logs", path: "/messages" };
 const DASHBOARDS: Link = Link { title: "Dashboards", path: "/dashboards" };
 // `/metrics` is reserved for Prometheus, so no view uses it.
-const ENTRIES: [Link; 9] = [
+const ENTRIES: [Link; 10] = [
     Link { title: "Overview", path: "/" },
+    Link { title: "Incidents", path: metlog_incidents::PAGE },
     Link { title: "Services", path: "/services" },
     Link { title: "Exceptions", path: "/exceptions" },
     LOGS,
