@@ -42,6 +42,8 @@ export default async function traces(browser, server) {
   await rows.nth(29).waitFor();
   check(await page.locator(".scatter .dot").count() === 30, "a dot for each trace");
   check(await page.locator(".scatter .dot.error").count() === 11, "errors are seen");
+  const { values, range } = JSON.parse(await page.locator("#matching-spans figure").first().getAttribute("data-chart"));
+  check(values[0].reduce((sum, value) => sum + value) === 60 && range[1] - range[0] > 3599, "the chart has the whole hour, and two spans of each trace");
   await browser.judge(page, "traces-search");
   await page.locator("th a", { hasText: "duration" }).click();
   await page.waitForURL(/sort=longest/);

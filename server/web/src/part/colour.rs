@@ -35,12 +35,25 @@ fn is_about_failures(text: &str) -> bool {
 /// Like [`of_series`], but neighbours differ in hue. A single series is also red if the chart's caption says that it
 /// shows failures.
 pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'static str> {
+    // An alert calls `service=web` what its chart calls `web`, and both get one colour.
+    if let Some(values) = names.iter().copied().map(value_of_label).collect::<Option<Vec<&str>>>()
+        && !values.is_empty()
+    {
+        return of_chart(caption, &values, false);
+    }
     match names {
         [name] if of_severity(name).is_none() && status_class(name).is_none() && is_about_failures(caption) => {
             vec![REDS[0]]
         }
         _ => of_statuses(names).unwrap_or_else(|| set_apart(of_series(names, is_fixed))),
     }
+}
+
+/// The value in a name that is one label, such as `service=web`.
+fn value_of_label(name: &str) -> Option<&str> {
+    let (label, value) = name.split_once('=')?;
+    let is_name = label.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '.'));
+    (is_name && !value.contains('=')).then_some(value)
 }
 
 /// Gives a series that looks like the one before it another colour: an unused one, or that of a later series.
@@ -165,6 +178,11 @@ mod tests {
         assert_eq!(of_series(&["502", "200", "404", "500", "301"], false), ["v2", "s0", "v4", "v3", "s1"]);
         assert_eq!(of_series(&["{code=\"5xx\"}", "a{status=\"200\"}"], false), ["v3", "s0"]);
         assert_eq!(of_series(&["500", "1000"], true), ["s0", "s1"]);
+    }
+
+    #[test]
+    fn a_label_has_the_colour_of_its_value() {
+        assert_eq!(of_chart("", &["service=web", "service=db"], true), of_chart("", &["web", "db"], false));
     }
 
     #[test]

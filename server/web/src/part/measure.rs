@@ -4,6 +4,10 @@ use maud::{Markup, html};
 use metlog_reports::number::{grouped, iso, rounded, with_unit};
 use metlog_reports::range::Range;
 
+/// The least change of a percentage, and the least factor between two durations, that get a colour.
+const POINTS_MIN: f64 = 1.0;
+const FACTOR_MIN: f64 = 1.25;
+
 /// A value for the time range, and one for the period before it.
 pub(crate) type Periods<T> = [T; 2];
 
@@ -72,7 +76,8 @@ impl Measure {
     /// A table cell, where `other` says what the second value is.
     pub(crate) fn cell_against(&self, other: &str) -> Markup {
         let previous = self.values[1].map(|value| format!("{other}: {}", self.unit.format(value)));
-        html! { td.n { (self.value(0)) " " span.change title=[previous] { (self.change().unwrap_or_default()) } } }
+        let class = self.verdict().map_or_else(|| "change".to_owned(), |verdict| format!("change {verdict}"));
+        html! { td.n { (self.value(0)) " " span class=(class) title=[previous] { (self.change().unwrap_or_default()) } } }
     }
 
     /// A table cell: the value, and the previous one as its usual level.
@@ -87,7 +92,7 @@ impl Measure {
                 span.note { (title) }
                 strong { (self.value(0)) }
                 span.note.previous {
-                    @if let Some(change) = self.change() { b { (change) } ", " }
+                    @if let Some(change) = self.change() { b class=[self.verdict()] { (change) } ", " }
                     @if self.values[1].is_some() { "was " (self.value(1)) } @else { "no earlier data" }
                 }
                 span.note { (source) }
@@ -100,6 +105,17 @@ impl Measure {
             Some(value) => html! { a href=(self.links[period]) { (self.unit.format(value)) } },
             None => html! { span.null { "–" } },
         }
+    }
+
+    /// The class of a change that matters. Percentages are of failures, so both they and durations are better if lower.
+    fn verdict(&self) -> Option<&'static str> {
+        let [current, previous] = [self.values[0]?, self.values[1]?];
+        let matters = match self.unit {
+            Unit::Percent => (current - previous).abs() >= POINTS_MIN,
+            Unit::Milliseconds => current.max(previous) > FACTOR_MIN * current.min(previous),
+            Unit::Count | Unit::PerSecond => false,
+        };
+        matters.then_some(if current > previous { "worse" } else { "better" })
     }
 
     /// How the first value differs from the second, in words.
@@ -156,6 +172,19 @@ mod tests {
             (Unit::Milliseconds, [Some(5.0), None], None),
         ] {
             assert_eq!(Measure { unit, values, links: Periods::default() }.change().as_deref(), expected, "{values:?}");
+        }
+    }
+
+    #[test]
+    fn only_large_changes_of_failures_and_durations_have_a_colour() {
+        for (unit, values, expected) in [
+            (Unit::Percent, [56.0, 1.0], Some("worse")),
+            (Unit::Percent, [1.5, 1.0], None),
+            (Unit::Milliseconds, [50.0, 100.0], Some("better")),
+            (Unit::Milliseconds, [0.0, 0.0], None),
+            (Unit::Count, [900.0, 100.0], None),
+        ] {
+            assert_eq!(Measure { unit, values: values.map(Some), links: Periods::default() }.verdict(), expected);
         }
     }
 

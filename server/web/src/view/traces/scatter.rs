@@ -37,7 +37,6 @@ pub(super) fn show(request: &RequestContext, dots: Vec<Dot>) -> Markup {
     let y = |size: f64| HEIGHT - EDGE - (size - low) / (high - low) * (HEIGHT - 2.0 * EDGE);
     let lines =
         (low as i32..=high as i32).map(|power| (10_u64.saturating_pow(power.unsigned_abs()), y(f64::from(power))));
-    let _ = request;
     let clock = |nanos: u64| request.calendar().readable((nanos / 1_000).cast_signed());
     html! {
         figure.scatter {
@@ -54,7 +53,7 @@ pub(super) fn show(request: &RequestContext, dots: Vec<Dot>) -> Markup {
                     }
                 }
             }
-            figcaption.note { span { (clock(first)) } span { "Duration over time; errors are solid red" } span { (clock(last)) } }
+            figcaption.note { span { (clock(first)) } span { "The results on this page; errors are solid red" } span { (clock(last)) } }
         }
     }
 }

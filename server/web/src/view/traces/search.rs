@@ -4,7 +4,7 @@ use super::{colour, format, scatter, searched, tabs, traces, with};
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
-use crate::part::chart_kinds::controls;
+use crate::part::chart_kinds::{Look, controls, draw};
 use crate::part::save::described;
 use crate::part::search::empty::Searched;
 use crate::part::search::{bar, typed};
@@ -23,6 +23,9 @@ use metlog_reports::number::{counted, grouped};
 /// Results per page unless the URL overrides it, and the maximum.
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 1_000;
+
+/// The chart reads every matching span, which a search for the newest need not. Longer ranges have the tab Chart.
+const CHARTED_RANGE_MAX: i64 = metlog_model::time::DAY;
 
 /// Maximum services named in a trace's row.
 const SERVICES_MAX: usize = 6;
@@ -103,12 +106,19 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.later("Search", async move { form(&asking).await });
     let asking = request.clone();
     let is_spans = request.get("results") == Some("spans");
+    // The results do not wait for the chart, which the style sheet puts above them.
+    page.begin("found-traces");
     page.later("Results", async move { if is_spans { of_spans(&asking).await } else { of_traces(&asking).await } });
     // The durations of whole traces are no condition on spans, so spans could not be counted with them.
     if let Some(search) = wanted(&request).ok().filter(|it| it.trace_min.or(it.trace_max).is_none()) {
         let others = Search { filter: None, from: 0, until: u64::MAX, ..search }.condition();
         page.if_empty(Searched::new(&request, Table::Spans, "filter").and(others).explain());
     }
+    if let Some(chart) = whole_range(&request) {
+        let asking = request.clone();
+        page.later("Matching spans", async move { draw(&asking, &chart, &Look::default()).await });
+    }
+    page.end();
     page.now(html! {
         details.card {
             summary { "Open a trace file" }
@@ -179,12 +189,22 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-/// Links that save the number of matching spans. The duration of a whole trace is no condition on those.
-fn save_links(request: &RequestContext) -> Markup {
+/// The chart of the number of matching spans. The duration of a whole trace is no condition on those.
+fn count(request: &RequestContext) -> Option<Description> {
     let is_of_spans = wanted(request).is_ok_and(|it| it.trace_min.or(it.trace_max).is_none());
     let keys = Keys::new([("of", "spans"), ("filter", &all_of(searched(request)))]);
-    let chart = Description::from_keys(&keys).ok().filter(|_| is_of_spans);
-    chart.map(|chart| described::save_links(request, &chart, &keys)).unwrap_or_default()
+    Description::from_keys(&keys).ok().filter(|_| is_of_spans)
+}
+
+fn save_links(request: &RequestContext) -> Markup {
+    count(request).map(|chart| described::save_links(request, &chart, &chart.keys)).unwrap_or_default()
+}
+
+/// The chart of the matches' number, errors and duration. A page of results may cover only seconds of the time range.
+fn whole_range(request: &RequestContext) -> Option<Description> {
+    let count = count(request).filter(|_| request.range.end - request.range.start <= CHARTED_RANGE_MAX)?;
+    let measures = [("measure2", "count"), ("only2", "status=error"), ("measure3", "p95"), ("field3", "duration")];
+    Description::from_keys(&Keys::new(count.keys.pairs().chain(measures))).ok()
 }
 
 async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
