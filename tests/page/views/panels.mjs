@@ -4,7 +4,11 @@ import { Server } from "../server.mjs";
 
 const HOUR = 3600;
 const NOW = Math.floor(Date.now() / 1000);
+const DAY = 24 * HOUR;
 const CLICKS_MAX = 25;
+/** A zone in which it is now between noon and one, so that no day ends during the test. */
+const AHEAD = ((12 - Math.floor((NOW % DAY) / HOUR) + 35) % 24) - 11;
+const ZONE = `Etc/GMT${AHEAD > 0 ? "-" : "+"}${Math.abs(AHEAD)}`;
 
 /** Visits of the last ten days, none of them near an end of the last 24 hours. */
 function generate() {
@@ -14,9 +18,9 @@ function generate() {
   for (const hours of [220, 100, 50, 30, 20, 12, 2]) {
     for (let visit = 0; visit < 25; visit += 1) {
       const user = below(40);
-      const who = { user: `u${user}`, country: ["DE", "DE", "FR"][user % 3], variant: "AB"[user % 2] };
+      const who = { user: `u${user}`, country: ["DE", "DE", "FR"][user % 3], variant: "AB"[user % 2], device: user % 5 ? "phone" : "desktop" };
       for (const [step, token] of ["visit", "basket", "paid"].slice(0, 1 + below(3)).entries()) {
-        const request = { route: `/${token}`, status: below(5) === 0 ? 500 : 200, ms: 5 + below(200) };
+        const request = { route: `/${token}`, release: hours > 15 ? "r1" : "r2", status: below(5) === 0 ? 500 : 200, ms: 5 + below(200) };
         const order = token === "paid" ? { amount: 400 + below(2000) / 4 } : {};
         events.push({ at: NOW - hours * HOUR + 3 * visit + step, token, ...who, ...request, ...order });
       }
@@ -30,6 +34,11 @@ const LAST_DAY = EVENTS.filter(({ at }) => at > NOW - 24 * HOUR);
 const having = (events, key, value) => events.filter((event) => event[key] === value);
 const users = (events) => new Set(events.map(({ user }) => user));
 const revenue = (events) => events.reduce((sum, { amount }) => sum + (amount ?? 0), 0);
+/** The days since 1970, and the date, in that zone. */
+const day = ({ at }) => Math.floor((at + AHEAD * HOUR) / DAY);
+const date = (days) => new Date(days * DAY * 1000).toISOString().slice(0, 10);
+const TODAY = day({ at: NOW });
+const onDay = (days) => EVENTS.filter((event) => day(event) === days);
 const money = (value) => value.toLocaleString("en-US");
 
 async function send(server) {
@@ -41,8 +50,9 @@ async function send(server) {
     await has("messages", Math.min(sent + 100, messages.length));
   }
   const counts = [[30, 40], [20, 100], [12, 70], [2, 180]].map(([hours, count]) => `shop.mails:${count}|c|T${NOW - hours * HOUR}`);
-  await server.datagrams(server.statsd, [counts.join("\n")]);
-  await has("metrics", counts.length);
+  const times = [[220, 40], [100, 50], [2, 70]].map(([hours, ms]) => `shop.query:${ms}|ms|T${NOW - hours * HOUR}`);
+  await server.datagrams(server.statsd, [[...counts, ...times].join("\n")]);
+  await has("metrics", counts.length + times.length);
 }
 
 /** Somebody who uses the controls, and counts each click and each filled field. */
@@ -74,6 +84,15 @@ class Owner {
   /** The texts in each row of a table. */
   rows(table) {
     return this.page.locator(`${table} tbody tr`).evaluateAll((all) => all.map(({ cells }) => [...cells].map((cell) => cell.textContent)));
+  }
+
+  async chooseRange(label) {
+    await this.page.locator(".picker summary").click();
+    await this.press(label);
+  }
+
+  async chart() {
+    return JSON.parse(await this.page.locator("figure[data-chart]").first().getAttribute("data-chart"));
   }
 
   numbers() {
@@ -137,8 +156,7 @@ async function severalMeasures(owner, browser, chart) {
   // The links of a page follow its redrawn chart.
   await owner.press("Histogram");
   await owner.set({ field: "amount", width: "50" });
-  await page.locator(".picker summary").click();
-  await owner.press("Last 30 days");
+  await owner.chooseRange("Last 30 days");
   const amounts = having(EVENTS, "token", "paid").map(({ amount }) => amount);
   const bins = Array.from({ length: 10 }, (_, at) => `${amounts.filter((amount) => Math.floor(amount / 50) === 8 + at).length}`);
   assert.deepEqual((await owner.rows(".histogram")).map(([, count]) => count), bins);
@@ -183,6 +201,64 @@ async function comparisons(owner, browser, chart) {
   await browser.judge(page, "panels-logs");
 }
 
+async function peopleAndReleases(owner, base) {
+  const { page } = owner;
+  const frame = `zone=${encodeURIComponent(ZONE)}&from=-14d`;
+  await page.goto(`${base}/messages?${frame}`);
+  await owner.set({ filter: `user:${EVENTS[0].user}` });
+  await Promise.all([page.waitForEvent("load"), page.locator("#filter").press("Enter")]);
+  assert.equal(await page.locator("#rows tbody tr").count(), having(EVENTS, "user", EVENTS[0].user).length, "a customer's history");
+
+  await page.goto(`${base}/messages/chart?${frame}`);
+  await owner.set({ measure: "distinct", field: "user", by: "device", every: "7d" });
+  const { names, times, values } = await owner.chart();
+  const inWeek = (start) => EVENTS.filter(({ at }) => at >= start && at < start + 7 * DAY);
+  assert.deepEqual(values, names.map((device) => times.map((start) => users(having(inWeek(start), "device", device)).size)), "weekly users");
+
+  await owner.press("Retention");
+  await owner.set({ first: "token:visit", again: "token:paid" });
+  const first = day(EVENTS[0]);
+  const cohort = users(onDay(first));
+  const buyers = (later) => [...users(having(onDay(first + later), "token", "paid"))].filter((user) => cohort.has(user)).length;
+  const [[, size, ...cells]] = await owner.rows("table.retention");
+  const expected = Array.from({ length: TODAY - first + 1 }, (_, later) => `${buyers(later)}`);
+  assert.deepEqual([size, cells.map((cell) => cell.split(" ").at(-1))], [`${cohort.size}`, expected], "visitors who return to buy");
+
+  await page.goto(`${base}/messages/chart?${frame}&kind=ratio`);
+  await owner.set({ part: "status:500", by: "release", show: "top" });
+  const errors = (release) => having(having(EVENTS, "release", release), "status", 500).length;
+  const share = (release) => (100 * errors(release)) / having(EVENTS, "release", release).length;
+  const shares = await owner.rows("table.ranked");
+  assert.ok(shares.length === 2 && shares.every(([release, shown]) => Math.abs(parseFloat(shown) - share(release)) < 0.051), `error rates: ${shares}`);
+  await owner.press("r2");
+  assert.equal(await page.locator("#rows tbody tr").count(), errors("r2"), "the rows of a release's errors");
+
+  await page.goto(`${base}/series?name=shop.query&stat=mean&from=-7d`);
+  await owner.set({ show: "number", previous: true });
+  assert.deepEqual([await owner.numbers(), await page.locator(".previous").textContent()], [["60 ms"], "+50 %, was 40 ms"], "a timer against last week");
+}
+
+async function days(owner, base) {
+  const { page } = owner;
+  await page.goto(`${base}/messages/chart?zone=${encodeURIComponent(ZONE)}&from=-7d`);
+  await owner.set({ measure: "sum", field: "amount", every: "1d" });
+  const file = await (await fetch(base + await page.locator("a:text-is('CSV')").getAttribute("href"))).text();
+  const found = file.trim().split("\n").slice(1).map((line) => [line.slice(0, 10), Number(line.split(",")[1])]);
+  assert.deepEqual(found, Array.from({ length: 8 }, (_, at) => [date(TODAY - 7 + at), revenue(onDay(TODAY - 7 + at))]), "daily revenue as CSV");
+
+  await owner.set({ show: "number", previous: true });
+  await owner.chooseRange("Today");
+  const morning = onDay(TODAY - 1).filter(({ at }) => at < NOW - DAY);
+  const was = (await page.locator(".previous").textContent()).split("was ")[1];
+  assert.deepEqual([await owner.numbers(), was], [[money(revenue(onDay(TODAY)))], money(revenue(morning))], "today against yesterday");
+
+  await owner.chooseRange("Yesterday");
+  await owner.press("Add to dashboard");
+  await owner.set({ dashboard: { label: "Shop" } });
+  await owner.press("Save");
+  assert.deepEqual(await owner.numbers(), [revenue(LAST_DAY), revenue(onDay(TODAY - 1))].map(money), "yesterday's revenue beside that of 24 hours");
+}
+
 export default async function panels(browser, { binary }) {
   const server = await Server.startWith(binary, [], "");
   try {
@@ -192,6 +268,8 @@ export default async function panels(browser, { binary }) {
     await fivePanels(owner, browser);
     await severalMeasures(owner, browser, chart);
     await comparisons(owner, browser, chart);
+    await peopleAndReleases(owner, server.base);
+    await days(owner, server.base);
   } finally {
     await server.stop();
   }
