@@ -68,12 +68,12 @@ export default async function messages(browser, server) {
 
   // Fields: in and out, and as a column.
   await page.goto(`${server.base}/messages?from=-15m`);
-  await page.locator("#fields .facet", { hasText: "type" }).first().locator(".in", { hasText: "checkout" }).click();
+  await page.locator("#fields .facet:has(.name[title=type])").locator(".in", { hasText: "checkout" }).click();
   await page.waitForURL(/checkout/);
   check(filter(page) === "type=checkout", "a value is clicked in");
   check((await page.locator("#fields .facet").first().locator("li").count()) === 1, "the list follows the filter");
   await page.goto(`${server.base}/messages?from=-15m`);
-  await page.locator("#fields .facet", { hasText: "logger" }).first().locator("li", { hasText: "shop.web" }).locator(".out").click();
+  await page.locator("#fields .facet:has(.name[title=logger])").locator("li", { hasText: "shop.web" }).locator(".out").click();
   await page.waitForURL(/logger/);
   check(filter(page) === "logger!=shop.web", "a value is clicked out");
   await page.locator("#fields .facet", { hasText: "cents" }).locator("summary").click();

@@ -50,9 +50,16 @@ async function send(server) {
     await has("messages", Math.min(sent + 100, messages.length));
   }
   const counts = [[30, 40], [20, 100], [12, 70], [2, 180]].map(([hours, count]) => `shop.mails:${count}|c|T${NOW - hours * HOUR}`);
-  const times = [[220, 40], [100, 50], [2, 70]].map(([hours, ms]) => `shop.query:${ms}|ms|T${NOW - hours * HOUR}`);
-  await server.datagrams(server.statsd, [[...counts, ...times].join("\n")]);
-  await has("metrics", counts.length + times.length);
+  await server.datagrams(server.statsd, [counts.join("\n")]);
+  // A timer of statsd cannot have a time of its own.
+  const dataPoints = [[220, 40], [100, 50], [2, 70]].map(([hours, ms]) => ({
+    startTimeUnixNano: `${NOW - hours * HOUR - 1}000000000`, timeUnixNano: `${NOW - hours * HOUR}000000000`,
+    count: 1, sum: ms, min: ms, max: ms, explicitBounds: [1000], bucketCounts: [1, 0],
+  }));
+  const metrics = [{ name: "shop.query", unit: "ms", histogram: { aggregationTemporality: 1, dataPoints } }];
+  const body = JSON.stringify({ resourceMetrics: [{ scopeMetrics: [{ metrics }] }] });
+  assert.ok((await fetch(`${server.otlp}/v1/metrics`, { method: "POST", headers: { "content-type": "application/json" }, body })).ok);
+  await has("metrics", counts.length + dataPoints.length);
 }
 
 /** Somebody who uses the controls, and counts each click and each filled field. */
@@ -73,7 +80,7 @@ class Owner {
   async set(values, prefix = "") {
     for (const [name, value] of Object.entries(values)) {
       this.clicks += 1;
-      const control = this.page.locator(`main [name="${prefix}${name}"]`);
+      const control = this.page.locator(`main [name="${prefix}${name}"]:not([type=hidden])`);
       if (value === true) await control.check();
       else if (await control.evaluate(({ tagName }) => tagName === "SELECT")) await control.selectOption(value);
       else await control.fill(value).then(() => control.blur());

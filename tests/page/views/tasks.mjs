@@ -1,7 +1,9 @@
 // Eighteen everyday tasks of a service's owner, done with the controls alone. The numbers are counted here from the events.
 import { once } from "node:events";
+import { createServer as createHttpServer } from "node:http";
 import { createServer } from "node:net";
 import { createInterface } from "node:readline";
+import { json } from "node:stream/consumers";
 import { isDeepStrictEqual } from "node:util";
 import { check, clickChart } from "../browser.mjs";
 import { Server } from "../server.mjs";
@@ -77,6 +79,16 @@ async function startMail(lines) {
   }).listen(0, "127.0.0.1").unref();
   await once(mail, "listening");
   return mail;
+}
+
+/** Stands in for PagerDuty's Events API, and collects its events. */
+async function startPager(events) {
+  const pager = createHttpServer(async (request, response) => {
+    events.push(await json(request));
+    response.writeHead(202).end('{"status":"success"}');
+  }).listen(0, "127.0.0.1").unref();
+  await once(pager, "listening");
+  return pager;
 }
 
 class Owner {
@@ -194,7 +206,7 @@ async function counters(owner) {
   await owner.page.goto(`${owner.server.base}/series?from=-7d`);
   await owner.follow("notes.saves");
   await owner.page.locator("[name=stat][value=count]").check();
-  await owner.page.locator("[name=by]").selectOption("tag:plan");
+  await owner.page.locator("select[name=by]").selectOption("tag:plan");
   await owner.page.waitForURL(/by=tag/);
   same(await owner.rows("table.ends"), [["notes.saves free", 30], ["notes.saves pro", 10]], "11. a counter by tag");
   await owner.follow("notes.conflicts", "notes.conflicts in % of notes.saves");
@@ -220,24 +232,29 @@ async function logs(owner) {
   same(await page.locator("table.compare tbody tr:first-child > *").allTextContents(), ["build", "b7", "100 %", "0 %", "messages"], "16. what failures share");
 }
 
-async function alerts(owner, mailed) {
+async function alerts(owner, mailed, paged) {
   const { server } = owner;
   await owner.draw({ filter: "level:error", by: "plan" });
   await owner.follow("Alert on this");
   await owner.page.locator("[name='alert.also'][value=mail]").check();
+  await owner.page.locator("[name='alert.also'][value=duty]").check();
   await server.send(...Array(3).fill({ type: "event", logger: "notes", severity: 3, fields: { plan: "team" } }));
   await server.until("the errors", async () => (await server.sql("select count(*) as n from messages"))[0].n === EVENTS.length + 3);
   await owner.submit("Save", { title: "Failures", "alert.threshold": "2", "alert.receiver": "chat" });
   const tells = (text) => /Failures: 3\b/.test(text) && text.includes("team");
   await server.until("17. alert to Slack", () => tells(JSON.stringify(server.notifications)));
   await server.until("18. alert by mail", () => tells(mailed.join("")));
+  await server.until("the same alert to PagerDuty", () => tells(JSON.stringify(paged)));
 }
 
 export default async function tasks(browser, { binary }) {
   const mailed = [];
   const mail = await startMail(mailed);
   const receiver = `name = "mail"\ntype = "email"\nserver = "127.0.0.1:${mail.address().port}"\ntls = "none"\nfrom = "metlog@example.org"\nto = ["ann@example.org"]\n`;
-  const server = await Server.startWith(binary, [], `[[alert.receivers]]\n${receiver}`);
+  const paged = [];
+  const pager = await startPager(paged);
+  const duty = `name = "duty"\ntype = "pagerduty"\nrouting_key = "${"0".repeat(32)}"\nurl = "http://127.0.0.1:${pager.address().port}/v2/enqueue"\n`;
+  const server = await Server.startWith(binary, [], `[[alert.receivers]]\n${receiver}[[alert.receivers]]\n${duty}`);
   try {
     await send(server);
     const owner = new Owner(await browser.open("/messages?from=-7d&zone=utc", { base: server.base }), server);
@@ -245,9 +262,10 @@ export default async function tasks(browser, { binary }) {
     await listsAndDashboard(owner, browser);
     await counters(owner);
     await logs(owner);
-    await alerts(owner, mailed);
+    await alerts(owner, mailed, paged);
   } finally {
     await server.stop();
     mail.close();
+    pager.close();
   }
 }
