@@ -1,6 +1,7 @@
 // What every view needs: times in the reader's zone, charts, the time range, light and dark, and loading again.
 import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
+import { redrawOnChange } from "./redraw.js";
 import { refreshEvery } from "./refresh.js";
 import "./search.js";
 import { localise, offerAges, rememberZone } from "./time.js";
@@ -54,6 +55,10 @@ export function enliven(root) {
 function picker() {
   const details = document.querySelector(".picker");
   details.addEventListener("toggle", () => calendar(details.querySelector(".calendar")), { once: true });
+}
+
+/** Closes a menu on Escape, and on a click beside it. */
+function dismissible(details) {
   details.addEventListener("keydown", (event) => {
     if (event.key !== "Escape") return;
     details.open = false;
@@ -93,13 +98,15 @@ if (chosen) document.documentElement.dataset.theme = chosen;
 rememberZone();
 offerAges();
 picker();
+for (const menu of document.querySelectorAll(".when > details")) dismissible(menu);
 theme();
 document.addEventListener("keydown", (event) => {
-  const box = document.querySelector("main input[type=search]");
+  const box = document.querySelector("main :is(input[type=search], [data-search])");
   if (event.key !== "/" || !box || event.composedPath().some((it) => it.matches?.("input, textarea, select, [contenteditable]"))) return;
   event.preventDefault();
   box.focus();
 });
 enliven(document);
+redrawOnChange(enliven);
 const seconds = Number(document.querySelector('meta[name="refresh-seconds"]')?.content);
 if (seconds > 0) refreshEvery(seconds, enliven);

@@ -1,15 +1,16 @@
 //! The controls for a chart's description, on its own page and in a report's form. They show the keys as they were
 //! typed, so a mistake loses nothing. `charts.css` hides those that the other choices make pointless.
+use crate::part::save::described::borrowed;
 use crate::part::search::typed;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
 use maud::{Markup, html};
-use metlog_reports::chart::{Keys, MEASURES, STEPS_MAX, Source, Statistic};
+use metlog_reports::chart::{Keys, MEASURE_KEYS, MEASURES, STEPS_MAX, Source, Statistic};
 
 type Choices<'c> = [(&'c str, &'c str)];
 
-const SHOWS: [(&str, &str); 3] = [("time", "over time"), ("top", "top list"), ("number", "one number")];
-const INTERVALS: [(&str, &str); 7] = [
+const SHOWS: [(&str, &str); 3] = [("time", "over time"), ("top", "table"), ("number", "one number")];
+const INTERVALS: [(&str, &str); 8] = [
     ("", "automatic"),
     ("1m", "minute"),
     ("5m", "5 minutes"),
@@ -17,6 +18,16 @@ const INTERVALS: [(&str, &str); 7] = [
     ("6h", "6 hours"),
     ("1d", "day"),
     ("7d", "week"),
+    ("1mo", "month"),
+];
+
+/// The kinds that Logs and Traces offer, and their titles.
+pub(crate) const KINDS: [(&str, &str); 5] = [
+    ("measure", "Measure"),
+    ("ratio", "Ratio"),
+    ("histogram", "Histogram"),
+    ("funnel", "Funnel"),
+    ("retention", "Retention"),
 ];
 
 /// Keeps the time range and zone when a form is sent.
@@ -36,6 +47,7 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
         (typed::marker(keys.table()))
         @match keys.kind() {
             "ratio" => (controls.ratio()),
+            "histogram" => (controls.histogram()),
             "funnel" => (controls.funnel()),
             "retention" => (controls.retention()),
             "list" => (controls.list()),
@@ -43,7 +55,7 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
             "scraped" => (controls.scraped()),
             "exceptions" => { div.line { (controls.input("Service", "service", Takes::Text, "all")) } }
             "incidents" => { div.line { (controls.input("Incidents caused by", "cause", Takes::Text, "anything")) } }
-            _ => { (controls.filter()) (controls.grouped(&MEASURES)) }
+            _ => { (controls.filter()) (controls.measures()) (controls.grouped(html! {})) }
         }
     } }
 }
@@ -64,15 +76,50 @@ enum Takes {
 
 impl Controls<'_> {
     fn filter(&self) -> Markup {
-        html! { div.line { (self.input("Filter", "filter", Takes::Search, &format!("all {}", self.source.name()))) } }
+        self.search_line("filter", self.source.name())
     }
 
-    fn grouped(&self, measures: &Choices<'_>) -> Markup {
-        html! { div.line {
-            @if self.source != Source::Counters {
-                (self.select("Measure", "measure", measures))
-                (self.input("Of field", "field", Takes::Field, self.example(["user, ms, …", "duration, …", ""])))
+    /// The search among some kind of rows. A chart's own page has that in its query bar.
+    fn search_line(&self, key: &str, rows: &str) -> Markup {
+        html! { @if !self.prefix.is_empty() {
+            div.line { (self.input("Filter", key, Takes::Search, &format!("all {rows}"))) }
+        } }
+    }
+
+    /// The controls of one measure. Counters have only their count, so a ratio of them has no choice to offer.
+    fn measure(&self, at: usize, offered: &Choices<'_>) -> Markup {
+        let [key, field, _] = MEASURE_KEYS[at];
+        let label = if at == 0 { "Measure".to_owned() } else { format!("Measure {}", at + 1) };
+        let none = [("", "none")];
+        html! { @if self.source != Source::Counters || offered.len() == 1 {
+            (self.select(&label, key, &[&none[..usize::from(at > 0)], offered].concat()))
+            (self.input("Of field", field, Takes::Field, self.example(["user, ms, …", "duration, …", ""])))
+        } }
+    }
+
+    /// A line for each measure, and the choice of two to divide.
+    fn measures(&self) -> Markup {
+        let offered = if self.source == Source::Counters { &MEASURES[..1] } else { &MEASURES[..] };
+        // Pairs of the first measures come first.
+        let pairs = (2..=MEASURE_KEYS.len()).flat_map(|high| (1..high).flat_map(move |low| [(high, low), (low, high)]));
+        let quotients = pairs.map(|(above, below)| (format!("{above}/{below}"), format!("measure {above} by {below}")));
+        let quotients = Vec::from_iter([(String::new(), "nothing".to_owned())].into_iter().chain(quotients));
+        html! {
+            div.measures {
+                @for (at, [.., only]) in MEASURE_KEYS.iter().enumerate() { div.line {
+                    (self.measure(at, offered))
+                    (self.input("Only of", only, Takes::Search, "all of these rows"))
+                } }
+                (self.select("Divide", "divide", &borrowed(&quotients)))
             }
+            (self.hidden(["sort", "order"]))
+        }
+    }
+
+    /// How measures are grouped and shown, after the controls in `first`.
+    fn grouped(&self, first: Markup) -> Markup {
+        html! { div.line {
+            (first)
             (self.input("By", "by", Takes::Field, self.example(["a field, or token", "name, service, …", "a tag"])))
             (self.nth_input("And by", "by", 1, Takes::Field, ""))
             (self.select("Show", "show", &SHOWS))
@@ -92,7 +139,19 @@ impl Controls<'_> {
                 (self.input("Part", "part", Takes::Search, part))
                 (self.input("Whole", "whole", Takes::Search, self.example(["all", "all", "name=orders"])))
             }
-            (self.grouped(&MEASURES[..3]))
+            (self.grouped(self.measure(0, &MEASURES[..3])))
+        }
+    }
+
+    fn histogram(&self) -> Markup {
+        html! {
+            (self.filter())
+            div.line {
+                (self.input("Of field", "field", Takes::Field, self.example(["amount, ms, …", "duration, …", ""])))
+                (self.input("Width of a bin", "width", Takes::Text, "auto"))
+                (self.input("Unit", "unit", Takes::Text, "auto"))
+                @if self.source == Source::Spans { (self.check("Scale by sampling", "scaled")) }
+            }
         }
     }
 
@@ -107,8 +166,11 @@ impl Controls<'_> {
             div.line {
                 (self.input("User field", "user", Takes::Field, "user"))
                 (self.input("Within", "within", Takes::Text, "1d"))
+                (self.input("By", "by", Takes::Field, "a field of step 1"))
                 (self.check("Previous period", "previous"))
             }
+            // A report keeps its list of users, but on the chart's own page a change leads back to the funnel.
+            @if !self.prefix.is_empty() { (self.hidden(["left", "group"])) }
         }
     }
 
@@ -119,7 +181,8 @@ impl Controls<'_> {
                 (self.input("Users who did", "first", Takes::Search, "anything"))
                 (self.input("And came back to do", "again", Takes::Search, "anything"))
                 (self.input("User field", "user", Takes::Field, "user"))
-                (self.select("Per", "every", &[("1d", "day"), ("7d", "week")]))
+                (self.select("Per", "every", &[("1d", "day"), ("7d", "week"), ("1mo", "month")]))
+                (self.check("Only new users", "new"))
             }
         }
     }
@@ -142,6 +205,8 @@ impl Controls<'_> {
             }
             (self.series(self.keys.all("stat").len() + 1))
             div.line {
+                (self.select("Show", "show", &[SHOWS[0], SHOWS[2]]))
+                (self.check("Previous period", "previous"))
                 (self.select("Missing values", "gaps", &[("", "gap"), ("zero", "0")]))
                 @if self.keys.get("type") == Some("timer") { (self.check("Convert to ms", "milliseconds")) }
             }
@@ -163,7 +228,7 @@ impl Controls<'_> {
     fn series(&self, statistics: usize) -> Markup {
         let offered = Statistic::OFFERED.map(|(name, _)| (name, name));
         html! {
-            div.line { (self.input("Filter", "find", Takes::Search, "all series")) }
+            (self.search_line("find", "series"))
             div.line {
                 @for at in 0..statistics {
                     @let none = [("", if at == 0 { "usual" } else { "none" })];
@@ -213,6 +278,13 @@ impl Controls<'_> {
             @if !chosen.is_empty() && choices.iter().all(|(value, _)| *value != chosen) {
                 option value=(chosen) selected { (visible_plain(chosen)) }
             }
+        } } }
+    }
+
+    /// Keeps keys that links set, and that have no control.
+    fn hidden(&self, keys: [&str; 2]) -> Markup {
+        html! { @for key in keys { @if let Some(value) = self.keys.get(key) {
+            input type="hidden" name={ (self.prefix) (key) } value=(value);
         } } }
     }
 

@@ -1,10 +1,11 @@
 //! The message search box: its input, errors, removable terms and SQL.
+pub(crate) mod bar;
 pub(crate) mod complete;
 pub(crate) mod empty;
 pub(crate) mod typed;
 
 use crate::part::colour::severity_label;
-use crate::part::save::{self, described};
+use crate::part::save::described;
 use crate::query::examples;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_lines, visible_plain};
@@ -64,15 +65,12 @@ impl Search {
     pub(crate) fn form(&self, request: &RequestContext) -> Markup {
         html! {
             form.search method="get" action=(self.path) role="search" {
-                label.sr for="filter" { "Filter" }
-                input #filter name="filter" type="search" value=(self.text) autocomplete="off" spellcheck="false" maxlength="4096"
-                    placeholder="words, an ID, -word, user:u3, severity<=warning"
-                    aria-invalid=[self.error.is_some().then_some("true")] aria-describedby=[self.error.is_some().then_some("filter-error")];
+                @let error = self.error.as_ref().map(|_| "filter-error");
+                (bar::show("filter", &self.text, "words, an ID, -word, user:u3, severity<=warning", error))
                 @for (key, value) in &request.parameters {
                     @if matches!(key.as_str(), "from" | "to" | "zone" | "by" | "columns") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
                 }
                 (typed::marker(Table::Messages))
-                button.primary type="submit" { "Search" }
             }
             @if let Some(error) = &self.error { (self.wrong(request, error)) }
             (typed::hint(request, Table::Messages, "filter"))
@@ -111,26 +109,23 @@ impl Search {
         Keys::new([("filter", self.text.as_str()), ("by", by)])
     }
 
-    /// The description of the rows, with the `usual` columns unless some are chosen.
-    fn list(&self, request: &RequestContext, usual: &str) -> Keys {
-        Keys::new([("kind", "list"), ("filter", &self.text), ("columns", request.get("columns").unwrap_or(usual))])
+    /// The description of the rows in a file.
+    fn list(&self, request: &RequestContext) -> Keys {
+        Keys::new([("kind", "list"), ("filter", &self.text), ("columns", request.get("columns").unwrap_or(DOWNLOADED))])
     }
 
-    /// Links that save the filter as a count over time, or as a list of the newest messages.
+    /// Links that save the filter as a count over time. Given the columns, the form also offers the newest messages.
     fn save_links(&self, request: &RequestContext) -> Markup {
         let histogram = self.histogram(request);
         // An alert is on all matches, whatever their colours.
         let Ok(count) = Description::from_keys(&histogram.clone().with("by", "")) else { return html! {} };
-        let list = described::fields(&self.list(request, ""), &count.title());
-        html! {
-            (described::save_links(request, &count, &histogram))
-            (save::link(request, "Save as list", &described::borrowed(&list)))
-        }
+        let columns = request.get("columns").unwrap_or(List::USUAL_COLUMNS);
+        described::save_links(request, &count, &histogram.with("columns", columns))
     }
 
     /// Links to the matching messages as a file.
     fn downloads(&self, request: &RequestContext) -> Markup {
-        let Ok(list) = List::from_keys(&self.list(request, DOWNLOADED)) else { return html! {} };
+        let Ok(list) = List::from_keys(&self.list(request)) else { return html! {} };
         let sql = list.sql(DOWNLOAD_MAX);
         html! { span.files { @for (format, title) in [("spreadsheet", "CSV"), ("ndjson", "JSON lines")] {
             a href=(request.link_with_range("/explore/export", &[("format", format), ("sql", &sql)])) download { (title) }

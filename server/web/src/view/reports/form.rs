@@ -1,12 +1,12 @@
 //! A report as the fields of its form, and back. Fields are named after their keys in the file: `chart.type`,
 //! `alert.for`, `parameters.NAME.default`.
-use super::draft::Fields;
+use super::draft::{Fields, KEEP_RANGE};
 use super::file::{self, CHART_KINDS, Parameter, ParameterType, Report, SUMMARIES};
 use crate::part::chart_kinds::controls;
 use crate::part::save::described::PREFIX;
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule, receivers_of};
-use metlog_reports::chart::{Keys, Template};
+use metlog_reports::chart::{Keys, MEASURE_KEYS, Template};
 use metlog_reports::statement::Language;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -40,6 +40,8 @@ struct File<'f> {
     title: &'f str,
     answers: Option<String>,
     from: Option<String>,
+    to: Option<String>,
+    keep_range: Option<bool>,
     sql: Option<&'f str>,
     promql: Option<&'f str>,
     query: Option<Table>,
@@ -132,6 +134,8 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         title: fields.get("title").trim(),
         answers: fields.text("answers"),
         from: fields.text("from"),
+        to: fields.text("to"),
+        keep_range: (fields.get(KEEP_RANGE) == "true").then_some(true),
         sql: query(Language::Sql),
         promql: query(Language::Promql),
         query: description.as_ref().map(|description| description.keys.to_table()),
@@ -182,6 +186,8 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
     fields.set("title", report.title);
     fields.set("answers", report.answers);
     fields.set("from", report.from.unwrap_or_default());
+    fields.set("to", report.to.unwrap_or_default());
+    fields.set(KEEP_RANGE, if report.keeps_range { "true" } else { "" });
     if let Some(description) = report.description {
         fields.0.extend(description.keys.to_fields(PREFIX));
     } else {
@@ -336,8 +342,42 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
     }
 }
 
-/// The fields besides title, description and time range. `receivers` are the names of the configured ones.
-pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
+/// The fields of the alert. `keys` are those of the chart, if it is a described one.
+fn alert(fields: &Fields, keys: Option<&Keys>, receivers: &[String]) -> Markup {
+    let has_one_value = keys.is_some_and(|keys| MEASURE_KEYS[1..].iter().all(|it| keys.get(it[0]).is_none()));
+    html! {
+        fieldset { legend { "Alert" }
+            @if fields.find(IS_EXAMPLE).is_some() { input type="hidden" name=(IS_EXAMPLE) value="true"; }
+            div.row {
+                (fields.select("When a value is", "alert.comparison", &COMPARISONS))
+                (fields.input("Threshold", "alert.threshold", "no alert"))
+                @if !has_one_value || fields.text("alert.column").is_some() {
+                    (fields.input("Column", "alert.column", "last numeric"))
+                }
+                (fields.input("Over the last", "alert.window", "time range"))
+                (fields.input("Wait before firing", "alert.for", "0s"))
+                (fields.input("Check every", "alert.every", "60s"))
+                (fields.input("Severity", "alert.severity", "warning"))
+                (notify(fields, receivers))
+                (fields.input("Runbook", "alert.runbook", "https://…"))
+                (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
+            }
+            p.note {
+                @if keys.is_some_and(|keys| keys.kind() == "funnel") {
+                    "The value is the percentage who took all steps. A user counts once the time under “Within” has "
+                    "passed, so a shorter one alerts sooner."
+                }
+                @else if keys.is_some() { "Each group is measured over that whole time, and alerts by itself." }
+                @else { "Each row beyond the threshold is an alert, labelled by its text columns." }
+                " Receivers come from the server's configuration."
+            }
+        }
+    }
+}
+
+/// The fields besides title, description and time range. `receivers` are the names of the configured ones. A new
+/// panel is offered no alert.
+pub(super) fn show(fields: &Fields, receivers: &[String], is_panel: bool) -> Markup {
     let mut fields = fields.clone();
     // A new alert should reach somebody.
     if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
@@ -348,36 +388,15 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
     }
     let keys = keys(&fields);
     html! {
+        label.check {
+            input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
+            "Keep this time range on dashboards"
+        }
         @match &keys {
             Some(keys) => (chart(&fields, keys)),
             None => (query(&fields)),
         }
-        fieldset { legend { "Alert" }
-            @if fields.find(IS_EXAMPLE).is_some() { input type="hidden" name=(IS_EXAMPLE) value="true"; }
-            div.row {
-                (fields.select("When a value is", "alert.comparison", &COMPARISONS))
-                (fields.input("Threshold", "alert.threshold", "no alert"))
-                @if keys.is_none() || fields.text("alert.column").is_some() {
-                    (fields.input("Column", "alert.column", "last numeric"))
-                }
-                (fields.input("Over the last", "alert.window", "time range"))
-                (fields.input("Wait before firing", "alert.for", "0s"))
-                (fields.input("Check every", "alert.every", "60s"))
-                (fields.input("Severity", "alert.severity", "warning"))
-                (notify(&fields, receivers))
-                (fields.input("Runbook", "alert.runbook", "https://…"))
-                (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
-            }
-            p.note {
-                @if keys.as_ref().is_some_and(|keys| keys.kind() == "funnel") {
-                    "The value is the percentage who took all steps. A user counts once the time under “Within” has "
-                    "passed, so a shorter one alerts sooner."
-                }
-                @else if keys.is_some() { "Each group is measured over that whole time, and alerts by itself." }
-                @else { "Each row beyond the threshold is an alert, labelled by its text columns." }
-                " Receivers come from the server's configuration."
-            }
-        }
+        @if !is_panel || fields.text("alert.threshold").is_some() { (alert(&fields, keys.as_ref(), receivers)) }
         details.chart-settings { summary { "Chart settings" } div.row {
             (fields.select("Chart type", "chart.type", &options(&CHART_KINDS)))
             (fields.area("Value columns, one per line", "chart.values", 2))

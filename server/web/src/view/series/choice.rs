@@ -1,12 +1,13 @@
 //! The selection in the view's URL: names, statistics, grouping and resolution.
 use super::PATH;
 use crate::part::chart_kinds::metric::bucket_seconds;
-use crate::part::search::typed;
+use crate::part::search::{bar, typed};
 use crate::request::{RequestContext, address};
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError};
+use metlog_reports::calendar::{MONTH_SECONDS, WEEK_SECONDS};
 use metlog_reports::chart::{Keys, Statistic};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
@@ -16,8 +17,17 @@ pub(super) const NAMES_MAX: usize = 10;
 /// Maximum statistics per chart.
 const STATISTICS_MAX: usize = 6;
 /// Selectable bucket lengths: seconds and label.
-const EVERY: [(i64, &str); 7] =
-    [(10, "10 s"), (60, "1 min"), (300, "5 min"), (900, "15 min"), (3_600, "1 h"), (21_600, "6 h"), (86_400, "1 d")];
+const EVERY: [(i64, &str); 9] = [
+    (10, "10 s"),
+    (60, "1 min"),
+    (300, "5 min"),
+    (900, "15 min"),
+    (3_600, "1 h"),
+    (21_600, "6 h"),
+    (86_400, "1 d"),
+    (WEEK_SECONDS, "week"),
+    (MONTH_SECONDS, "month"),
+];
 
 /// What is drawn.
 #[derive(Debug, Clone)]
@@ -48,7 +58,7 @@ impl Choice {
         let mut statistics: Vec<Statistic> = named.filter_map(|name| Statistic::read(&name)).collect();
         statistics.dedup();
         statistics.truncate(STATISTICS_MAX);
-        let every = Keys::from_fields(&request.parameters, "").seconds("every").unwrap_or_default();
+        let every = Keys::from_fields(&request.parameters, "").every().unwrap_or_default();
         Choice {
             text,
             filter,
@@ -80,17 +90,14 @@ impl Choice {
         let kept = |key: &str| key != "find" && key != "under";
         html! {
             form.search method="get" action=(PATH) role="search" {
-                label.sr for="find" { "Find series" }
-                input #find name="find" type="search" value=(self.text) autocomplete="off" spellcheck="false" maxlength="4096"
-                    placeholder="part of a name, tags.host=web-1, kind=timer, name~\"^api\\.\""
-                    aria-invalid=[self.error.is_some().then_some("true")];
+                @let example = r#"part of a name, tags.host=web-1, kind=timer, name~"^api\.""#;
+                (bar::show("find", &self.text, example, self.error.as_ref().map(|_| "find-error")))
                 @for (key, value) in request.parameters.iter().filter(|(key, value)| kept(key) && !value.is_empty()) { input type="hidden" name=(key) value=(value); }
                 (typed::marker(Table::Metrics))
-                button.primary type="submit" { "Find" }
             }
             (typed::hint(request, Table::Metrics, "find"))
             @if let Some(error) = &self.error {
-                div.fault role="alert" {
+                div.fault #find-error role="alert" {
                     p { strong { "Invalid search. " } (visible(&error.to_string())) "." }
                 }
             }
@@ -107,7 +114,7 @@ impl Choice {
         let typed =
             names.iter().find(|name| !is_offered(name)).map(|name| name.trim_start_matches('p')).unwrap_or_default();
         html! {
-            form.drawing method="get" action=(PATH) {
+            form.drawing method="get" action=(PATH) data-redraws {
                 @for (key, value) in &request.parameters {
                     @if matches!(key.as_str(), "from" | "to" | "zone" | "find" | "under" | "name" | "per" | "milliseconds") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
                 }
@@ -117,14 +124,20 @@ impl Choice {
                     }
                     label.check title="any percentile, such as 99.9" { "p" input.short name="percentile" value=(typed) inputmode="decimal" size="4" aria-label="Custom percentile"; }
                 }
-                label { "Group by"
+                label { "By"
                     select name="by" {
                         option value="" selected[by("")] { "name" }
                         option value="host" selected[by("host")] { "name and host" }
                         @for tag in tags { option value=(format!("tag:{tag}")) selected[by(&format!("tag:{tag}"))] { "name and tag " (visible_plain(tag)) } }
                     }
                 }
-                label { "Interval"
+                label { "Show"
+                    select name="show" {
+                        option value="" { "over time" }
+                        option value="number" selected[request.get("show") == Some("number")] { "one number" }
+                    }
+                }
+                label { "Per"
                     select name="every" {
                         option value="" selected[request.get("every").is_none()] { "automatic" }
                         @for (seconds, words) in EVERY { option value=(seconds) selected[request.get("every").is_some() && self.every == seconds] { (words) } }
@@ -139,7 +152,11 @@ impl Choice {
                         option value="zero" selected[self.is_filled] { "0" }
                     }
                 }
-                button.primary type="submit" { "Plot" }
+                label.check {
+                    input type="checkbox" name="previous" value="true" checked[request.get("previous") == Some("true")];
+                    "Previous period"
+                }
+                button.without-script type="submit" { "Draw" }
             }
         }
     }
