@@ -1,6 +1,8 @@
-//! Checkpoints: the read positions in logs at the end of a segment, which are kept in the store.
+//! Checkpoints, which keep a restored listener from storing the same log lines twice.
 //!
-//! A data directory that was restored or reverted resumes from the checkpoints, so that lines are not stored twice:
+//! A *checkpoint* says how far each log had been read at the end of a journal segment. The checkpoint is saved in the
+//! warehouse (the *store*) together with the segment's rows. If the data directory is later restored from a backup, its
+//! journal has older positions than the store, so reading resumes from the checkpoint instead:
 //!
 //! ```text
 //! segment 7   app.log is read up to byte 1000   a backup of the data directory is made
@@ -8,8 +10,13 @@
 //! restore     the journal says byte 1000        reading resumes at byte 5000
 //! ```
 //!
-//! Checkpoints are encrypted with a key that only the data directory and its copies have. Positions hold checksums of
-//! raw lines, from which a secret that privacy rules have removed could be guessed.
+//! `Checkpoints` has two jobs:
+//! - Writing. `seal` records the positions when a segment is closed, and `for_segment` encodes them for the store.
+//! - Reading. At start-up, the delivery task fetches the stored checkpoints and passes them to `receive`. The threads
+//!   that follow logs wait for that in `later`, and then skip ahead.
+//!
+//! Checkpoints are encrypted with a key that only the data directory and its copies have. The reason is that a position
+//! includes checksums of raw lines, from which someone could guess a secret that privacy rules have removed.
 use crate::journal::{self, state_file};
 use crate::lock;
 use crate::positions::Positions;
@@ -35,23 +42,26 @@ struct Checkpoint {
     positions: Positions,
 }
 
-/// A data directory's checkpoints.
+/// Produces the checkpoints of a data directory's segments, and holds those fetched from the store at start-up.
 #[derive(Debug)]
 pub struct Checkpoints {
     data: PathBuf,
-    /// The last segment that the journal had before this process started.
+    /// The number of the last segment that the journal had before this process started.
     last_at_start: u64,
-    /// The checkpoint of the most recently sealed segment. The next segment's state file has the same positions, but
-    /// may not be on disk yet.
+    /// The checkpoint of the most recently sealed (closed) segment. The next segment's state file has the same
+    /// positions, but may not be on disk yet.
     sealed: Mutex<Option<Checkpoint>>,
-    /// The positions that copies of the directory have stored for segments from `last_at_start` on.
+    /// The positions in the stored checkpoints of segment `last_at_start` and later, which may be ahead of this
+    /// journal. Unset until the store has been asked.
     later: OnceLock<Vec<Positions>>,
-    /// Set once the directory has turned out to be a copy, and no checkpoint says how far the other copy has read.
+    /// True if log lines may be stored twice: the data directory was restored or cloned, and no checkpoint says how far
+    /// the other copy has read.
     pub may_repeat_lines: AtomicBool,
 }
 
 impl Checkpoints {
-    /// `active` is the number of the first segment that this process writes.
+    /// Creates the checkpoints of the data directory `data`. `active` is the first segment that this process writes. A
+    /// directory without a key cannot decrypt any checkpoint, so it does not wait for the store.
     pub fn new(data: &Path, active: u64) -> Checkpoints {
         let checkpoints = Checkpoints {
             data: data.to_owned(),
@@ -84,7 +94,7 @@ impl Checkpoints {
         *lock(&self.sealed) = Some(Checkpoint { segment, positions });
     }
 
-    /// The checkpoint to store with a sealed segment; `None` if no logs are followed.
+    /// The encrypted checkpoint to store with a sealed segment; `None` if no logs are followed.
     pub fn for_segment(&self, segment: u64) -> Option<String> {
         let key = self.key()?;
         let sealed = lock(&self.sealed).clone().filter(|sealed| sealed.segment == segment);
@@ -103,7 +113,8 @@ impl Checkpoints {
         self.later.get().is_none()
     }
 
-    /// Takes the checkpoints that were found in the store. Returns true if any is from this directory or a copy of it.
+    /// Accepts the checkpoints that were fetched from the store, which ends the wait in `later`. Returns true if any
+    /// checkpoint can be decrypted, which means that it is from this directory or a copy of it.
     pub fn receive(&self, stored: &[String]) -> bool {
         let key = self.key();
         let known: Vec<_> = stored.iter().filter_map(|text| decode(text, key.as_ref()?)).collect();
@@ -112,15 +123,17 @@ impl Checkpoints {
         !known.is_empty()
     }
 
-    /// Notes that another copy of the directory was discovered while this process ran.
+    /// Notes that a *twin*, a restored or cloned copy of the data directory, was discovered while this process ran.
+    /// Sets `may_repeat_lines` unless a checkpoint was received at start-up.
     pub fn note_twin(&self) {
         if self.later.get().is_none_or(Vec::is_empty) {
             self.may_repeat_lines.store(true, Ordering::Relaxed);
         }
     }
 
-    /// The positions up to which copies of the directory have read the logs. A thread calls this before it follows
-    /// logs. Blocks until the store has responded or failed, or `end` is set.
+    /// The stored positions that may be ahead of the journal's own. A thread calls this before it follows logs, and
+    /// skips to these positions. Blocks until the store has responded or failed, or `end` is set. Also creates the
+    /// directory's key if there is none yet.
     pub fn later(&self, end: &AtomicBool) -> &[Positions] {
         if let Err(error) = self.create_key() {
             tracing::warn!("{KEY_FILE} cannot be written, so a restore would read logs again: {error}");

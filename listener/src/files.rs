@@ -1,7 +1,7 @@
-//! Log files as an input: one thread follows them straight into the journal.
+//! Log files as an input: one thread follows the files, and writes their lines straight into the journal.
 //!
-//! Each record holds messages together with the read positions after them, so that a kill neither loses nor repeats a
-//! line. Unlike sockets, files can wait, so they are not read while the journal is short of room.
+//! Each journal record holds messages together with the read positions after those messages, so that a crash neither
+//! loses nor repeats a line. Unlike sockets, files can wait, so they are not read while the journal is short of room.
 use crate::kubernetes::Pods;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 /// A record is closed at this size, or at `RECORD_FRACTION` of the journal's budget if that is less.
 const RECORD_BYTES: usize = 512 << 10;
 const RECORD_FRACTION: u64 = 16;
-/// Lines are read in runs of this fraction of a record, since a short line takes many times its size as a message.
+/// Lines are read in steps of this fraction of a record, since a short line takes many times its size as a message.
 const RUN_FRACTION: usize = 64;
 /// Files that stay open may use this fraction of the descriptors.
 const DESCRIPTOR_FRACTION: usize = 4;
@@ -58,7 +58,7 @@ pub struct FilesStatus {
     /// The problems that keep a file from being read.
     #[serde(skip)]
     pub(crate) failures: Vec<String>,
-    /// The problems about files that are lost, skipped or waiting.
+    /// The warnings about files that are lost, skipped or waiting.
     #[serde(skip)]
     pub(crate) warnings: Vec<String>,
 }
@@ -93,7 +93,7 @@ pub struct Files {
     /// For each input, its constant fields.
     fields: Vec<Fields>,
     logged: BTreeSet<String>,
-    /// The logs whose lines without a level have been logged.
+    /// The log files for which the warning about lines without a level has been written.
     logged_levels: BTreeSet<PathBuf>,
     notices: VecDeque<String>,
     /// Why the last scan failed.
@@ -213,7 +213,8 @@ impl Files {
         self.follower.set_starts(options.file_starts, clock::wall());
         self.follower.set_follow(!options.reads_files_once);
         if self.reads_once {
-            // The user chose the files that were read once, but cannot check the files that appear from now on.
+            // The user has seen which files were read once, but cannot check the files that appear from now on, so skip
+            // any that are binary.
             self.follower.skip_binary_files();
         }
         self.reads_once = options.reads_files_once;
@@ -349,7 +350,8 @@ impl Files {
         plans
     }
 
-    /// Describes each log in which only some lines have a level, and logs that once.
+    /// Returns a problem for each log file in which only some lines have a level. Each file's problem is also logged
+    /// once.
     fn missing_levels(&mut self) -> Vec<String> {
         let logged = std::mem::take(&mut self.logged_levels);
         let mut problems = Vec::new();

@@ -1,4 +1,4 @@
-//! Starts the inputs other than datagrams and lines, and changes their settings while the listener runs.
+//! Starts the HTTP, gRPC and log inputs, and changes their settings while the listener runs.
 use crate::config::submit::{SubmitConfig, SubmitToken};
 use crate::config::{Config, Options};
 use crate::intake::bagheera::Repeats;
@@ -30,7 +30,7 @@ pub struct Inputs {
     logs_worker: usize,
     /// Set once log files are followed.
     next_files: Mutex<Option<files::Next>>,
-    /// The tasks that accept connections on inherited sockets, which outlive this process.
+    /// The tasks that accept connections on sockets inherited from systemd. Those sockets outlive this process.
     accepting: Mutex<Vec<AbortHandle>>,
 }
 

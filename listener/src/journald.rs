@@ -1,8 +1,8 @@
-//! systemd's journal as an input: one thread runs `journalctl` on each file that has new entries, and reads its output
-//! straight into our own journal.
+//! systemd's journal as an input: one thread runs `journalctl` on each of systemd's files that has new entries, and
+//! writes the output straight into metlog's own journal.
 //!
-//! As with log files, each record holds messages together with the read positions after them, and reading pauses while
-//! metlog's journal is short of room.
+//! As with log files, each record holds messages together with the read positions after those messages, and reading
+//! pauses while metlog's journal is short of room.
 use crate::config::JournaldConfig;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
@@ -25,7 +25,8 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(100);
 /// How often positions are journaled if they have only moved past entries that are not selected.
 const POSITIONS_EVERY: Duration = Duration::from_secs(60);
-/// The time between scans grows by this much for each file, and so each `journalctl` process, of the last scan.
+/// The time between scans grows by this much for each file that the last scan read, since each file needs a
+/// `journalctl` process.
 const REST_PER_FILE: Duration = Duration::from_millis(50);
 const REST_MIN: Duration = Duration::from_millis(500);
 const REST_MAX: Duration = Duration::from_secs(5);

@@ -1,7 +1,18 @@
-//! The ledger: every message is in exactly one column, and the columns add up.
+//! The *ledger*: the listener's account of what became of every message. Each message is in exactly one column:
 //!
-//! `received = rejected + filtered + dropped + stored + set_aside + held`, counted in messages, where a statsd
-//! value is one message. `Totals` is counted where things happen; `Ledger` is what users see.
+//! ```text
+//! received = rejected + filtered + dropped + stored + set_aside + held
+//!
+//! rejected    invalid, not allowed, or a duplicate
+//! filtered    discarded by a configured rule
+//! dropped     lost for lack of disk space or memory
+//! stored      in the warehouse
+//! set_aside   refused by the store or unreadable, and kept for an operator
+//! held        in the journal, on the way to the store
+//! ```
+//!
+//! A statsd value counts as one message. `Totals` and `Receipts` hold the counts that the pipeline updates, and
+//! `Ledger` is the summary that users see.
 use metlog_formats::Counts;
 use metlog_model::status::FILTERED;
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,19 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
-//! The listener: sockets, journal, decoding, aggregation, batches; the ledger and the order of shutdown.
+//! The listener: receives messages and metrics, writes them to disk, and delivers them to sinks.
 //!
-//! `intake` passes what arrives to the `pipeline`, which writes it to the `journal` and applies it to rows and to the
-//! windows of `aggregate`; `delivery` hands sealed segments and closed windows to the sinks. `recovery` reads the data
-//! directory at start-up, and `status` reports on all of them. `gateway` stores the segments of other listeners.
+//! `intake` passes what arrives to the `pipeline`, which writes it to the `journal`, and decodes it into rows and into
+//! the statsd windows of `aggregate`. `delivery` hands sealed segments and closed windows to the sinks. `recovery`
+//! reads the data directory at start-up, `status` reports on the listener, and `stop` has the order of shutdown.
+//! `gateway` stores the segments of other listeners.
+//!
+//! These terms are used throughout the crate:
+//!
+//! - The *journal* is the write-ahead log. Its files are *segments*, and a segment is *sealed* once it is complete.
+//! - A *window* aggregates the statsd values of one flush interval.
+//! - The *store* is the one sink that keeps the data for queries, in the *warehouse* of Parquet files.
+//! - The *ledger* counts what became of every message. An accepted message is called a *fact*.
+//! - Data is *set aside* if it cannot be read or delivered, and is then kept on disk for an operator.
+//! - *Constant fields* are configured keys and values that every row of an input gets.
 pub mod aggregate;
 mod atomic_file;
 mod checkpoint;
@@ -81,7 +91,7 @@ pub use status::{Health, JournalRow, SinkRow, metric};
 pub use stop::Stopped;
 pub use undated::Undated;
 
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of `arrow` that this crate's API uses. The version follows DataFusion's, so use this re-export.
 pub use arrow;
 
 use clock::SystemClock;
@@ -169,7 +179,7 @@ struct Inner {
     /// Set if the store can take other listeners' segments. The gateway is served only while it has tokens.
     gateway: Option<Arc<Gateway>>,
     scrapers: Scrapers,
-    /// The task that reports to the fleet. Set on a forwarding host, until the host stops.
+    /// The task that reports this listener's status through gateways. Set on a forwarding host, until the host stops.
     reports: Mutex<Option<Reports>>,
     addresses: Vec<(String, String)>,
     /// Descriptions of default addresses in use by another program, and of inherited sockets that are not read.

@@ -1,4 +1,5 @@
-//! Broadcasts rows to live readers as they arrive. A slow reader misses some rows, and is told how many per table.
+//! Broadcasts rows to live readers, such as a live tail, as the rows arrive. A slow reader misses some rows, and is
+//! told how many per table.
 use arrow::array::RecordBatch;
 use metlog_model::table::{Table, TableMap};
 use metlog_runtime::budget::{Budget, Reservation, Use};

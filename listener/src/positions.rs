@@ -10,14 +10,14 @@ use std::sync::Arc;
 /// 0.
 const OLD_CURSOR: u64 = 1 << 62;
 
-/// The read positions by key. Cloning is cheap, because every seal makes a clone while intake waits.
+/// The read positions by key. Cloning must be cheap, because each seal of a segment makes a clone while intake waits.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Positions(Arc<BTreeMap<u64, Arc<str>>>);
 
 impl Positions {
     /// Encodes changes of positions for a journal record.
     pub fn encode(changes: &[Change]) -> Vec<u8> {
-        // Only a full buffer or a sequence of unknown length could fail.
+        // Serialising could only fail for a full buffer or a sequence of unknown length, and neither applies.
         postcard::to_allocvec(changes).unwrap_or_default()
     }
 

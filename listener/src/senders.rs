@@ -33,7 +33,7 @@ const SENDERS_MAX: usize = 10_000;
 /// How many of the longest-silent senders are forgotten when there is no room for another.
 const SENDERS_FORGOTTEN: usize = SENDERS_MAX / 16;
 
-/// The change in a sender's counts of lost datagrams and of dropped messages. A late datagram lowers the first count by
+/// The change in a sender's counts, as `[lost datagrams, dropped messages]`. A late datagram lowers the first count by
 /// one.
 pub(crate) type LossChange = [f64; 2];
 
@@ -150,8 +150,8 @@ impl Senders {
         observe: impl FnOnce(&str, LossChange),
     ) {
         let Heartbeat { sender: id, next, dropped } = *heartbeat;
-        // A sender that returns from another address announces the first sequence number that went elsewhere. The
-        // header's `dropped` holds that number plus one.
+        // A sender that has used another listener address for a while announces, on its return, the first sequence
+        // number that went elsewhere. The header's `dropped` holds that number plus one.
         let left_at = header.dropped.checked_sub(1).filter(|left_at| *left_at <= next);
         if !self.senders.contains_key(&id) {
             // An unknown sender is tracked from sequence number 0, but only if it has sent at most `SEEN` datagrams.
@@ -224,9 +224,9 @@ impl Senders {
 }
 
 impl Sender {
-    /// Starts tracking a sender at the header's sequence number, or at 0 if that number is below `SEEN`. In the second
-    /// case, earlier datagrams count as lost. In the first, the sender predates the listener, so the messages that it
-    /// has dropped so far are in the total but are not reported as a change.
+    /// Starts tracking a sender. If the header's sequence number is below `SEEN`, tracking starts at 0, and earlier
+    /// datagrams count as lost. Otherwise the sender predates the listener, and tracking starts at that number; the
+    /// messages that the sender has dropped so far are in the total, but are not reported as a change.
     fn new(header: &Header<'_>, received_at: i64) -> Sender {
         let first = if header.sequence < SEEN { 0 } else { header.sequence };
         Sender {
@@ -276,8 +276,8 @@ impl Sender {
     }
 
     /// Skips the numbers from `left_at` up to `next`, which the sender sent to other addresses, without counting them
-    /// as lost. If this listener has seen any of those numbers, the other address was its own too, so nothing is
-    /// skipped and the missing numbers count as lost.
+    /// as lost. If this listener has seen any of those numbers, the other address also led to this listener, so nothing
+    /// is skipped and the missing numbers count as lost.
     fn come_back(&mut self, left_at: u64, next: u64) {
         if self.next <= left_at {
             self.skip_to(left_at);

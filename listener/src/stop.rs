@@ -3,9 +3,10 @@
 //! The sender of a datagram never learns that the datagram was not read, so datagram sockets must stay open while the
 //! listener waits for anything. A process therefore stops in four steps:
 //!
-//! 1. [`Listener::deliver_received`] waits for the window and the sinks, with all inputs open.
+//! 1. [`Listener::deliver_received`] waits for the open statsd window to end and for the sinks, with all inputs open.
 //! 2. [`Listener::deliver_rest`] ends the inputs that can wait or retry, and briefly delivers what came meanwhile.
-//! 3. [`Listener::end_deliveries`] ends what runs on the runtime. The process then winds up everything else.
+//! 3. [`Listener::end_deliveries`] ends the listener's tasks on the async runtime. The process then shuts down its
+//!    other parts.
 //! 4. [`Listener::close`] closes the datagram sockets, just before the exit. Their last input stays in the journal.
 use crate::{Inner, Listener, TICK, lock};
 use std::time::Duration;

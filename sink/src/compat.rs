@@ -1,4 +1,5 @@
-//! Released paths of what now belongs to `metlog_store`. Items are listed one by one, so that the rest stays internal.
+//! Re-exports items that moved to `metlog_store`, so that programs which use their old paths in this crate still
+//! compile. The items are listed one by one, so that the rest of `metlog_store` stays internal.
 
 /// The object store for a URL.
 pub mod store {

@@ -82,7 +82,8 @@ async fn check_all<P: Place>(place: impl Fn() -> P) -> Result<(), CheckError> {
     check_gives_up(&place(), &batch).await
 }
 
-/// "`Ok`: the whole batch is delivered", and writing it again adds nothing, even from another process.
+/// Checks the clause "`Ok`: the whole batch is delivered". Writing the batch again must add nothing, even from another
+/// process.
 async fn check_ok<P: Place>(place: &P, batch: &Batch) -> Result<(), CheckError> {
     let mut sink = place.sink();
     write(&mut sink, batch).await?;
@@ -96,7 +97,7 @@ async fn check_ok<P: Place>(place: &P, batch: &Batch) -> Result<(), CheckError> 
     same(&once, &place.contents().await, "the same batch from a sink that was made anew")
 }
 
-/// "`Err`: part of it may be delivered; writing the same batch again is safe and adds nothing twice."
+/// Checks the clause on `Err`: part of the batch may be delivered, and writing the batch again adds nothing twice.
 async fn check_error<P: Place>(place: &P, undisturbed: &P, batch: &Batch) -> Result<(), CheckError> {
     write(&mut undisturbed.sink(), batch).await?;
     let expected = undisturbed.contents().await;
@@ -111,7 +112,7 @@ async fn check_error<P: Place>(place: &P, undisturbed: &P, batch: &Batch) -> Res
     same(&expected, &place.contents().await, "a repeat after an error part-way")
 }
 
-/// "A sink never blocks the thread and gives up in bounded time: what takes longer is an error to retry."
+/// Checks that a sink never blocks its thread, and returns a retryable error in bounded time if the destination hangs.
 async fn check_gives_up<P: Place>(place: &P, batch: &Batch) -> Result<(), CheckError> {
     let black_hole = BlackHole::new()?;
     let mut sink = place.sink_to(black_hole.address());

@@ -1,16 +1,19 @@
-//! Sinks: destinations for batches. A sink knows its own destination and nothing of the journal, SQL or other sinks.
+//! Sinks: the destinations of a listener's data. A sink knows its own destination and nothing of the journal, SQL or
+//! other sinks.
 //!
 //! `parquet`, `forward`, `graphite`, `http` and `kafka` are sinks; `probe` checks them before the first batch; `fail`
-//! injects failures; `conformance` is the contract of [`Sink`] as checks.
+//! injects failures; `conformance` checks that a sink keeps the contract of [`Sink`].
 //!
-//! A listener gives each sink one [`Batch`] at a time, and keeps the batch's journal segment until the sink has
-//! returned a [`Receipt`]. After an error or a crash it sends the same batch again. So a sink needs no queue of its
-//! own, but it must be able to repeat a write. Only Graphite has one, since it needs so little of each segment.
+//! A listener first writes its input to a *journal* on disk, in numbered files called *segments*. It gives each sink
+//! one segment at a time, as a [`Batch`], and keeps the segment until the sink has returned a [`Receipt`]. After an
+//! error or a crash, the listener sends the same batch again. So a sink needs no queue of its own, but must be able to
+//! repeat a write. Only the Graphite sink has a queue, because it needs only a small part of each segment.
 //!
 //! # Invariants
 //!
 //! - A batch is identified by its listener and segment, and always has the same content.
-//! - `Ok` means that the whole batch is delivered, or that what was refused for good is set aside.
+//! - `Ok` means that the whole batch is delivered, except for what the destination refused permanently. That part is
+//!   *set aside*: saved in a local folder for an operator.
 //! - Writing a batch again is safe, however far the earlier attempt got.
 //!
 //! # Example
@@ -32,9 +35,9 @@ pub mod set_aside;
 
 pub use compat::store;
 
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of `arrow` that this crate's API uses. The version follows DataFusion's, so use this re-export.
 pub use arrow;
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of `object_store` that this crate's API uses. The version follows DataFusion's, so use this re-export.
 pub use object_store;
 
 use arrow::array::RecordBatch;
@@ -49,8 +52,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The names of the sinks that can be a listener's store. After a switch, the new store continues where the old one
-/// left off.
+/// The names of the sinks that can be a listener's *store*, the one sink that keeps its data for queries. If the
+/// configuration switches between these sinks, the new store continues where the old one left off.
 pub const STORES: &[&str] = &["parquet", forward::NAME];
 
 /// The content of one journal segment. The same listener and segment always give the same content.
@@ -74,9 +77,9 @@ impl Batch {
         self.rows[table].iter().map(|rows| rows.num_rows() as u64).sum()
     }
 
-    /// The number of rows that the ledger counts as messages. Rows built from windows are excluded, because the ledger
-    /// counts the windows' statsd values instead. A metric point with its own timestamp does count, although it is in
-    /// the same table.
+    /// The number of rows that the ledger, the listener's account of its messages, counts as messages. Rows built from
+    /// windows are excluded, because the ledger counts the windows' statsd values instead. A metric point with its own
+    /// timestamp does count, although it is in the same table.
     pub fn fact_rows(&self) -> u64 {
         let rows: u64 = Table::ALL.into_iter().map(|table| table.definition().counted(self.row_count(table))).sum();
         let of_windows = self.windows.iter().flat_map(|window| &window.rows).filter(|row| row.fresh).count() as u64;
@@ -93,7 +96,7 @@ impl Batch {
 /// What the caller should do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
-    /// The destination is unavailable and the batch is still ours: retry after at least this long.
+    /// The destination is unavailable: keep the batch and retry, after at least this long if a time is given.
     Retry(Option<Duration>),
     /// A retry cannot help: set the batch aside and alert an operator.
     SetAside,

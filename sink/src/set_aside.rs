@@ -1,5 +1,6 @@
-//! The folder of documents that a destination has refused. Each document is a file `<id>.<extension>`, with the reason
-//! beside it in `<id>.reason.txt`.
+//! The folder in which a sink *sets aside* the documents that its destination has refused permanently, until an
+//! operator sends them again. Each document is a file `<id>.<extension>`, with the reason beside it in
+//! `<id>.reason.txt`.
 use crate::SinkError;
 use std::fs::File;
 use std::io::{self, Write};

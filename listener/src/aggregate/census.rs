@@ -1,19 +1,22 @@
-//! How many series are alive and how much memory they need, by the window of their last value.
+//! Counts the live statsd series and estimates their memory. The counts are grouped by the window in which each series
+//! last had a value, so that all series which expire together are subtracted at once.
 //!
-//! Limits apply to these figures, not to the memory actually held, so a replay refuses exactly the same series.
+//! The limits on series apply to these estimates, and not to the memory actually held, so that a replay of the journal
+//! refuses exactly the same series.
 use super::identity::Identity;
 use metlog_formats::statsd::MetricKind;
 use std::collections::BTreeMap;
 
-/// Limit on the text of all names and tags together: the state must stay small whatever names are sent.
+/// The limit on the text of all names and tags together, which keeps the saved state small whatever names are sent.
 pub const TEXT_BYTES_MAX: usize = 64 << 20;
 
-// These three decide what a replay accepts: they are part of the journal's format.
+// The next three constants decide which series a replay accepts, so they are part of the journal's format.
 /// Estimated memory of a series, without its text.
 const SERIES_BYTES: usize = 320;
 /// Estimated memory of a tag, without its text.
 const TAG_BYTES: usize = 64;
-/// Text is held by the identity, a spelling, the row of a window and the state being written.
+/// How many copies of a series' text are held: in its identity, in the cache of raw names, in a window's row, and in
+/// the state that is being saved.
 const TEXT_COPIES: usize = 4;
 
 /// The size of a set of series, or a limit on it.
@@ -22,24 +25,24 @@ pub struct Load {
     pub series: usize,
     pub text_bytes: usize,
     pub memory_bytes: usize,
-    /// How many of the series are gauges. There is no limit on that.
+    /// How many of the series are gauges. This count is never limited.
     gauges: usize,
 }
 
 impl Load {
-    /// The load of one series.
+    /// The size of one series.
     pub fn of(identity: &Identity) -> Load {
         let text_bytes = identity.text_bytes();
         let memory_bytes = SERIES_BYTES + identity.tags.len() * TAG_BYTES + text_bytes * TEXT_COPIES;
         Load { series: 1, text_bytes, memory_bytes, gauges: usize::from(identity.kind == MetricKind::Gauge) }
     }
 
-    /// The limit for a configuration.
+    /// The limit for at most `series` series, in at most `memory_bytes` of memory.
     pub fn limit(series: usize, memory_bytes: Option<usize>) -> Load {
         Load { series, text_bytes: TEXT_BYTES_MAX, memory_bytes: memory_bytes.unwrap_or(usize::MAX), gauges: 0 }
     }
 
-    /// A tenth of it.
+    /// A tenth of each amount.
     pub fn tenth(self) -> Load {
         self.combine(self, |amount, _| amount / 10)
     }
@@ -54,7 +57,7 @@ impl Load {
     }
 }
 
-/// The series that are alive. Windows are named by their end, in µs since 1970 UTC.
+/// The total size of the live series. A window is identified by its end, in µs since 1970 UTC.
 #[derive(Debug, Default)]
 pub struct Census {
     by_window: BTreeMap<i64, Load>,
@@ -72,7 +75,7 @@ impl Census {
         total.series <= limit.series && total.text_bytes <= limit.text_bytes && total.memory_bytes <= limit.memory_bytes
     }
 
-    /// True if the last window of some gauge is `until` or earlier.
+    /// True if any gauge had its last value in a window that ended at or before `until`.
     pub fn has_gauges_until(&self, until: i64) -> bool {
         self.by_window.range(..=until).any(|(_, load)| load.gauges > 0)
     }

@@ -1,7 +1,8 @@
-//! Builds rows from the parts of a finished window, and a segment's start state from the remembered series.
+//! Builds the rows of a finished statsd window, and the aggregation state that is saved at the start of a segment.
 //!
-//! This is the expensive half of aggregation and needs no lock: intake fills the next window in the meantime. It
-//! processes windows and cuts sequentially, in order.
+//! This is the expensive half of aggregation. It needs no lock, so intake fills the next window in the meantime.
+//! Finished windows and *cuts* (snapshots of the open window) must be passed to the `Closer` in the order in which they
+//! were taken.
 use super::identity::Identity;
 use super::index::is_unset;
 use super::part::{Data, Part};
@@ -15,7 +16,7 @@ use metlog_model::table::metrics::{MetricRows, Row};
 use metlog_model::window::{Metric, Window};
 use std::sync::Arc;
 
-/// Every live series, as of the last closed window.
+/// Builds rows and states. Remembers every live series as of the last closed window, because idle series get rows too.
 #[derive(Debug, Default)]
 pub struct Closer {
     known: HashMap<Arc<Identity>, Known>,
@@ -27,7 +28,7 @@ struct Known {
     gauge: f64,
 }
 
-/// A closed window, and the gauges in it whose values another series has taken over.
+/// A closed window. `ended` lists the gauges whose values have moved to another series (see `gauges`).
 #[derive(Debug)]
 pub(crate) struct Closed {
     pub window: Window,
@@ -35,7 +36,8 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
-    /// Its rows of `metrics`. That of a gauge which has ended has no value, so queries stop repeating the one before.
+    /// The window's rows for the table `metrics`. An ended gauge gets a row without a value, so that queries stop
+    /// repeating its previous value.
     pub fn rows(&self) -> Result<RecordBatch, ArrowError> {
         let Window { end, length, hostname, .. } = &self.window;
         let mut rows = MetricRows::default();
@@ -49,19 +51,20 @@ impl Closed {
 }
 
 impl Closer {
-    /// Starts with the series from a saved state.
+    /// Creates a closer with the series of a saved state. Each has its identity, the end of its last window, and its
+    /// value if it is a gauge.
     pub fn new(series: impl IntoIterator<Item = (Arc<Identity>, i64, f64)>) -> Closer {
         let known = series.into_iter().map(|(identity, last_value, gauge)| (identity, Known { last_value, gauge }));
         Closer { known: known.collect() }
     }
 
-    /// The window's rows, sorted by name, kind and tags: for series that had values and, for Graphite, for idle ones.
-    /// `None` if there is nothing to report.
+    /// Builds a window's rows, sorted by name, kind and tags. Idle series get a row too, which Graphite expects.
+    /// Returns `None` if there is nothing to report.
     pub fn close(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Window> {
         self.close_with_ends(closing, percentiles).map(|closed| closed.window)
     }
 
-    /// Like [`Closer::close`], with all that the table gets.
+    /// Like [`Closer::close`], but also returns the ended gauges, which the table `metrics` needs.
     pub(crate) fn close_with_ends(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Closed> {
         let Closing { open, parts, dead_until, set_back } = closing;
         let fresh = Part::into_merged(parts);
@@ -108,7 +111,7 @@ impl Closer {
         Some(Closed { window, ended })
     }
 
-    /// The full state at a cut.
+    /// The full aggregation state at the moment of `cut`: the known series, and the open window's data.
     pub fn state(&self, cut: &Cut) -> State {
         let open = Part::merged(&cut.parts);
         let mut all: Vec<(SeriesState, Option<Data>)> = Vec::with_capacity(self.known.len() + open.len());

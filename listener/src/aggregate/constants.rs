@@ -1,5 +1,14 @@
-//! The listener's constant fields as tags of the series in windows. They are added when a series is first seen, so a value
-//! only pays for a few more bytes in the key by which its series is looked up.
+//! Adds an input's *constant fields* as tags to its statsd series. Constant fields are keys and values from the
+//! configuration that every message of the input gets:
+//!
+//! ```text
+//! constant fields   env=prod
+//! line              hits:1|c|#region:eu
+//! series            hits, with the tags env=prod and region=eu
+//! ```
+//!
+//! The tags are added when a series is first seen. Each later value only costs a few more bytes in the key by which its
+//! series is looked up.
 use super::{Aggregator, Refused, overflowed};
 use metlog_formats::Revision;
 use metlog_formats::statsd::{Sample, canonical, canonical_in};
@@ -8,12 +17,12 @@ use sha2::{Digest, Sha256};
 
 type Tags = Vec<(String, String)>;
 
-/// The constants of the records that values come from.
+/// The constant fields of the journal records whose values are being aggregated.
 #[derive(Debug, Default)]
 pub(super) struct Constants {
-    /// Each list that has been seen.
+    /// Every distinct list of constant fields seen so far.
     known: Vec<List>,
-    /// The index of the current record's, if it has any.
+    /// The index in `known` of the current record's list; `None` if the record has no constant fields.
     pub current: Option<usize>,
     key: Vec<u8>,
 }
@@ -22,33 +31,33 @@ pub(super) struct Constants {
 #[derive(Debug)]
 struct List {
     configured: Tags,
-    /// As carbon accepts them.
+    /// The configured fields as tags, with the characters that carbon forbids replaced.
     tags: Tags,
     hash: u64,
 }
 
 impl Constants {
-    /// The tags of the current record.
+    /// The current record's constant fields, as tags.
     pub fn tags(&self) -> &[(String, String)] {
         self.current.map_or(&[], |at| &self.known[at].tags)
     }
 }
 
-/// State files keep it, so it must be the same in every build.
+/// Hashes a list of constant fields. State files store this hash, so it must be the same in every build.
 fn hash(fields: &[(&str, &str)]) -> u64 {
     let texts = fields.iter().flat_map(|&(key, value)| [key, value]);
-    // UTF-8 never has this byte.
+    // 0xff separates the texts, because that byte never occurs in UTF-8.
     let digest = texts.fold(Sha256::new(), |hasher, text| hasher.chain_update(text).chain_update([0xff_u8])).finalize();
     u64::from_le_bytes(std::array::from_fn(|at| digest[at]))
 }
 
 impl Aggregator {
-    /// Identifies the current record's constants; 0 if it has none.
+    /// A hash of the current record's constant fields; 0 if the record has none.
     pub(crate) fn constants_hash(&self) -> u64 {
         self.constants.current.map_or(0, |at| self.constants.known[at].hash)
     }
 
-    /// Gives these tags to the series of later values, except for the keys that they have.
+    /// Sets the constant fields for the values that follow. A value's own tag wins over a field with the same key.
     pub(crate) fn set_constants(&mut self, fields: &[(&str, &str)]) {
         let Constants { known, current, .. } = &mut self.constants;
         *current = (!fields.is_empty()).then(|| {
@@ -65,10 +74,11 @@ impl Aggregator {
         });
     }
 
-    /// The series of a value whose record has the constants with this index.
+    /// Finds or creates the series of a value whose record has the list of constant fields with the index `at`.
     pub(super) fn find_with(&mut self, at: usize, revision: Revision, sample: &Sample<'_>) -> Result<u32, Refused> {
         let Constants { known, key, .. } = &mut self.constants;
-        // No sender's tags have a line break.
+        // The lookup key is the raw tags, a line break and the list's index. A sender's tags never contain a line
+        // break, so the key cannot equal the tags of another line.
         key.clear();
         key.extend_from_slice(sample.tags);
         key.push(b'\n');

@@ -1,7 +1,19 @@
-//! Running totals of cumulative series, so that each increase is counted once. Updated in journal order.
+//! Converts the running totals of cumulative metrics, such as OpenTelemetry's sums, into increases, so that each
+//! increase is counted once. Totals are processed in journal order.
 //!
-//! Processes with equal resources write the same series, and so do a process and its successor while they overlap. Each
-//! counts from its own start time, so a total is kept for each series and start time: for each *writer*.
+//! Several processes may write the same series: those with equal resource attributes, and a process and its replacement
+//! while they overlap. Each process counts from its own start time, so the last total is kept for each pair of series
+//! and start time. Such a pair is called a *writer*.
+//!
+//! ```text
+//! start time   time    total   increase
+//! 10:00        10:01   5       5          a new writer counts in full
+//! 10:00        10:02   8       3
+//! 10:02        10:03   4       4          another start time, so another writer
+//! 10:00        10:03   9       1
+//! ```
+//!
+//! A segment is always replayed by the rules under which it was written. Each version of those rules is a *revision*.
 mod succession;
 
 pub use succession::Histories;
@@ -14,7 +26,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use succession::History;
 
-/// If there are too many writers, those not heard from for this long (µs) are evicted.
+/// If there are too many writers, those that have sent nothing for this long (µs) are evicted.
 const IDLE_MICROS: i64 = 3_600_000_000;
 const NOT_NEWER: &str = "duplicate_or_older_point";
 
@@ -26,7 +38,8 @@ pub struct Totals {
     writers: Arc<HashMap<Key, Last>>,
     #[serde(skip)]
     pub(crate) histories: Arc<Histories>,
-    /// No writer is idle before this time (µs), so that a full table is not searched for each rejected point.
+    /// The earliest time (µs) at which a writer can become idle. Until then, a full table is not searched again for
+    /// each rejected point.
     #[serde(skip)]
     next_idle_at: i64,
 }
@@ -53,16 +66,18 @@ impl Totals {
         self.writers.is_empty()
     }
 
-    /// Records a total and returns the increase since its writer's previous one, and whether those two add up to it
-    /// exactly. After a reset, and for a new writer, the increase is the whole total, except that
-    /// - a first total without a start time, or one that starts at its own time, is only a baseline;
-    /// - a new writer may continue the total of the one before it: see [`succession`].
+    /// Records a total, and returns its increase since the writer's previous total. The returned flag is true if the
+    /// previous total plus the increase gives the new total exactly, so that a reader can rebuild the total.
     ///
-    /// `constants` is a hash of the constant fields that its row gets. A row with other ones than the row before begins
-    /// another stored series, which has no total to add to.
+    /// After a reset, and for a new writer, the increase is the whole total. There are two exceptions:
+    /// - A first total without a start time, or one that starts at its own time, is only a baseline with no increase.
+    /// - A new writer may continue the total of the previous writer: see [`succession`].
+    ///
+    /// `constants` is a hash of the constant fields that the total's row gets. If the hash differs from the previous
+    /// row's, the row begins another stored series, which has no previous total, so the flag is false.
     ///
     /// # Errors
-    /// The reason it was rejected.
+    /// The reason why the total was rejected.
     pub fn advance(
         &mut self,
         series: SeriesId<'_>,
@@ -84,7 +99,7 @@ impl Totals {
                 let is_exact = |(then, now): (&f64, &f64)| now.is_nan() || then + (now - then) == *now;
                 adds_up = history.time == last.time && history.constants == constants;
                 adds_up &= last.numbers.iter().zip(&total.numbers).all(is_exact);
-                // Adding can only make a scale coarser.
+                // A reader that adds up histograms can only reach a coarser scale, so a finer one cannot be rebuilt.
                 adds_up &= total.scale <= last.scale;
                 last.increase(&total)
             }
@@ -100,7 +115,8 @@ impl Totals {
         if let Some(increase) = increase.as_ref().filter(|increase| increase.since < total.time) {
             history.peak_rate = history.peak_rate_with(&increase.by.numbers, increase.since, total.time);
         }
-        // A sum that comes back needs its total, but one that is never sent does not.
+        // If a missing number, such as a histogram's sum, comes back, the total cannot be rebuilt from increases. A
+        // number that is always missing does no harm.
         let lacks_number = total.numbers.iter().any(|number| number.is_nan());
         adds_up &= lacks_number || !history.lacked_number;
         history = History { time: total.time, constants, lacked_number: lacks_number, ..history };
@@ -108,11 +124,11 @@ impl Totals {
         Ok((self.record(writer, total, increase, received_at), adds_up))
     }
 
-    /// Like [`Totals::advance`], for a journal of the second revision: every new writer counts in full, unless its first
-    /// total starts at its own time.
+    /// Like [`Totals::advance`], for a journal of the second revision: every new writer counts in full, unless its
+    /// first total starts at its own time.
     ///
     /// # Errors
-    /// The reason it was rejected.
+    /// The reason why the total was rejected.
     pub fn increase(
         &mut self,
         series: SeriesId<'_>,
@@ -128,7 +144,8 @@ impl Totals {
         Ok(self.record(writer, total, increase, received_at))
     }
 
-    /// The key of a total's writer, if the total is newer than its last one, or there is room for another writer.
+    /// Returns the key of a total's writer. Fails if the total is not newer than the writer's last total, or if there
+    /// is no room for a new writer.
     fn admit(
         &mut self,
         series: SeriesId<'_>,
@@ -136,7 +153,7 @@ impl Totals {
         now: i64,
         writers_max: usize,
     ) -> Result<Key, &'static str> {
-        // The zero is no field of an identity, so this key is never one of the first revision's.
+        // No field of a series' identity begins with a zero byte, so this key never equals a key of the first revision.
         let key = key(&[series.bytes, &[0], &total.start.to_le_bytes()]);
         if !self.writers.contains_key(&key) {
             self.adopt(series.first_revision, total.start, key);
@@ -153,7 +170,7 @@ impl Totals {
     /// Like [`Totals::increase`], for a journal of the first revision: one total per series, whatever its start time.
     ///
     /// # Errors
-    /// The reason it was rejected.
+    /// The reason why the total was rejected.
     pub fn first_revision_increase(
         &mut self,
         series: &[u8],
@@ -170,7 +187,8 @@ impl Totals {
         Ok(self.record(key, total, increase, received_at))
     }
 
-    /// Continues a total that the first revision kept for this writer.
+    /// Moves a total that the first revision kept for the series to `new_key`, if that total has this writer's start
+    /// time.
     fn adopt(&mut self, series: &[u8], start: u64, new_key: Key) {
         let old_key = key(&[series]);
         if self.writers.get(&old_key).is_some_and(|last| last.start == start) {
@@ -190,11 +208,12 @@ impl Totals {
         if self.writers.len() < writers_max { Ok(()) } else { Err("too_many_series") }
     }
 
-    /// Keeps a total, and returns its increase: all of it if there is no other.
+    /// Saves a writer's latest total. Returns `increase`, or the whole total if `increase` is `None`.
     fn record(&mut self, key: Key, total: Total, increase: Option<Delta>, received_at: i64) -> Delta {
         let writers = Arc::make_mut(&mut self.writers);
         let Total { start, time, mut numbers, scale, buckets, .. } = total.clone();
-        // A missing number leaves what has been counted of it unchanged, so that the next increase includes the gap.
+        // For a missing (NaN) number, keep the amount that was counted so far, so that the next increase covers the
+        // gap.
         for (at, number) in numbers.iter_mut().enumerate().filter(|(_, number)| number.is_nan()) {
             *number = match (&increase, writers.get(&key)) {
                 (None, _) => 0.0,
@@ -212,7 +231,7 @@ fn key(parts: &[&[u8]]) -> Key {
     std::array::from_fn(|at| digest[at])
 }
 
-/// No increase: the total was reached at an unknown earlier time.
+/// An increase of zero, for a first total that was reached at an unknown earlier time.
 fn baseline(total: &Total) -> Delta {
     let by = Total { numbers: vec![0.0; total.numbers.len()], buckets: Buckets::new(), ..total.clone() };
     Delta { since: total.time, by, is_whole: false }

@@ -1,8 +1,18 @@
-//! Keeps a gauge's value for longer than its series lives, since its sender may go on with a change such as `-1`.
+//! Keeps a statsd gauge's value after its series has expired, because the sender may continue with a relative change:
 //!
-//! The value of a series that ends is put aside under a hash, or else the gauge is repeated. When the constant fields
-//! of an input change, each of its gauges becomes another series. With its next value, that takes over from the former
-//! one, which ends. All of this follows from the journal alone, so a replay gives the same rows.
+//! ```text
+//! 10:00   queue:50|g    the gauge is 50
+//!         ...           the series expires after `idle_after`, and the value is put aside
+//! 12:00   queue:-1|g    the gauge is 49, not -1
+//! ```
+//!
+//! The value of an expired series is *put aside* under a hash of the series. Alternatively, if `repeats` is set, the
+//! gauge is repeated into new windows, so that the series does not expire.
+//!
+//! When the constant fields (configured tags) of an input change, each of the input's gauges becomes another series.
+//! With its first value, the new series takes over the value of the former series, which ends.
+//!
+//! All of this follows from the journal alone, so a replay gives the same rows.
 use super::Aggregator;
 use super::identity::Identity;
 use super::index::{UNSET, is_unset};
@@ -15,44 +25,46 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// How many lists of constant fields are remembered for each input. A new gauge is looked for under each.
+/// How many lists of constant fields are remembered for each input. A new gauge's former series is looked for under
+/// each list.
 const LISTS_MAX: usize = 16;
-/// Estimated memory of a value that was put aside, with its copy in a state that is being written. It decides which
-/// values a replay forgets, so it is part of the journal's format.
+/// Estimated memory of a value that was put aside, including its copy in a state that is being saved. This estimate
+/// decides which values a replay forgets, so it is part of the journal's format.
 const IDLE_BYTES: usize = 128;
-/// Those values may take this fraction of the memory for series, on top of it.
+/// The values that were put aside may use this fraction of the memory for series, in addition to that memory.
 const IDLE_FRACTION: usize = 8;
 
 type Tags = Vec<(String, String)>;
 type Key = [u8; 16];
 
-/// What is known of gauges besides their series. It has a section of its own in the state file. Cheap to clone.
+/// The state of gauges that outlives their series. Saved in a section of its own in the state file. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Gauges {
-    /// True if idle gauges are repeated. It is here so that a segment is replayed with the setting that it had.
+    /// True if idle gauges are repeated. The setting is saved with the state, so that a replay uses the setting that
+    /// its segment was written with.
     pub repeats: bool,
     idle: Arc<HashMap<Key, Idle>>,
-    /// The values of the series whose last window ended at or before this have been put aside.
+    /// Every gauge whose last window ended at or before this time has had its value put aside.
     pub(super) aside_until: i64,
-    /// How many values had to be forgotten.
+    /// How many values that were put aside have been dropped for lack of room.
     forgotten: u64,
-    /// For each input, the constant tags that it has had. The current ones come last.
+    /// For each input, the lists of constant tags that the input has had. The current list comes last.
     lists: Arc<BTreeMap<u16, Vec<Tags>>>,
 }
 
-/// The value of a series that has ended.
+/// The value of a gauge whose series has expired.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct Idle {
     value: f64,
-    /// The end of its last window.
+    /// The end of the series' last window.
     since: i64,
 }
 
-/// State files keep it, so it must be the same in every build.
+/// Hashes a gauge's name and tags. State files store this hash, so it must be the same in every build.
 fn key(identity: &Identity) -> Key {
     let tags = identity.tags.iter().flat_map(|(key, value)| [key.as_str(), value.as_str()]);
     let texts = [&*identity.name].into_iter().chain(tags);
-    // UTF-8 never has this byte.
+    // 0xff separates the texts, because that byte never occurs in UTF-8.
     let digest = texts.fold(Sha256::new(), |hasher, text| hasher.chain_update(text).chain_update([0xff_u8])).finalize();
     std::array::from_fn(|at| digest[at])
 }
@@ -67,7 +79,7 @@ impl Gauges {
         Arc::make_mut(&mut self.idle).remove(&key).map(|idle| idle.value)
     }
 
-    /// Forgets the values that have been idle for longest.
+    /// Keeps at most `count` values, and forgets those that have been idle for longest.
     fn limit_to(&mut self, count: usize) {
         let excess = self.idle.len().saturating_sub(count);
         if excess == 0 {
@@ -89,7 +101,8 @@ impl Aggregator {
         self.gauges.forgotten
     }
 
-    /// Says which input the next values come from, after [`Aggregator::set_constants`]; 0 if that is not known.
+    /// Sets the input that the next values come from; 0 if the input is unknown. Call this after
+    /// [`Aggregator::set_constants`].
     pub(crate) fn set_input(&mut self, input: u16) {
         self.input = input;
         let tags = self.constants.tags();
@@ -103,13 +116,12 @@ impl Aggregator {
         lists.drain(..lists.len().saturating_sub(LISTS_MAX));
     }
 
-    /// At the start of a window, repeats the gauges that would end or puts their values aside, and ends the idle
-    /// series.
+    /// Expires idle series at the start of a window. A gauge that would expire is repeated, or has its value put aside.
     pub(super) fn expire(&mut self) {
         let dead_until = self.dead_until();
-        // Gauges that nobody sends any longer must leave room for new series.
+        // Stop repeating when the index is nearly full, so that abandoned gauges leave room for new series.
         if self.gauges.repeats && !self.index.is_nearly_full() {
-            // Rows for Graphite end one window before their series does.
+            // Repeat one window early, because Graphite's rows for an idle series stop one window before it expires.
             for at in self.index.gauges_between(self.gauges.aside_until, dead_until + self.open.length) {
                 let value = self.index.at(at).gauge;
                 self.put_gauge(at, value);
@@ -117,7 +129,7 @@ impl Aggregator {
         }
         for at in self.index.gauges_between(self.gauges.aside_until, dead_until) {
             let series = self.index.at(at);
-            // A gauge without a value starts at zero anyway.
+            // A zero need not be kept, because a gauge without a value starts at zero anyway.
             if series.gauge != 0.0 {
                 let idle = Idle { value: series.gauge, since: series.last_value };
                 Arc::make_mut(&mut self.gauges.idle).insert(key(&series.identity), idle);
@@ -129,7 +141,8 @@ impl Aggregator {
         self.index.sweep(dead_until);
     }
 
-    /// Gives a gauge without a value the one that it had before, as this series or with former constants.
+    /// Restores the previous value of a gauge that has none. The value was either put aside, or belongs to the series
+    /// that the gauge had under the input's former constant fields.
     #[cold]
     pub(super) fn resume_gauge(&mut self, at: u32, revision: Revision, sample: &Sample<'_>) {
         let identity = Arc::clone(&self.index.at(at).identity);
@@ -148,7 +161,7 @@ impl Aggregator {
         self.index.at(at).gauge = value.unwrap_or_default();
     }
 
-    /// Takes a gauge's value away, and ends its series if that is alive.
+    /// Removes and returns a gauge's value, and ends the gauge's series if it is alive.
     fn end_gauge(&mut self, identity: &Identity) -> Option<f64> {
         let Some(at) = self.index.find_alive(identity) else { return self.gauges.take(identity) };
         let value = Some(self.index.at(at).gauge).filter(|value| !is_unset(*value))?;
@@ -156,7 +169,7 @@ impl Aggregator {
         Some(value)
     }
 
-    /// Writes a value that nobody has sent into the open window, for a series that has not been swept.
+    /// Writes a gauge value that no client has sent into the open window. The series must not have expired yet.
     fn put_gauge(&mut self, at: u32, value: f64) {
         self.index.prolong(at, self.open.end);
         let series = self.index.at(at);

@@ -1,4 +1,4 @@
-//! What tells one series from another, and how long that may be.
+//! The identity of a statsd series (its kind, name and tags), and the limits on the identity's length.
 use metlog_formats::statsd::MetricKind;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Bytes of its name and tags.
+    /// The combined length of the name and the tags, in bytes.
     pub fn text_bytes(&self) -> usize {
         self.name.len() + self.tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
     }

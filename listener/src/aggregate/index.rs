@@ -1,8 +1,12 @@
-//! The series index used by intake: series are looked up by a line's raw bytes and kept once under a sanitised name.
+//! The index in which intake finds the series of each statsd line.
+//!
+//! A *spelling* is a name and tags exactly as a client sent them. Several spellings can sanitise to the same series,
+//! for example `hits|#a:1,b:2` and `hits|#b:2,a:1`. The index keeps each series once, and caches its spellings, so that
+//! a known line needs no sanitising.
 //!
 //! A series is **alive** in a window if it received a value within `idle_after` of the window's start. This depends
-//! only on the series' last window, so it is the same live and on replay, no matter when dead series are freed: a few
-//! at the end of each window (`sweep`), never all at once.
+//! only on the series' last window, so a replay finds the same series alive, no matter when the memory of dead series
+//! is freed. `sweep` frees a few dead series at each new window, never all at once.
 //!
 //! Hashes are stored so that growing the table does not rehash every name while intake waits.
 use super::Refused;
@@ -14,17 +18,18 @@ use metlog_model::wire::short::equal;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::{Arc, LazyLock};
 
-/// Spellings cached per series; beyond this, all spellings are looked up again.
+/// The average number of spellings that are cached per series. Beyond that, the whole cache is cleared.
 const SPELLINGS_PER_SERIES: usize = 4;
 const SPELLINGS_MIN: usize = 4_096;
-/// Spellings may take twice the text of the live series, plus this. Sanitising drops characters, so a spelling can be
-/// far longer than the name that it stands for.
+/// The cached spellings may take twice the text of the live series, plus this many bytes. Sanitising drops characters,
+/// so a spelling can be far longer than its sanitised name.
 const SPELLING_BYTES_MIN: usize = 4 << 20;
-/// Number of series checked for expiry at the end of a window.
+/// Number of series checked for expiry when a new window begins.
 const SWEEP: usize = 4_096;
-/// Number checked for each new series.
+/// Number of series checked for expiry whenever a new series is added.
 const SWEPT_PER_NEW: usize = 4;
-/// Stands for the value of a gauge that has none: it is new, or another series has taken over. No sum gives this NaN.
+/// The value of a gauge that has none, because the gauge is new or its value has moved to another series. No arithmetic
+/// produces this particular NaN.
 pub const UNSET: f64 = f64::from_bits(0x7ff8_0000_0000_0002);
 
 /// True for [`UNSET`].
@@ -33,7 +38,7 @@ pub fn is_unset(value: f64) -> bool {
     value.to_bits() == UNSET.to_bits()
 }
 
-/// Fills the place of a forgotten series, so that its text is freed.
+/// A placeholder identity for a freed entry, so that the old series' text is released.
 static VACANT: LazyLock<Arc<Identity>> =
     LazyLock::new(|| Arc::new(Identity { kind: MetricKind::Counter, name: "".into(), tags: Arc::default() }));
 
@@ -45,10 +50,10 @@ pub struct Series {
     pub last_value: i64,
     /// A gauge's value, or [`UNSET`].
     pub gauge: f64,
-    /// Its slot in this epoch's part.
+    /// The series' slot in the open window's current part. Valid only if `epoch` equals the aggregator's epoch.
     pub slot: u32,
     pub epoch: u32,
-    /// Incremented when the entry is reused for another series, which invalidates the old one's spellings.
+    /// Incremented when the entry is freed, which invalidates the cached spellings of the old series.
     generation: u32,
     is_free: bool,
 }
@@ -63,13 +68,13 @@ struct Spelling {
     generation: u32,
 }
 
-/// All series.
+/// All series, and the cache of their spellings.
 #[derive(Debug, Default)]
 pub struct Index {
     series: Vec<Series>,
     free: Vec<u32>,
     spellings: HashTable<Spelling>,
-    /// Index and hash of each series.
+    /// Finds a series by its sanitised identity. Each entry is the series' position in `series`, and its hash.
     clean: HashTable<(u32, u32)>,
     hasher: DefaultHashBuilder,
     pub(super) spelling_bytes: usize,
@@ -103,7 +108,7 @@ impl Index {
         &mut self.series[at as usize]
     }
 
-    /// The series index for a previously seen spelling.
+    /// The position of the series with this spelling, if the spelling is cached.
     #[inline(always)]
     pub fn find(&self, kind: MetricKind, name: &[u8], tags: &[u8]) -> Option<u32> {
         let hash = hash_of(&self.hasher, kind, name, tags);
@@ -118,7 +123,7 @@ impl Index {
     /// Finds or creates the series for a sanitised name, and caches its spelling.
     ///
     /// # Errors
-    /// Where the name or its tags are too long, or there is no room for another series.
+    /// If the name or its tags are too long, or there is no room for another series.
     pub fn admit(
         &mut self,
         kind: MetricKind,
@@ -126,14 +131,14 @@ impl Index {
         name: &str,
         tags: Vec<(String, String)>,
     ) -> Result<u32, Refused> {
-        // The default allocates nothing.
+        // An empty `Arc::default()` needs no allocation.
         let tags = if tags.is_empty() { Arc::default() } else { tags.into() };
         let at = self.find_or_create(Identity { kind, name: name.into(), tags })?;
         self.remember(kind, raw_name, raw_tags, at);
         Ok(at)
     }
 
-    /// Like [`Index::admit`], for a series that no line spells.
+    /// Like [`Index::admit`], but caches no spelling. The listener's own series have none.
     pub fn find_or_create(&mut self, identity: Identity) -> Result<u32, Refused> {
         let hash = self.clean_hash(&identity);
         if let Some(at) = self.place_of(&identity, hash) {
@@ -143,7 +148,7 @@ impl Index {
         Ok(self.insert(Arc::new(identity), hash))
     }
 
-    /// Puts back a series of a [`super::State`], whatever the limits are by now.
+    /// Restores a series from a saved [`super::State`], even if the series exceeds the current limits.
     pub fn restore(&mut self, identity: Arc<Identity>, last_value: i64, gauge: f64) {
         self.alive.add(last_value, Load::of(&identity));
         let hash = self.clean_hash(&identity);
@@ -170,7 +175,7 @@ impl Index {
     }
 
     fn insert(&mut self, identity: Arc<Identity>, hash: u32) -> u32 {
-        // Dead series must not accumulate, however high the churn.
+        // Free a few dead series for each new one, so that they cannot accumulate however fast series come and go.
         self.forget_some(SWEPT_PER_NEW);
         let at = match self.free.pop() {
             Some(at) => {
@@ -205,8 +210,8 @@ impl Index {
         self.spellings.insert_unique(widened(hash), spelling, |known| widened(known.hash));
     }
 
-    /// Its first value in the window that ends at `end`. False, and nothing is changed, where it is not alive and
-    /// there is no room for it. `dead_until`: a series whose last window ended there or before is dead.
+    /// Records a series' first value in the window that ends at `end`. A series whose last window ended at or before
+    /// `dead_until` is dead. Returns false, and changes nothing, if the series is new or dead and there is no room.
     pub fn revive(&mut self, at: u32, end: i64, dead_until: i64) -> bool {
         let series = &mut self.series[at as usize];
         let was_alive = series.last_value > dead_until.max(self.swept_until) && series.last_value > 0;
@@ -223,7 +228,7 @@ impl Index {
         true
     }
 
-    /// Makes the window that ends at `end` the last one of a series that has not been swept.
+    /// Keeps a series alive by making the window that ends at `end` its last one. The series must not have been swept.
     pub fn prolong(&mut self, at: u32, end: i64) {
         let series = &mut self.series[at as usize];
         let load = Load::of(&series.identity);
@@ -237,8 +242,8 @@ impl Index {
         (self.series[at as usize].last_value > self.swept_until.max(0)).then_some(at)
     }
 
-    /// The gauges with a value whose last window ended after `after`, and not after `until`. If there are any, it is
-    /// linear in the number of series.
+    /// The gauges that have a value, and whose last window ended after `after` but not after `until`. If there are any,
+    /// this scans all series.
     pub fn gauges_between(&self, after: i64, until: i64) -> Vec<u32> {
         if !self.alive.has_gauges_until(until) {
             return Vec::new();
@@ -262,7 +267,7 @@ impl Index {
         self.forget_some(SWEEP);
     }
 
-    /// Frees any dead series among the next few.
+    /// Checks the next `few` entries, in a cycle through all series, and frees those that are dead.
     fn forget_some(&mut self, few: usize) {
         for _ in 0..few.min(self.series.len()) {
             self.hand = if self.hand + 1 < self.series.len() { self.hand + 1 } else { 0 };
@@ -274,8 +279,8 @@ impl Index {
         }
     }
 
-    /// After the wall clock is set back, clamps each series' last value time to `latest`; otherwise it would live until
-    /// the clock caught up. Linear in the number of series.
+    /// After the wall clock is set back, clamps each series' last value time to `latest`. A series would otherwise stay
+    /// alive until the clock caught up. Scans all series.
     pub fn clock_was_set_back(&mut self, latest: i64) {
         for at in 0..self.series.len() {
             let series = &mut self.series[at];
@@ -320,7 +325,8 @@ impl Series {
     }
 }
 
-/// Cheaper than a tuple's `Hash`: spellings that concatenate to the same bytes may share a hash.
+/// Hashes a spelling. Cheaper than a tuple's `Hash`, because no lengths are hashed; a name and tags that concatenate to
+/// the same bytes may therefore collide.
 #[inline(always)]
 fn hash_of(hasher: &DefaultHashBuilder, kind: MetricKind, name: &[u8], tags: &[u8]) -> u32 {
     let mut state = hasher.build_hasher();
@@ -332,8 +338,8 @@ fn hash_of(hasher: &DefaultHashBuilder, kind: MetricKind, name: &[u8], tags: &[u
     state.finish() as u32
 }
 
-/// A stored hash, as the tables need it. Hashes are stored because reading every name again when a table grows would
-/// stall intake.
+/// Widens a stored 32-bit hash to the 64 bits that the tables need. Hashes are stored because reading every name again
+/// when a table grows would stall intake.
 #[inline(always)]
 fn widened(hash: u32) -> u64 {
     u64::from(hash) << 32 | u64::from(hash)

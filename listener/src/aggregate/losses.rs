@@ -1,7 +1,9 @@
-//! The history of clients' losses: counters that the listener adds to the open window itself.
+//! Counters of the messages that clients have lost. The listener adds these counters to the open statsd window itself,
+//! so that losses can be charted over time.
 //!
-//! They follow from the journal's datagrams, so a replay makes the same rows. They are not values, since nobody sent
-//! them, and so the ledger does not count them. They are series like any other, within the same limits.
+//! The counts follow from the journal's datagrams, so a replay makes the same rows. No client sent these counters, so
+//! the ledger (the listener's account of its messages) does not count them. Otherwise the counters are ordinary series,
+//! within the same limits.
 use super::identity::Identity;
 use super::{Aggregator, Refused, overflowed};
 use metlog_formats::Revision;
@@ -9,15 +11,15 @@ use metlog_formats::statsd::MetricKind;
 use metlog_model::window::LOSS_COUNTERS;
 
 impl Aggregator {
-    /// Adds to a logger's [`LOSS_COUNTERS`], in their order.
+    /// Adds `counts` to a logger's [`LOSS_COUNTERS`]. Both arrays have the same order.
     #[cold]
     pub(crate) fn add_losses(&mut self, revision: Revision, logger: &str, counts: [f64; 2]) {
-        // Such a segment was written, and perhaps delivered, without them.
+        // A segment of the first revision was written, and perhaps delivered, without these counters.
         if revision == Revision::First {
             return;
         }
         for (name, count) in LOSS_COUNTERS.into_iter().zip(counts).filter(|(_, count)| *count != 0.0) {
-            // A refusal has been counted by name, and the ledger still has the loss.
+            // Ignore a refusal: it has been counted under the counter's name, and the ledger still records the loss.
             let _ = self.add_loss(name, logger, count);
         }
     }

@@ -1,8 +1,17 @@
-//! Aggregation: statsd values into one open window, and a closed window into its rows.
+//! Aggregates statsd values into *windows*, one for each flush interval, and turns each closed window into rows.
 //!
-//! Pure: the caller supplies the time. Two halves run side by side: [`Aggregator`] accepts values and is cheap enough
-//! for intake; [`Closer`] builds rows from finished windows and states from cuts. Exactly one window is open at any
-//! moment. Everything can be saved and restored ([`State`]), so a window survives a restart partway through.
+//! ```text
+//! 10:00:01  hits:1|c
+//! 10:00:07  hits:2|c    ->  the window that ends at 10:00:10 has the row: hits, count 3
+//! ```
+//!
+//! The work is split into two halves that run side by side. [`Aggregator`] accepts values, and is cheap enough to run
+//! during intake. [`Closer`] does the expensive work of building rows and states. Neither reads a clock; the caller
+//! supplies the time.
+//!
+//! Exactly one window is open at any moment. A *cut* is a snapshot of that window, taken when a journal segment begins.
+//! The cut is saved as a [`State`], so a window survives a restart partway through. Each cut freezes the values so far
+//! as an immutable *part* of the window, and later values go into a new part.
 mod census;
 mod closer;
 mod constants;
@@ -43,7 +52,7 @@ pub const WINDOW_BYTES_MAX: usize = 256 << 20;
 /// The open window gets this fraction of [`WindowConfig::memory_bytes`], and the series get the rest.
 const WINDOW_FRACTION: usize = 4;
 
-/// Why a value was refused here.
+/// Why the aggregator refused a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refused {
     /// The name or a tag cannot be used.
@@ -59,7 +68,7 @@ pub enum Refused {
 }
 
 impl Refused {
-    /// The reason it is counted under.
+    /// The label under which this refusal is counted.
     pub const fn reason(self) -> &'static str {
         match self {
             Refused::Name(reason) => reason.reason(),
@@ -84,7 +93,7 @@ pub struct Open {
     lines: u64,
     /// The window's serial number: two windows can have the same end if the clock was set back.
     serial: u64,
-    /// Approximate memory used by its earlier parts.
+    /// Approximate memory used by the window's earlier parts.
     bytes: usize,
 }
 
@@ -94,18 +103,19 @@ pub struct Closing {
     open: Open,
     parts: Vec<Arc<Part>>,
     dead_until: i64,
-    /// Set if the next window is not a later one: each series' last value time is clamped to this.
+    /// Set if the clock was set back, so that the next window is not a later one. Each series' last value time is then
+    /// clamped to this time.
     set_back: Option<i64>,
 }
 
 impl Closing {
-    /// Number of values in it.
+    /// The number of values in the window.
     pub fn values(&self) -> u64 {
         self.open.values
     }
 }
 
-/// A snapshot of the open window and the overflow counts, for [`Closer::state`].
+/// A snapshot of the open window and of the counts of refused values, for [`Closer::state`].
 #[derive(Debug)]
 pub struct Cut {
     open: Open,
@@ -123,7 +133,7 @@ pub struct Aggregator {
     open: Open,
     index: Index,
     part: Part,
-    /// The current part's number: a series with a different epoch has no slot in it.
+    /// The current part's number. A series with a different epoch has no slot in the current part.
     epoch: u32,
     /// Earlier parts of the open window.
     cut: Vec<Arc<Part>>,
@@ -131,7 +141,7 @@ pub struct Aggregator {
     overflow: BTreeMap<String, u64>,
     constants: constants::Constants,
     gauges: Gauges,
-    /// The input of the current record; 0 if it is not known.
+    /// The input that the current journal record came from; 0 if unknown.
     input: u16,
 }
 
@@ -141,7 +151,7 @@ impl Aggregator {
     pub fn new(config: WindowConfig, hostname: Arc<str>, state: State, now: i64) -> (Aggregator, Closer) {
         let length = (config.flush_interval.as_micros() as i64).max(1);
         let State { mut open, series, data, overflow, gauges } = state;
-        // Losses are data, but not values.
+        // Check `data` as well as `values`, because the listener's counters of losses are not counted as values.
         if open.values == 0 && data.is_empty() && (open.end <= now || open.length != length) {
             open = Open { serial: open.serial + 1, ..Open::at(now, length, &hostname) };
         }
@@ -166,7 +176,8 @@ impl Aggregator {
                 part.slots.push((identity.clone(), data));
             }
         }
-        // The closer knows the series as of the last window; those in the open one arrive with its part.
+        // Give the closer only the series without data in the open window. It learns of the others when the window
+        // closes.
         let before = series.iter().zip(&identities).enumerate().filter(|(at, _)| !is_open[*at]).map(|(_, both)| both);
         let closer = Closer::new(before.map(|(series, identity)| (identity.clone(), series.last_value, series.gauge)));
         let cut = if part.slots.is_empty() { Vec::new() } else { vec![Arc::new(part)] };
@@ -190,7 +201,7 @@ impl Aggregator {
         (aggregator, closer)
     }
 
-    /// A series whose last window ended at or before this is dead in the open window.
+    /// A series whose last window ended at or before this time has expired as of the open window.
     fn dead_until(&self) -> i64 {
         self.open.end - self.open.length - self.config.idle_after.as_micros() as i64
     }
@@ -215,12 +226,13 @@ impl Aggregator {
         self.open.values
     }
 
-    /// The open window's serial number, if it holds more than this many values.
+    /// The open window's serial number, if the window holds more than `values` values.
     pub(crate) fn window_beyond(&self, values: u64) -> Option<u64> {
         (self.open.values > values).then_some(self.open.serial)
     }
 
-    /// True if the open window holds values or losses. Repeated gauges do not count: every window may have some.
+    /// True if the open window holds values or counters of losses. Repeated gauges do not count, because every window
+    /// may have some.
     pub(crate) fn has_open_data(&self) -> bool {
         let mut slots = self.cut.iter().flat_map(|part| &part.slots).chain(&self.part.slots);
         self.open.values > 0 || slots.any(|(identity, _)| identity.kind != MetricKind::Gauge)
@@ -231,7 +243,7 @@ impl Aggregator {
         self.index.alive()
     }
 
-    /// Refusals due to too many series, by name; `*` stands for the rest.
+    /// How many values were refused for too many series or tags, by name; `*` stands for all further names.
     pub fn overflow(&self) -> &BTreeMap<String, u64> {
         &self.overflow
     }
@@ -250,13 +262,14 @@ impl Aggregator {
     /// Adds one value to the open window.
     ///
     /// # Errors
-    /// [`Refused`]: nothing was added, and the refusal is counted by name where it is one of number.
+    /// [`Refused`], in which case nothing was added. Refusals for too many series or tags are also counted by name.
     #[inline(always)]
     pub fn add(&mut self, sample: &Sample<'_>) -> Result<(), Refused> {
         self.add_in(Revision::default(), sample, TimerTypes::UNKNOWN)
     }
 
-    /// Like [`Aggregator::add`], reading the name by the rules of a revision, which must always be the same.
+    /// Like [`Aggregator::add`], but sanitises the name by the rules of a revision of the journal's format. All calls
+    /// on one aggregator must use the same revision.
     #[inline(always)]
     pub(crate) fn add_in(&mut self, revision: Revision, sample: &Sample<'_>, types: TimerTypes) -> Result<(), Refused> {
         // Check this first, so that a refused series takes no index entry.
@@ -303,7 +316,8 @@ impl Aggregator {
         Ok(())
     }
 
-    /// In a full window, kinds that grow more slowly get some more room, so that one huge set does not blind all metrics.
+    /// Whether a value of this kind still fits into a full window. Kinds that grow slowly get extra room, so that one
+    /// huge set does not shut out all other metrics.
     #[cold]
     fn has_reserve(&self, kind: MetricKind) -> bool {
         let reserve = match kind {
@@ -356,7 +370,7 @@ impl Aggregator {
     fn end_part(&mut self) {
         if !self.part.slots.is_empty() {
             self.open.bytes += self.part.bytes;
-            // Growing would copy all slots while intake waits.
+            // Preallocate the next part, because growing it would copy all slots while intake waits.
             let slots = Vec::with_capacity(self.part.slots.len() * 9 / 8);
             self.cut.push(Arc::new(std::mem::replace(&mut self.part, Part { slots, bytes: 0 })));
             self.epoch = self.epoch.wrapping_add(1);
@@ -437,7 +451,7 @@ fn overflowed(overflow: &mut BTreeMap<String, u64>, name: &str) {
     *overflow.entry(name.to_owned()).or_default() += 1;
 }
 
-/// Both halves run sequentially, for replay and tests.
+/// Both halves of aggregation, run one after the other, for replay and tests.
 #[derive(Debug)]
 pub struct Windows {
     /// Accepts values.

@@ -1,7 +1,7 @@
-//! The part of a window between two cuts: the values of each series that had any.
+//! A *part* of a statsd window: the aggregate of each series that had values during a stretch of the window.
 //!
-//! The open window is a list of parts. Each new segment starts a new part, so a segment's start state is a list of
-//! immutable parts that can be written while the window keeps filling.
+//! The open window is a list of parts. Each new journal segment starts a new part. The earlier parts are then
+//! immutable, so they can be saved as the segment's start state while the window keeps filling.
 use super::identity::Identity;
 use super::timer::Samples;
 use hashbrown::{HashMap, HashSet};
@@ -35,7 +35,7 @@ impl Data {
         }
     }
 
-    /// Its kind.
+    /// The kind of metric that this aggregates.
     pub fn kind(&self) -> MetricKind {
         match self {
             Data::Counter(_) => MetricKind::Counter,
@@ -79,7 +79,7 @@ impl Data {
         }
     }
 
-    /// Its row for the window.
+    /// Converts the aggregate to the data of the window's row.
     pub fn row(self, percentiles: &[f64]) -> MetricData {
         match self {
             Data::Counter(count) => MetricData::Counter { count },

@@ -16,7 +16,7 @@ pub struct State {
     /// The open window's data, by series index.
     pub(super) data: Vec<(u32, Data)>,
     pub(super) overflow: BTreeMap<String, u64>,
-    /// Saved as a section of its own, which earlier releases did not write.
+    /// The gauges' extra state. Saved as a separate section of the state file, which earlier releases did not write.
     #[serde(skip)]
     pub(crate) gauges: Gauges,
 }
@@ -48,28 +48,29 @@ impl SeriesState {
 }
 
 impl State {
-    /// Values in the window that it left open.
+    /// The number of values in the state's open window.
     pub fn open_values(&self) -> u64 {
         self.open.values
     }
 
-    /// End of that window, in µs; 0 if there never was one.
+    /// The end of the open window, in µs; 0 if there never was a window.
     pub fn window_end(&self) -> i64 {
         self.open.end
     }
 
-    /// That window's serial number.
+    /// The open window's serial number.
     pub fn window_serial(&self) -> u64 {
         self.open.serial
     }
 
-    /// The types of the open window's timers, which are saved apart, so that older programs can read the rest.
+    /// The statsd types with which the open window's timers were sent. The types are saved in a separate section of the
+    /// state file, so that older releases can read the rest.
     pub(crate) fn timer_types(&self) -> Vec<TimerTypes> {
         let types = |(_, data): &(u32, Data)| if let Data::Timer(samples) = data { Some(samples.types) } else { None };
         self.data.iter().filter_map(types).collect()
     }
 
-    /// The weights of the open window's sampled timers, by series index, for a section of their own.
+    /// The weights of the open window's sampled timers, by series index. The weights also have a separate section.
     pub(crate) fn timer_weights(&self) -> BTreeMap<u32, Box<Weights>> {
         let weights = |(series, data): &(u32, Data)| match data {
             Data::Timer(samples) => Some((*series, samples.weights.clone()?)),
@@ -102,7 +103,7 @@ impl State {
 pub mod v01 {
     use super::*;
 
-    /// All series and the open window, in sequence.
+    /// The saved state of version 0.1: the open window, and each series together with its data.
     #[derive(Debug, Clone, Default, Serialize, Deserialize)]
     pub struct State {
         open: OldOpen,

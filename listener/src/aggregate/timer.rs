@@ -1,9 +1,11 @@
-//! All samples of one timer in one window, and their exact statistics.
+//! All samples of one statsd timer in one window, and their exact statistics.
 //!
-//! Samples are kept as sorted runs of equal values, so memory is bounded by the distinct values and not by
-//! the rate. Sums are taken over the sorted values, so they do not depend on the order of arrival.
+//! Samples are kept as sorted *runs*, each a value with its count: 7, 3, 7, 7 becomes `[(3, 1), (7, 3)]`. Memory
+//! therefore depends on the number of distinct values, and not on the number of samples. Sums are taken over the sorted
+//! values, so they do not depend on the order of arrival.
 //!
-//! As in Etsy's statsd, sample rates change only `count`. The sketch weighs each sample by its own rate.
+//! As in Etsy's statsd, sample rates change only `count`. The sketch (a DDSketch, from which queries estimate
+//! percentiles) weighs each sample by its own rate.
 mod weights;
 
 pub(crate) use weights::Weights;
@@ -23,7 +25,7 @@ pub struct Samples {
     pending: Vec<f64>,
     /// Each distinct value with its number of samples, ascending.
     runs: Box<[(f64, u64)]>,
-    /// The number of samples, each divided by its rate.
+    /// The estimated number of events: the sum of 1 / rate over all samples.
     scaled: f64,
     #[serde(skip)]
     pub(super) types: TimerTypes,
@@ -142,7 +144,8 @@ impl Samples {
         })
     }
 
-    /// Etsy's statsd always includes a lone sample, whatever the percentile, and otherwise rounds half up.
+    /// The statistics of the samples within a percentile. Like Etsy's statsd, this always includes a lone sample,
+    /// whatever the percentile, and otherwise rounds the number of samples half up.
     fn percentile(&self, percent: f64, samples: u64) -> Option<Percentile> {
         let count = match samples {
             1 => 1,
@@ -157,8 +160,8 @@ impl Samples {
         Some(Percentile { percent, count, mean: sum / count as f64, bound, sum, sum_squares })
     }
 
-    /// A sketch counts in whole numbers, while the rate 0.4 gives a weight of 2.5. Each run's rounding error is carried
-    /// to the next run, so the count below any value is off by at most a half.
+    /// Encodes the samples as a sketch. A sketch counts in whole numbers, while the rate 0.4 gives a weight of 2.5.
+    /// Each run's rounding error is carried to the next run, so the count below any value is off by at most a half.
     fn sketch(&self) -> Vec<u8> {
         let mut sketch = DDSketch::new(Config::defaults());
         let mut carried = 0.0;

@@ -46,7 +46,7 @@ pub struct Config {
     pub receive_buffer: usize,
     /// If non-empty, the Metlog addresses accept only wire v1 datagrams signed with one of these keys.
     pub keys: Vec<SigningKey>,
-    /// A signed datagram older than this is a replay.
+    /// A signed datagram that is older than this is rejected as a replay.
     pub replay_window: Duration,
     /// The journal's budget, and when segments are synced and sealed.
     pub journal: JournalConfig,
@@ -100,10 +100,11 @@ pub struct Options {
     pub file_keys: Vec<metlog_logs::parse::Keys>,
     /// For each entry of `files`, where reading starts.
     pub file_starts: Vec<metlog_logs::files::Start>,
-    /// How many of the first entries of `files` are not followed. They only supply the settings for those files of the
-    /// other entries that they match.
+    /// The number of leading entries of `files` that are not followed. Such an entry only supplies settings for the
+    /// files of other entries that its pattern also matches.
     pub files_for_settings: usize,
-    /// The texts of queries. A rotation that one of them or a rule names keeps its own name as its logger.
+    /// The texts of queries that may mention a rotated log file. A rotated file that a query or a rule mentions keeps
+    /// its own name as its logger.
     pub file_mentions: Vec<String>,
     /// True if the files are read to their ends once, and not followed: see
     /// [`FilesStatus::finished`](crate::FilesStatus).
@@ -127,8 +128,8 @@ pub struct Options {
     pub journald: Option<JournaldConfig>,
     /// Set to describe the containers in `files` with what the Kubernetes API knows about their pods.
     pub kubernetes: Option<KubernetesConfig>,
-    /// True if segments are also sealed early to keep their rows small, unless input is too fast for that. This makes
-    /// more objects.
+    /// True if segments are also sealed early to limit the memory of their rows, unless input is too fast for that.
+    /// Sealing early makes more objects.
     pub saves_memory: bool,
     /// True if idle statsd gauges keep being sent and stored, as in Etsy's statsd.
     pub repeats_gauges: bool,
@@ -142,7 +143,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The texts of all rules and queries that may name a rotation, for [`metlog_logs::files::Naming::new`].
+    /// The texts of all rules and queries that may mention a rotated log file, for [`metlog_logs::files::Naming::new`].
     pub fn mentions(&self) -> Vec<String> {
         let filters = self.rules.rules.iter().map(|rule| rule.filter.to_string());
         filters.chain(self.file_mentions.iter().cloned()).collect()
@@ -250,11 +251,11 @@ pub struct JournalConfig {
 /// behaviour.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WindowConfig {
-    /// Length of a window; at least 100 ms. Windows begin at multiples of it since 1970 UTC.
+    /// The length of a window; at least 100 ms. Windows begin at multiples of this length since 1970 UTC.
     pub flush_interval: Duration,
     /// Timer percentiles: 90, 99.9; negative ones count from the top.
     pub percentiles: Vec<f64>,
-    /// A series idle for this long ends.
+    /// A series that gets no value for this long expires.
     pub idle_after: Duration,
     /// Maximum number of live series; values for further ones are rejected and counted by name.
     pub series_max: usize,

@@ -26,7 +26,7 @@ pub struct LoggerPattern {
 pub struct SubmitToken {
     /// The token's SHA-256.
     pub sha256: [u8; 32],
-    /// Seconds since 1970 UTC; `None` if it never expires.
+    /// When the token expires, in seconds since 1970 UTC; `None` for never.
     pub expires: Option<i64>,
     /// The loggers that the token's bearer may post to.
     pub loggers: Vec<LoggerPattern>,

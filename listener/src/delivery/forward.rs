@@ -1,5 +1,7 @@
-//! Delivery to gateways. Segments are sent as they are in the journal, and are decoded here only if a gateway cannot
-//! decode them, or counts a different number of messages.
+//! Delivery for a host that forwards its data to *gateways*, other listeners that write to the warehouse on its behalf.
+//!
+//! A segment is sent in the journal's own encoding, packed into an *envelope* (see `journal::envelope`). The host
+//! decodes a segment only if a gateway cannot decode it, or counts a different number of messages.
 use super::store::history;
 use super::{BACKOFF, SinkStates, blocking, note, pass_over, set_aside, set_aside_unreadable, wait};
 use crate::journal::envelope;
@@ -94,7 +96,8 @@ async fn offer(
     let Attempts { number, messages, .. } = *attempts;
     let _charged = outbox.config().budget.charge(Use::Sinks, envelope.len() as u64);
     while let Err(refused) = sink.send(envelope.clone(), messages).await {
-        // Rename only once. The new name is random, so a second refusal must have another cause.
+        // Another copy of the data directory has used this segment's number, so take a new name. Rename only once: the
+        // new name is random, so a second refusal must have another cause.
         if refused.kinds.contains(&Kind::Reused) && !attempts.is_renamed {
             match sink.rename(outbox.active_segment()).await {
                 Ok(name) => {

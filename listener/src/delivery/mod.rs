@@ -1,5 +1,8 @@
-//! Delivery: one task per sink, at that sink's own pace. A segment is retried until the sink has it or refuses it
-//! permanently; the journal keeps it until then.
+//! Delivers the journal's sealed segments to the sinks. Each sink has a task of its own, and goes at its own pace.
+//!
+//! A segment is retried until the sink has it or refuses it permanently, and the journal keeps the segment until then.
+//! A segment that is refused or unreadable is *set aside*: kept in the directory `set_aside` with a note of the reason,
+//! until an operator runs `metlog recover`.
 mod forward;
 mod probe;
 mod reports;
@@ -29,10 +32,11 @@ const BACKOFF: Backoff = Backoff::new(WAIT_MIN, Duration::from_secs(30));
 const NO_ROOM_WAIT: Duration = Duration::from_secs(5);
 const NO_ROOM: &str = "set_aside has used up its half of journal.budget, so delivery waits until there is room";
 
-/// A sink's queue may take this fraction of `journal.budget` on top of the budget, so a queue never displaces messages.
+/// A sink's queue may take this fraction of `journal.budget`, in addition to the budget, so that a queue never takes
+/// the journal's room.
 const QUEUE_FRACTION: u64 = 4;
 
-/// Held while a segment's note is read and replaced.
+/// Held while the note of a set-aside segment is read and replaced.
 static NOTING: Mutex<()> = Mutex::new(());
 
 /// The state of a sink, as reported to users.
@@ -128,7 +132,8 @@ async fn segment(
     states: &SinkStates,
 ) -> std::io::Result<bool> {
     let Some(number) = outbox.next_segment(sink.name()) else { return Ok(false) };
-    // A copy sink recognises retries by their content, so the content must always be the same.
+    // A copy sink (HTTP or Kafka) identifies what it has already delivered by content or position, so each attempt must
+    // give it the rows in the same order.
     let in_order = sink.role() == Role::Copy;
     let read =
         if matches!(sink.destination(), Destination::Parquet(_)) { Outbox::compact_batch } else { Outbox::batch };
@@ -152,8 +157,8 @@ async fn segment(
     let name = sink.name();
     let has_own_files = written.as_ref().is_ok_and(|receipt| receipt.set_aside > 0) && sink.role() == Role::Copy;
     blocking(outbox, move |outbox| outbox.acknowledge(name, number, written.is_err(), unreadable)).await?;
-    // A copy sink sets messages aside by itself, and would set more aside from the next segment. Wait until there is
-    // room.
+    // A copy sink writes refused messages into `set_aside` by itself, and might write more for the next segment. So
+    // wait until that directory has room.
     let mut has_paused = false;
     while has_own_files && !blocking(outbox, |outbox| Ok(outbox.quota.has_room(0))).await? {
         pause(name, states, NO_ROOM).await;
@@ -186,8 +191,8 @@ async fn windows(
         let mut batch = Batch { listener, segment, rows: TableMap::default(), windows };
         batch.rows[Table::Metrics] = metrics;
         if outbox.queue(name).is_some() {
-            // This write only reaches the queue, so the sink's state is not updated. The queue reports on the
-            // destination.
+            // This write only adds to the sink's queue, so the sink's state is not updated here. The queue reports
+            // whether the destination works.
             sink.write(&batch).await.map_err(std::io::Error::other)?;
         } else if let Err(error) = write(sink, &batch, states).await {
             tracing::error!("{name} permanently refused metric windows: {error}");

@@ -1,5 +1,6 @@
 //! The start-up check of a sink's destination. The check runs in parallel with intake, before the sink's first batch,
-//! and is repeated until it passes. A wrong address or a missing permission is thus reported before any data waits.
+//! and is repeated until it passes. A wrong address or a missing permission is thus reported even before there is data
+//! to deliver.
 use super::SinkStates;
 use crate::lock;
 use metlog_sink::{Sink, probe};

@@ -1,5 +1,5 @@
-//! Sends a forwarding host's status to the fleet. Other listeners cannot connect to such a host, so the host sends its
-//! ledger through its gateways.
+//! Sends the status of a host that forwards its data through gateways. Other listeners (the *fleet*) cannot connect to
+//! such a host, so the host periodically sends its ledger (its counts of messages) to a gateway, which publishes it.
 use crate::pipeline::Pipeline;
 use metlog_model::fleet::Report;
 use metlog_sink::forward::{NAME, Reporter};

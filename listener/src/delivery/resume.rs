@@ -13,7 +13,8 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
 /// restored.
 const PATIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Fetches the stored checkpoints for the threads that follow logs, and reports the objects that the warehouse lacks.
+/// Fetches the stored checkpoints (read positions in logs) for the threads that follow logs, and reports the objects
+/// that this directory has stored but that the warehouse lacks.
 pub async fn compare_with_store(outbox: &Outbox, sink: &mut dyn Sink) {
     let (owner, is_local) = match sink.destination() {
         Destination::Gateways(gateways) => (gateways.owner(), false),

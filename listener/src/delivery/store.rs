@@ -52,8 +52,8 @@ pub async fn write(
     }
 }
 
-/// Syncs a sealed segment and computes its origin. Without the sync, a power cut could shorten the segment, and a retry
-/// would then look like a twin's segment.
+/// Syncs a sealed segment and computes its origin, which includes a fingerprint of the file. Without the sync, a power
+/// cut could shorten the segment, and a retry would then look like a twin's segment.
 pub fn origin(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Origin> {
     syncer.sync();
     let origin = outbox.cold(number)?.origin(messages, History::Own)?;
@@ -100,8 +100,8 @@ pub fn look_interval(store: &Parquet) -> Duration {
 }
 
 /// Takes a new name if a twin has stored segment numbers that this listener has not reached yet. Queries on this
-/// listener would otherwise mistake the twin's objects for copies of the hot rows, and leave them out. Must only be
-/// called while no segment is waiting for the store.
+/// listener would otherwise mistake the twin's objects for copies of the rows that are still in memory, and leave them
+/// out. Must only be called while no segment is waiting for the store.
 pub async fn look_for_twin(outbox: &Outbox, store: &mut Parquet) {
     let unstored = outbox.last_stored().map_or(0, |last| last + 1);
     // Errors are ignored here: a failing store is reported when there is something to store.

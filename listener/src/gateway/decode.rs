@@ -15,7 +15,7 @@ use std::cell::Cell;
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use std::sync::Arc;
 
-/// The memory to reserve for rows, as a multiple of their size: sorting and encoding them takes up to as much again.
+/// The memory to reserve for rows, as a multiple of their size. Sorting and encoding take up to as much as the rows.
 const ROW_COPIES: u64 = 2;
 /// The total memory that a segment usually needs, as a multiple of its size.
 const USUAL_COPIES: u64 = 5;
@@ -24,14 +24,15 @@ const STATE_COPIES: u64 = 8;
 /// Approximate memory of a series while its segment is replayed.
 const SERIES_BYTES: u64 = 512;
 
-/// The decoded content of an envelope.
+/// The decoded content of an *envelope*: the request body with a segment, its start state and a label.
 pub struct Decoded {
     pub batch: Batch,
     pub origin: Origin,
     pub messages: u64,
 }
 
-/// Decodes an envelope, growing `room` as needed. `allow` checks the label before anything else is read.
+/// Decodes an envelope, growing the reservation `room` as needed. `allow` checks the label, which names the listener
+/// and the segment, before anything else is read.
 pub fn decode(
     envelope: Vec<u8>,
     room: &mut Room,

@@ -34,9 +34,9 @@ impl Room {
         if bytes <= self.bytes_max { Ok(()) } else { Err(Refusal::TooLarge(self.bytes_max)) }
     }
 
-    /// Grows the reservation to an estimated size. An estimate is no reason to refuse a segment as too large, so it is
-    /// capped. The cap leaves a quarter of the share for bodies that are still arriving, or a large estimate would
-    /// never fit.
+    /// Grows the reservation to an estimated size. The estimate is capped, because an estimate is no reason to refuse a
+    /// segment as too large. The cap leaves a quarter of the share for bodies that are still arriving; otherwise a
+    /// large estimate would never fit.
     pub fn anticipate(&mut self, bytes: u64) -> Result<(), Refusal> {
         self.reach(bytes.min(self.bytes_max / 4 * 3))
     }

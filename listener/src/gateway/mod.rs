@@ -1,4 +1,5 @@
-//! The gateway: stores the segments of forwarding hosts under those hosts' names, and responds only afterwards.
+//! The gateway: stores data for *forwarding hosts*, listeners that have no credentials for the warehouse. The gateway
+//! stores each journal segment under its host's name, and responds only afterwards.
 //!
 //! Forwarded messages pass through neither the gateway's journal nor its ledger. They stay in the host's journal until
 //! the gateway responds, so a gateway has nothing to lose, and any other gateway can take over.
@@ -69,7 +70,7 @@ impl Gateway {
         self.memory.room()
     }
 
-    /// Stores the segment in an envelope, and returns its number of messages.
+    /// Stores the segment in an envelope (a host's request body), and returns the segment's number of messages.
     pub(crate) async fn store(self: Arc<Self>, host: Host, envelope: Vec<u8>, mut room: Room) -> Result<u64, Refusal> {
         let turn = self.turns.clone().acquire_owned().await.map_err(|_| Refusal::Busy)?;
         let work = async move {
@@ -82,7 +83,8 @@ impl Gateway {
             });
             let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
             let Decoded { batch, mut origin, messages } = decoded?;
-            // A host's token must not let it write entries into the register of another host's name.
+            // Storing an inherited segment adds an entry to the former name's list of used segment numbers. A host must
+            // not be able to do that for another host's name.
             if let History::Inherited(former) = &mut origin.history
                 && !host.may_have_had(former)
             {

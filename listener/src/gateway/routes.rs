@@ -22,7 +22,8 @@ use std::time::Duration;
 /// The description of a gateway's routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
-/// The maximum size of a JSON body. Servers would not read a much larger announcement.
+/// The maximum size of a JSON body. A host's report is stored as its announcement, and servers would not read a much
+/// larger announcement.
 const JSON_BYTES_MAX: usize = 8 << 10;
 /// How long a check waits for the store. Hosts wait three seconds for the response.
 const STORE_WAIT: Duration = Duration::from_secs(2);
@@ -115,8 +116,8 @@ async fn json_up_to<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result
     serde_json::from_slice(&bytes).map_err(Refusal::damaged)
 }
 
-/// Reads an envelope. Memory is reserved as the body arrives, and not by its announced length, so that a host that
-/// stalls cannot lock out the others.
+/// Reads a body that holds a segment. Memory is reserved as the body arrives, and not by its announced length, so that
+/// a host that stalls cannot lock out the others.
 async fn read(body: Body, room: &mut Room) -> Result<Vec<u8>, Refusal> {
     let announced = body.size_hint().exact();
     room.check(announced.unwrap_or_default())?;

@@ -1,4 +1,5 @@
-//! Puts the time, zone and sender in front of each message, for formats that need them in the journal.
+//! Prefixes each syslog message with its arrival time, time zone and sender. A replay of the journal needs these to
+//! decode a message that lacks its own.
 use crate::pipeline::Source;
 use crate::undated::{Protocol, UndatedSenders};
 use metlog_formats::{Arrival, syslog};
@@ -23,8 +24,8 @@ impl Arrivals {
         Arrivals { zone: zone.into(), hostname: hostname.into(), peer: None, bytes: Vec::new(), datagrams: Vec::new() }
     }
 
-    /// Adds a message that arrived at `time`, in µs since 1970 UTC. A message without a time of its own counts as
-    /// undated.
+    /// Adds a message that arrived at `time`, in µs since 1970 UTC. A message without a time of its own is counted in
+    /// `undated`.
     pub fn push(&mut self, message: &[u8], source: Source, time: i64, undated: &UndatedSenders) {
         undated.add(
             Protocol::Syslog,

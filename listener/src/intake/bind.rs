@@ -13,7 +13,8 @@ use std::time::Duration;
 
 /// How often a receiver checks whether it should stop.
 pub const RECEIVE_TIMEOUT: Duration = Duration::from_millis(400);
-/// A UDP buffer of this size, as the kernel counts it, holds more than any link delivers in 1 ms.
+/// A UDP buffer of this size, as the kernel counts it, holds more than any link delivers in 1 ms. A receiver with such
+/// a buffer can pause between reads.
 const PATIENT_FROM_BYTES: usize = 4 << 20;
 
 /// A bound datagram socket.
@@ -45,7 +46,8 @@ pub fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io
         }
         return Ok(sockets);
     }
-    // The packaged socket unit listens on the default addresses, and must not prevent binding a wildcard address.
+    // The packaged systemd socket unit listens on the default addresses. Take those sockets over too, so that they do
+    // not prevent binding a wildcard address with the same port.
     let narrower: Vec<Bound> = inherited::within(address).map(take_over).collect::<io::Result<_>>()?;
     for Bound { address: held, .. } in &narrower {
         tracing::warn!("UDP {address}: systemd holds only {held}, so other datagrams are lost during a restart");
@@ -53,7 +55,7 @@ pub fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io
     for _ in 0..workers {
         let bound = new_udp(address, workers > 1, !narrower.is_empty(), receive_buffer);
         let bound = bound.inspect_err(|error| inherited::explain(error, address))?;
-        // Where the port was 0, the other workers share the one that the kernel chose.
+        // If the configured port was 0, the other workers share the port that the kernel chose.
         address = bound.address.parse().unwrap_or(address);
         sockets.push(bound);
     }
@@ -178,11 +180,11 @@ fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<
     Ok(Bound { socket, address, receive_buffer, is_patient, counted_drops })
 }
 
-/// Makes the kernel record when each datagram arrives. Passing the timestamps on takes time, so that happens only while
-/// `is_wanted`.
+/// Makes the kernel record when each datagram arrives. Returning the timestamps with each read takes time, so the
+/// kernel returns them only while `is_wanted` is true.
 pub fn report_arrivals(bound: &Bound, is_wanted: bool) {
     let flags = kernel::TimestampingFlag::SOF_TIMESTAMPING_RX_SOFTWARE;
-    // A Unix socket records arrival times only while it passes them on, so there they are always passed on.
+    // A Unix socket records arrival times only while it also returns them, so a Unix socket always returns them.
     let is_noted =
         !bound.address.starts_with("unix:") && kernel::setsockopt(&bound.socket, sockopt::Timestamping, &flags).is_ok();
     // If this fails, a datagram counts as having arrived when it is read.

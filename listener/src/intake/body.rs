@@ -1,4 +1,5 @@
-//! Reads and decompresses request bodies within the memory budget.
+//! Reads and decompresses request bodies within the memory budget. Each request has a `Room`, a memory reservation that
+//! must grow before the request's buffers do.
 use super::failure::{Failure, Unavailable};
 use super::inflate::{Encoding, UNSUPPORTED, inflate};
 use super::split;
@@ -30,7 +31,7 @@ pub(super) struct Body {
 }
 
 impl Body {
-    /// Reads a body that has at most `bytes_max`, both before and after decompression.
+    /// Reads a body that has at most `bytes_max` bytes, both before and after decompression.
     pub(super) async fn read(submit: &Submit, request: Request, bytes_max: usize) -> Result<(Body, Room), Failure> {
         let (head, body) = request.into_parts();
         let encoding = Encoding::from_headers(&head.headers).ok_or(Failure::Unsupported(UNSUPPORTED))?;

@@ -39,7 +39,7 @@ pub async fn open_posts(State(origins): State<Origins>, request: Request, next: 
         }
         (false, _) if request.method() == Method::POST => {
             let mut response = next.run(request).await;
-            // Exporters wait as long as this header says.
+            // Let the page read `Retry-After`, because exporters wait as long as that header says.
             response.headers_mut().insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, header::RETRY_AFTER.into());
             response
         }

@@ -1,4 +1,7 @@
 //! The signals between a stopping listener and the threads that read sockets.
+//!
+//! A stop has two stages. First the listener raises the `Barrier`, and waits until each reader has found its socket
+//! empty. Later it sets the `end` flag, and each reader reads what is left and closes its socket.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -29,7 +32,7 @@ impl Barrier {
     }
 }
 
-/// One reader's handle for a stop. A clone stands for another reader, which the stop also waits for, unless the
+/// One reader's handle for a stop. A clone represents another reader, which the stop also waits for, unless the
 /// original had already caught up.
 #[derive(Debug, Clone)]
 pub struct Ending {

@@ -1,8 +1,10 @@
-//! Ends the old series of OTLP gauges after a reload has changed the constant fields.
+//! Ends the old series of OTLP gauges after a reload has changed the *constant fields*, the configured keys and values
+//! that every row of an input gets.
 //!
 //! Constant fields are labels, so changing them starts new series. PromQL would keep seeing each old series beside its
-//! successor for five minutes, and a sum would be double. The listener does not remember the old series, so it derives
-//! them from the next requests. Each gets a point without a value, which is how OTLP ends a series:
+//! successor for five minutes, and a sum would be doubled. The listener does not remember the old series, so it derives
+//! them from the next requests. Each old series gets an *end marker*: a point without a value, which is how OTLP ends a
+//! series.
 //!
 //! ```text
 //! 10:00:00.000  memory{env="old"}  5
@@ -19,7 +21,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// After this time, PromQL has ended a series by itself.
+/// PromQL's lookback: after this time without a point, PromQL treats a series as ended anyway.
 const LOOKBACK: Duration = Duration::from_secs(300);
 /// The maximum number of ended series that are remembered. Further series are ended again with each of their points.
 const REMEMBERED_MAX: usize = 100_000;

@@ -178,7 +178,7 @@ fn accepted() -> (HeaderName, HeaderValue) {
     (ACCEPTED, HeaderValue::from_static("identity,gzip,zstd,snappy"))
 }
 
-/// A message followed by success trailers.
+/// A response body with one message, followed by trailers that report success.
 struct Once {
     message: Option<Bytes>,
     has_ended: bool,

@@ -46,7 +46,8 @@ async fn messages(
     request: Request,
 ) -> Result<Response, Failure> {
     let options = shippers::lines::options(request.uri().query().unwrap_or_default());
-    // Unlike a shipper, a client of Metlog JSON sees the response, so the ledger does not count its failed requests.
+    // Only count a denied request as a rejection if it is from a log shipper. A client of Metlog JSON sees the
+    // response, and so knows that its messages were not accepted.
     if matches!(options, Ok(None)) {
         submit.denials.check(&config, &request).map_err(|denied| Failure::Forbidden(denied.message()))?;
     } else {

@@ -7,7 +7,7 @@ use std::io::Read;
 
 /// Bytes inflated per step.
 const STEP_BYTES: usize = 256 << 10;
-/// A growing vector may allocate twice its length.
+/// The memory to reserve, as a multiple of the output so far. A growing vector may allocate twice its length.
 const COPIES: usize = 2;
 /// The first bytes of Snappy's framing format. No valid block starts like this.
 const SNAPPY_FRAMED: &[u8] = b"\xff\x06\0\0sNaPpY";

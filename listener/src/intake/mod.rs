@@ -1,6 +1,9 @@
-//! Intake: fire-and-forget sockets, each with its own thread, feeding straight into the pipeline.
+//! Intake: how data enters the listener.
 //!
-//! The format registry decides which sockets exist; the configuration decides where they listen.
+//! This file binds the fire-and-forget sockets, such as statsd's and syslog's. Each socket has its own thread, which
+//! feeds the pipeline directly. The registry of formats in `metlog_formats` decides which sockets exist, and the
+//! configuration decides where they listen. Protocols that send a response, such as HTTP and gRPC, are in the
+//! submodules, and reach the pipeline through `submit`.
 mod arrivals;
 mod backlog;
 pub mod bagheera;

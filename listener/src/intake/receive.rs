@@ -1,4 +1,5 @@
-//! Receiving: batches of datagrams from one socket, each batch straight into the pipeline.
+//! The receive loop of a datagram socket: reads datagrams in batches, and passes each batch straight to the pipeline,
+//! which writes it to the journal as one or more records.
 use super::arrivals::Arrivals;
 use super::bind::{self, Bound};
 use super::ending::Ending;
@@ -14,11 +15,11 @@ use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Datagrams per system call under load: a long `write` costs the kernel less per byte than a short one.
+/// Datagrams per system call under load. Large batches make long journal writes, which cost the kernel less per byte.
 const BATCH: usize = 256;
-/// Datagrams per system call when traffic is light: preparing a buffer for one costs as much as receiving it.
+/// Datagrams per system call when traffic is light. Preparing a datagram's buffer costs as much as receiving it.
 const BATCH_AT_REST: usize = 32;
-/// Approximate maximum record size. The journal budget and the rows of a batch need a bound.
+/// Approximate maximum size of a journal record. The journal's budget and the memory for a record's rows need a bound.
 const RECORD_BYTES: usize = 128 * 1024;
 /// Room for the largest datagram, or for several coalesced by the kernel.
 const DATAGRAM_BYTES: usize = 65_536;
@@ -35,7 +36,8 @@ const LAST_TAKES: Duration = Duration::from_millis(500);
 /// sockets are closed.
 const STOPPING_TIMEOUT: Duration = Duration::from_millis(2);
 
-/// After a pause of the process, the datagrams that arrived within this many µs share a record, and so a window.
+/// After the process was suspended, datagrams that arrived within the same step of this many µs share a record, and so
+/// a statsd window.
 const ARRIVAL_STEP: i64 = 10_000;
 
 /// The state of a receiving socket.
@@ -62,7 +64,8 @@ struct Part {
     arrived_at: Option<i64>,
 }
 
-/// Puts the statsd values that waited in a socket while the process was paused into the windows of their arrival.
+/// Puts the statsd values that waited in a socket while the process was suspended into the windows in which they
+/// arrived, instead of the current window.
 struct CatchUp {
     reader: usize,
     is_on: bool,
@@ -121,7 +124,7 @@ pub fn receive(
         match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, at_once) {
             Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),
             Err(Errno::EAGAIN) => {
-                // Drops after the last datagram are not reported with a datagram.
+                // The kernel reports drops along with the next datagram, so ask for any drops after the last one.
                 if let Some(total) = bind::kernel_drops(&bound.socket) {
                     ingest.kernel_dropped(&state.address, newly_dropped(bound, state, total));
                 }
@@ -234,8 +237,8 @@ fn records(mut parts: &[Part]) -> impl Iterator<Item = &[Part]> {
 fn newly_dropped(bound: &Bound, state: &SocketState, total: u32) -> u64 {
     let before = state.kernel_dropped.load(Ordering::Relaxed);
     let new = total.wrapping_sub(bound.counted_drops).wrapping_sub(before as u32);
-    // A datagram that was queued before the last check carries an old count, which is behind and not four billion
-    // ahead.
+    // A datagram that was queued before the last check carries an older count. The subtraction then wraps around, which
+    // must not count as four billion drops.
     if new == 0 || new > u32::MAX / 2 {
         return 0;
     }

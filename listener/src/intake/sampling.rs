@@ -11,7 +11,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use metlog_formats::otlp::proto::{Cursor, put_bytes, put_fixed64, put_number};
 
-/// The registry entry.
+/// This server's entry in `SERVERS`.
 pub static SAMPLING: Server = Server {
     key: "sampling",
     name: "listener.sampling",
@@ -33,7 +33,7 @@ fn router(submit: Submit) -> Router {
     ];
     super::openapi::SAMPLING
         .register(Router::new(), Router::route, routes)
-        // Not in the OpenAPI description, because at the server's own address this path is the web UI.
+        // This path is left out of the OpenAPI description, because at the main HTTP address it is the web UI.
         .route("/", get(legacy))
         .route(GRPC_PATH, post(grpc))
         .fallback(fallback)

@@ -190,8 +190,8 @@ impl Lines<'_> {
                     if ends || (idle >= IDLE && frames.is_none()) || (idle >= IDLE_WHEN_MANY && many()) {
                         return self.finish(&buffer[..held], frames.as_mut(), Flow::Paused);
                     }
-                    // A pause can end a syslog message only after a newline. In the middle of a line, more is sure to
-                    // come.
+                    // A pause in the input can end a syslog message only after a newline. In the middle of a line, more
+                    // input is sure to come.
                     match &frames {
                         Some((framer, _)) if idle >= framer.pause() && buffer[..held].ends_with(b"\n") => Flow::Paused,
                         _ => continue,

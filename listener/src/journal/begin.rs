@@ -96,7 +96,8 @@ impl Begin {
         self.totals.facts.saturating_sub(self.open_values)
     }
 
-    /// Encodes the record's payload, for a segment that is written with the current [`Revision`] of the decoders.
+    /// Encodes the record's payload, for a segment that is written with the current [`Revision`] (version of the
+    /// decoding rules).
     pub fn encode(&self) -> Vec<u8> {
         self.to_json(Revision::default()).to_string().into_bytes()
     }

@@ -1,4 +1,5 @@
-//! Cold segments: segments whose rows are only in the journal, and not in memory.
+//! Cold segments: journal segments whose rows are not in memory, and so must be decoded from disk. Decoding needs the
+//! segment's file and its *start state*, which is the aggregation state at the moment when the segment began.
 //!
 //! [`Cold`] holds the files of the segment and of its start state open, so they stay readable after being deleted.
 //! [`decode_segment`] turns their bytes into rows, possibly in another process.
@@ -59,7 +60,7 @@ impl Cold {
         }
     }
 
-    /// Opens a file of records that begins with an empty state.
+    /// Opens a file of records that is not part of the journal, and is decoded from an empty start state.
     pub(crate) fn stateless(file: &Path, number: u64, sealed: Sealed) -> io::Result<Cold> {
         Ok(Cold {
             segment: File::open(file),
@@ -71,7 +72,8 @@ impl Cold {
         })
     }
 
-    /// The origin of the segment's rows. `messages` is the number of messages in the segment.
+    /// Computes the segment's origin, with which the store recognises a retry. `messages` is the number of messages in
+    /// the segment.
     pub(crate) fn origin(&self, messages: u64, history: History) -> io::Result<Origin> {
         super::origin::from_file(self.segment()?, self.sealed, messages, history)
     }

@@ -1,7 +1,14 @@
-//! The envelope in which a host sends a segment to a gateway.
+//! The *envelope*: the request body in which a host sends a journal segment to a gateway, which stores it for the host.
 //!
-//! An envelope is one zstd frame with a checksum. The frame holds a line of JSON (the [`Label`]), the file of the start
-//! state, and the file of the segment. A reader skips unknown fields of the label, and refuses other versions.
+//! An envelope is one zstd frame with a checksum. The frame holds:
+//!
+//! ```text
+//! {"version":1,"listener":"web","segment":7,...}    one line of JSON: the label
+//! <state file>                                      the segment's start state, `state_bytes` long
+//! <segment file>                                    the rest of `bytes`
+//! ```
+//!
+//! A reader skips unknown fields of the [`Label`], and refuses other versions.
 use super::cold::Cold;
 use super::replay::Sealed;
 use metlog_model::hot::ColdSegment;
@@ -30,8 +37,9 @@ pub struct Label {
     pub sealed: Option<Sealed>,
     #[serde(default)]
     pub history: History,
-    /// The fingerprint of the segment's file on the host. Older hosts send it when they have rewritten a segment
-    /// without streams; the rewritten segment would otherwise look like a different one with the same number.
+    /// The fingerprint of the segment's file on the host. Only older hosts send it, when they have rewritten a segment
+    /// without streams (fields that messages share). The rewritten segment would otherwise look like a different one
+    /// with the same number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprint: Option<Fingerprint>,
     pub state_bytes: u64,

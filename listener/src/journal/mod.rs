@@ -68,7 +68,8 @@ impl Spare {
             file.write_all(&head)?;
             file.sync_all()?;
             File::open(folder)?.sync_all()?;
-            // `O_APPEND`: after a failed write is truncated away, the next one goes to the new end.
+            // Reopen with `O_APPEND`, so that after a failed write is truncated away, the next write goes to the new
+            // end.
             OpenOptions::new().append(true).open(&path)
         })();
         if made.is_err() {
@@ -100,7 +101,7 @@ pub struct Journal {
     /// Total bytes appended by this process. Callers that wait for a sync identify the end of their record by this
     /// position.
     position: u64,
-    /// The end and serial number of each window whose start is not recorded yet because the write failed.
+    /// The end and serial number of each statsd window whose start is not recorded yet because the write failed.
     windows: Vec<(i64, u64)>,
 }
 
@@ -231,7 +232,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Seals the segment and continues in `spare`, with one short write.
+    /// Seals the active segment, and continues in `spare`. Only one short write is needed, for the first record.
     ///
     /// # Errors
     /// If the write fails; the spare is returned and the old segment stays active.
@@ -249,7 +250,8 @@ impl Journal {
             self.unsynced.push(sealed);
         }
         self.bytes = bytes;
-        // The first record says which window is open. Earlier unrecorded windows received nothing.
+        // The first record says which window is open. Earlier unrecorded windows received no values, and can be
+        // dropped.
         self.windows.clear();
         Ok(())
     }
@@ -274,7 +276,8 @@ impl Journal {
         self.config.budget_bytes
     }
 
-    /// Sets the size above which appends are refused. The size changes because `set_aside` shares the budget.
+    /// Sets the size above which appends are refused. The size changes because the directory `set_aside` shares the
+    /// disk budget.
     pub(crate) fn set_budget_bytes(&mut self, bytes: u64) {
         self.config.budget_bytes = bytes;
     }

@@ -1,4 +1,5 @@
-//! Applies a record of datagrams, with the same code in the live pipeline and in a replay.
+//! Decodes a journal record of datagrams, and applies it to the listener's state. The live pipeline and a replay of the
+//! journal both use this code, so they give the same rows.
 //!
 //! Some state depends on the order of the records: the senders' sequence numbers and the open window. A record is
 //! therefore applied in three phases. [`enter`] updates that state in journal order, [`decode`] builds rows in any
@@ -24,7 +25,7 @@ pub struct Ordered {
     pub aggregator: Aggregator,
     /// The decoding settings of the segment.
     pub context: Context,
-    /// The revision of the decoders, which determines what input is accepted.
+    /// The version of the decoding rules that the segment was written with, which determines what input is accepted.
     pub revision: Revision,
     /// Set when replaying version 0.1 data: whatever that version accepted is accepted.
     pub is_v1: bool,
@@ -140,7 +141,7 @@ pub fn settle(record: &Record<'_>, ordered: &mut Ordered, decoded: &mut Decoded)
     let Opened { constants, input, .. } = record.open();
     ordered.aggregator.set_constants(&constants);
     ordered.aggregator.set_input(0);
-    // oslo.metrics sends seconds.
+    // oslo.metrics sends durations in seconds, so its timers must not be marked as milliseconds.
     let types = if input.code == oslo_metrics::CODE { TimerTypes::HISTOGRAM } else { TimerTypes::MILLISECONDS };
     decoded.settle_typed(types, ordered, Entry { index: 0, received_at: record.received_at });
 }

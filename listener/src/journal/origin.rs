@@ -1,5 +1,5 @@
-//! Builds a segment's [`Origin`], by which the store tells apart segments that have the same number. Numbers repeat
-//! when a data directory is restored or cloned.
+//! Builds a segment's [`Origin`]: a fingerprint of the segment's file, by which the store tells apart segments that
+//! have the same number. Numbers repeat when a data directory is restored or cloned.
 use super::reader::Reader;
 use super::replay::Sealed;
 use metlog_sink::parquet::{Fingerprint, History, Origin};
@@ -18,8 +18,8 @@ pub fn from_file(
     let mut reader = Reader::new(segment)?.ok_or(io::ErrorKind::InvalidData)?;
     // Files of version 0.1 have no salt, so any two of them may be copies of each other.
     let salt = reader.framing().salt().unwrap_or_default();
-    // The checksum includes the message count, because the same bytes give different rows if the last window closes in
-    // one copy of the directory, and continues into the next segment in the other copy.
+    // The checksum includes the message count, because the same bytes can give different rows: the last statsd window
+    // may close in one copy of the directory, and continue into the next segment in the other copy.
     let mut fingerprint = Fingerprint { salt, bytes: 0, checksum: crc32c::crc32c(&messages.to_le_bytes()) };
     reader.read_range(0..u64::MAX, |piece| {
         fingerprint.bytes += piece.len() as u64;

@@ -59,7 +59,7 @@ pub fn for_sinks(
     begin: Option<&Begin>,
     now: i64,
 ) -> Receipts {
-    // A new sink does not get segments that the others have released; a removed sink is no longer waited for.
+    // A new sink starts at the oldest segment that is still in the journal. A removed sink is no longer waited for.
     let before = first.unwrap_or_else(|| first_number(now)) - 1;
     let mut receipts = match (read, begin) {
         (Some(receipts), _) => receipts,
@@ -87,8 +87,9 @@ pub fn for_sinks(
     receipts
 }
 
-/// True if the sink `name` in a receipt or a note stands for the sink `store`. All kinds of store count as the same,
-/// because offering a new store the segments that the previous one has would count them as stored twice.
+/// True if the sink `name`, as found in a receipt or a set-aside note, refers to the sink `store`. All kinds of store
+/// count as the same, because offering a new store the segments that the previous one has would count them as stored
+/// twice.
 pub fn is_same_store(name: &str, store: &str) -> bool {
     name == store || STORES.contains(&name) && STORES.contains(&store)
 }

@@ -1,9 +1,20 @@
-//! Reads and writes journal records: framed, tagged by kind, checksummed.
+//! Reads and writes journal records.
 //!
-//! A file begins with its magic and, since version 2, a salt of 8 random bytes. A record is `magic u32, length u32,
-//! crc32c u32, code u8, flags u8, input u16, received_at i64`, then `length` bytes of payload; all numbers are
-//! little-endian, and the checksum covers everything after it. A datagram payload repeats `length u32` followed by that
-//! many bytes.
+//! A segment file begins with a magic string and, since version 2, a *salt* of 8 random bytes. Records follow:
+//!
+//! ```text
+//! offset  0   magic         u32
+//!         4   length        u32   of the payload
+//!         8   crc32c        u32   of the length, and of everything from offset 12 on
+//!        12   code          u8    the kind of record
+//!        13   flags         u8
+//!        14   input         u16   which input the record came from
+//!        16   received_at   i64   in µs since 1970 UTC
+//!        24   payload
+//! ```
+//!
+//! All numbers are little-endian. In a record of datagrams, the payload is a sequence of `length u32`, each followed by
+//! that many bytes.
 //!
 //! The record magic and checksum seed derive from the file's salt, which no sender knows, so bytes inside a datagram
 //! are never mistaken for a record, even if the enclosing record is torn.
@@ -21,12 +32,12 @@ pub mod code {
     pub const BEGIN: u8 = 5;
     /// Counts of what was refused before it could be journaled, or the digest of a request that rules have changed.
     pub const COUNTS: u8 = 6;
-    /// A window began.
+    /// The start of a statsd window, with the window's end and serial number.
     pub const WINDOW: u8 = 7;
-    /// Datagrams made from logs, which have no sender. The first datagram instead holds the read positions, if any,
-    /// that follow the messages in the other datagrams.
+    /// Datagrams made from log files, which have no sender. The first datagram holds no message, but the positions, if
+    /// any, up to which the logs were read for this record.
     pub const FILES: u8 = 8;
-    /// Like [`FILES`], with datagrams that may have streams.
+    /// Like [`FILES`], but the datagrams may use *streams*, which store the values that many lines share only once.
     pub const LOGS: u8 = 9;
     /// Wraps a record of datagrams whose rows all get the same constant fields. The first datagram holds the code of
     /// the wrapped record and the fields.
@@ -47,7 +58,7 @@ const CHECKED_FROM: usize = 12;
 const FLAGS_AT: usize = 13;
 /// The offset of the input number, which identifies the input that the record came from, or is 0 if unknown.
 const INPUT_AT: usize = 14;
-/// The flag for a record that is a request whose retries are recognised.
+/// The flag for a request with unique content. An identical later request is a retry, and is not stored again.
 const UNIQUE: u8 = 1;
 /// Maximum buffer capacity kept between records.
 const KEPT_BYTES_MAX: usize = 4 << 20;
@@ -247,7 +258,7 @@ impl Builder {
         builder
     }
 
-    /// Marks the record as a request whose retries are recognised.
+    /// Marks the record as a request with unique content, so that an identical later request counts as a retry.
     pub(crate) fn mark_unique(&mut self) {
         self.bytes[FLAGS_AT] |= UNIQUE;
     }
@@ -356,8 +367,8 @@ fn whole(framing: Framing, bytes: &[u8]) -> Option<(Record<'_>, usize)> {
     check.is_intact().then_some((fields(record)?, record.len()))
 }
 
-/// The digest of a valid record, if the record is marked as a request whose retries are recognised. Constant fields are
-/// left out, since a reload may change them before the retry.
+/// The digest by which retries of a request are recognised; `None` unless the record has the flag `UNIQUE`. The bytes
+/// must be a valid record. Constant fields are left out, since a reload may change them before the retry.
 pub(super) fn digest(record: &[u8]) -> Option<Digest> {
     let Record { code, payload, .. } = fields(record).filter(|_| record[FLAGS_AT] & UNIQUE != 0)?.open_constants().1;
     Some(Digest::new(code, payload))

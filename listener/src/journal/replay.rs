@@ -1,4 +1,5 @@
-//! Replays a segment from its start, record by record, into its rows and windows.
+//! Replays a journal segment, record by record, to rebuild its rows and statsd windows. A replay begins from the
+//! segment's *start state* (see `state_file`), and gives the same rows as the live pipeline did.
 use crate::aggregate::{Aggregator, Closer, Closing};
 use crate::journal::begin::Begin;
 use crate::journal::ordered::{self, Ordered};
@@ -24,7 +25,7 @@ use std::sync::Arc;
 const ROWS_PER_BATCH: usize = 32 * 1024;
 const BYTES_PER_BATCH: usize = 16 << 20;
 
-/// The state of the windows when a segment was sealed.
+/// Which statsd window was open when a segment was sealed. A replay needs this to close the earlier windows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
     /// The end of the window that was open at the seal, in µs since 1970. Earlier windows closed within the segment.
@@ -40,7 +41,7 @@ pub struct Sealed {
 pub struct Head {
     /// The settings and counts at the segment's start.
     pub begin: Begin,
-    /// The revision of the decoders that the segment was written with.
+    /// The version of the decoding rules that the segment was written with.
     pub revision: Revision,
     /// The start state, which only version 0.1 wrote into the first record.
     pub state: Option<Box<StateAt>>,
@@ -59,7 +60,7 @@ pub trait Collector {
 /// A collector that keeps everything in memory. Batches of messages and spans may be [compact](metlog_model::streams).
 #[derive(Debug, Default)]
 pub struct Collected {
-    /// Rows of every table; the `metrics` rows come from the windows.
+    /// The rows of every table. The `metrics` rows include those of the closed windows.
     pub rows: TableMap<Vec<RecordBatch>>,
     /// Closed windows, oldest first.
     pub windows: Vec<Arc<Window>>,
@@ -105,7 +106,7 @@ pub struct Replayed {
     pub closer: Closer,
     /// The counts of everything up to the segment's end.
     pub totals: Totals,
-    /// The number of the segment's rows, plus the values in windows that closed in the segment.
+    /// The number of *facts* (accepted messages): the segment's rows, plus the values in windows that closed in it.
     pub facts: u64,
     /// Byte ranges of corrupt records, from the start of the file.
     pub corrupt: Vec<Range<u64>>,
@@ -213,7 +214,7 @@ pub fn segment(folder: &Path, number: u64, sealed: Option<Sealed>, keep: &mut dy
 pub enum MissingState {
     /// Return an error, since the segment cannot be decoded as it was originally.
     Fail,
-    /// Series and senders start afresh: used at start-up, when there is no better option.
+    /// Start with no series and no senders. Used at start-up, when there is no better option.
     StartEmpty,
 }
 
@@ -412,7 +413,8 @@ impl<'k> Reading<'k> {
 }
 
 impl Begin {
-    /// The seal of the previous segment, which ends where this one begins.
+    /// How the previous segment was sealed, which follows from this record because that segment ends where this one
+    /// begins.
     pub fn sealed(&self) -> Sealed {
         Sealed { until: self.window_end, serial: self.window_serial, by_start: self.by_start }
     }

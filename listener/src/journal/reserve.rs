@@ -1,5 +1,6 @@
-//! Reserved disk space: when the disk is full, this file is deleted so that receipts and the next segment, which allow
-//! space to be freed, can still be written.
+//! The *reserve*: a file that only takes up disk space. When the disk is full, the file is deleted to make room for the
+//! sinks' receipts and the next segment. Once those are written, delivered segments can be deleted, which frees more
+//! space.
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -55,13 +56,13 @@ impl Reserve {
         }
     }
 
-    /// True from when the file was deleted, or could not be created, until it exists again. Meanwhile the released
-    /// space is only for work that frees more space, and no message may be journaled.
+    /// True from when the file was deleted, or could not be created, until it exists again. Meanwhile no message may be
+    /// journaled, because the released space is only for work that frees more space.
     pub fn is_given_up(&self) -> bool {
         self.given_up.load(Ordering::Relaxed)
     }
 
-    /// Like [`Reserve::restore`], but rate-limited: each attempt writes as much as the disk accepts.
+    /// Like [`Reserve::restore`], but rate-limited, because each failed attempt fills the disk for a moment.
     pub fn restore_at_times(&self) {
         let mut tried_at = self.tried_at.lock().unwrap_or_else(PoisonError::into_inner);
         if tried_at.is_none_or(|at| at.elapsed() >= RESTORE_AGAIN) {

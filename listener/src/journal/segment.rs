@@ -1,5 +1,5 @@
-//! The list of segments in memory: their decoded contents, which sinks still need them, and which rows are not in the
-//! store yet.
+//! The in-memory list of journal segments: their decoded contents, which sinks still need them, and which rows are not
+//! in the store yet.
 use super::state_file;
 use crate::journal::replay::{Collector, Sealed};
 use crate::ledger::Receipts;
@@ -18,11 +18,13 @@ pub struct Content {
     pub rows: Option<TableMap<Vec<RecordBatch>>>,
     /// The windows that closed in the segment, for window sinks; `None` if they are only in the journal.
     pub windows: Option<Vec<Arc<Window>>>,
-    /// The number of rows plus window values, as the ledger counts them. Also known for content that is not in memory.
+    /// The number of *facts* (accepted messages): rows plus the values in windows. Also known for content that is not
+    /// in memory.
     pub facts: u64,
     /// Approximate total memory use.
     pub memory_bytes: usize,
-    /// The additional memory that a reader needs to expand compact rows, giving each row a copy of its stream.
+    /// The additional memory that a reader needs to expand compact rows, which gives each row its own copy of the
+    /// fields that it shares with others.
     pub shared_bytes: usize,
     /// The memory that evicted content took, and will take again when it is read back.
     evicted_bytes: usize,
@@ -190,7 +192,7 @@ pub struct Segments {
     pub list: VecDeque<Segment>,
     /// The sinks' progress.
     pub receipts: Receipts,
-    /// The sink whose receipt marks a message as *stored*.
+    /// The name of the *store*: the sink whose receipt marks a message as stored.
     pub store: &'static str,
 }
 

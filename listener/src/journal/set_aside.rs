@@ -1,4 +1,5 @@
-//! The `set_aside` directory, which holds the segments that a sink did not get. Each segment has a note that says why.
+//! The `set_aside` directory, which keeps the journal segments that a sink refused or that could not be read back,
+//! until an operator runs `metlog recover`. Each segment has a *note*, a JSON file that says why.
 use super::replay::{self, Sealed};
 use super::state_file;
 use serde::{Deserialize, Serialize};
@@ -59,7 +60,7 @@ impl Note {
         folder.join(format!("segment-{number:012}.json"))
     }
 
-    /// Hard-links the segment's file and state into `set_aside`, and writes this metadata next to them.
+    /// Hard-links the segment's file and state into `set_aside`, and writes this note next to them.
     ///
     /// # Errors
     /// On a disk error.
@@ -94,9 +95,9 @@ impl Note {
         super::replace(&Note::path(folder, number), &serde_json::to_vec_pretty(self)?)
     }
 
-    /// Combines this note with an `earlier` note of the same segment, so that one note lists all sinks. The ledger
-    /// needs the store's counts, so the store's note takes precedence. `is_store` is true if `self` is the store's
-    /// note.
+    /// Combines this note with an `earlier` note of the same segment, so that one note lists all sinks. The listener's
+    /// message counts follow the store, so the store's note takes precedence. `is_store` is true if `self` is the
+    /// store's note.
     pub fn merge(self, earlier: Option<Note>, is_store: bool) -> Note {
         let Some(earlier) = earlier else { return self };
         let (mut note, other) = if is_store { (self, earlier) } else { (earlier, self) };

@@ -1,9 +1,15 @@
-//! The file next to a segment that holds its start state: series, idle gauges, the open window, the positions in log
-//! files, and the senders with their running totals and recent requests.
+//! The *state file* next to a journal segment, which holds the segment's start state. The state has the statsd series,
+//! idle gauges and the open window, the positions in log files, and the senders with their running totals and recent
+//! requests.
 //!
-//! `METLOGS1`, then sections: `name length u8, name, version u32, length u64, crc32c u32`, all little-endian, followed
-//! by that many bytes. A reader skips unknown sections, and reads only known versions of those it needs. The file is
-//! written in the background after its segment has started, and is replaced as a whole.
+//! The file begins with `METLOGS1`, followed by sections. All numbers are little-endian:
+//!
+//! ```text
+//! name length u8, name, version u32, content length u64, crc32c u32, content
+//! ```
+//!
+//! A reader skips unknown sections, and reads only known versions of the sections that it needs. The file is written in
+//! the background after its segment has started, and is replaced as a whole.
 use crate::aggregate::cumulative::{Histories, Totals};
 use crate::aggregate::{Gauges, State};
 use crate::positions::Positions;

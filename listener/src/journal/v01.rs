@@ -1,4 +1,5 @@
-//! Permanent support for reading version 0.1 data: its checkpoints and counts, converted to the current types.
+//! Permanent support for reading the journals of version 0.1, whose records are converted to the current types. In that
+//! version, a segment began with a *checkpoint* record that held all state.
 //!
 //! These types are frozen: they define the postcard encoding of version 0.1. A data folder of that version is kept as a
 //! fixture (`tests/fixtures/v0.1`) to catch breaking changes.

@@ -53,7 +53,7 @@ async fn follow(config: &KubernetesConfig, pods: &Arc<Pods>) {
             pods.set_failure(Some(with_causes(&*failure)));
             let failed_at = Instant::now();
             let wait = backoff.next_wait();
-            // Retry early if logs are waiting: the API may be back, and may say that the new pod is excluded.
+            // Retry early if logs are waiting: the API may be back, and may say that the new pod's logs are excluded.
             while failed_at.elapsed() < wait && !pods.has_awaited() {
                 tokio::time::sleep(CHECK_EVERY).await;
             }
@@ -78,7 +78,7 @@ async fn look_for_unknown(config: &KubernetesConfig, pods: &Arc<Pods>) {
 async fn list_again(config: &KubernetesConfig, pods: &Arc<Pods>) -> Result<(), Failure> {
     let asked_at = Instant::now();
     let api = Api::new(config)?;
-    // Without a version, the list has every pod that exists now.
+    // Without `resourceVersion`, the server bypasses its cache, so the list has every pod that exists now.
     let list = api.get("PartialObjectMetadataList", &[], LIST_TIMEOUT).await?;
     let List { items, .. } = list.json().await?;
     pods.complete(items.into_iter().flatten().map(|pod| pod.metadata), &config.node, asked_at);

@@ -191,12 +191,12 @@ impl Pods {
         }
     }
 
-    /// True if logs wait for a pod.
+    /// True if any log is waiting for its pod's metadata.
     pub(super) fn has_awaited(&self) -> bool {
         lock(&self.unknown).has_awaited(Instant::now())
     }
 
-    /// True if logs wait for a pod that the watch should have reported by now.
+    /// True if a log is waiting for a pod that the watch should have reported by now.
     pub(super) fn needs_list(&self) -> bool {
         lock(&self.unknown).needs_list(Instant::now())
     }

@@ -1,5 +1,5 @@
-//! Decides how long the logs of an unknown pod wait for the API to describe the pod. Logs wait because an annotation
-//! may exclude them.
+//! Decides how long the logs of an unknown pod wait for the Kubernetes API to describe the pod. The logs are not read
+//! meanwhile, because one of the pod's annotations may exclude them.
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -66,7 +66,7 @@ impl Unknown {
         self.failures = is_failing.then(|| (self.failures.map_or(now, |(first, _)| first), now));
     }
 
-    /// True if the logs of some pod wait.
+    /// True if the logs of any pod are still waiting.
     pub fn has_awaited(&self, now: Instant) -> bool {
         self.pods.values().any(|asked| !asked.is_given_up && now.duration_since(asked.first) < WAIT_MAX)
     }

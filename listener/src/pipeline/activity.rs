@@ -1,4 +1,5 @@
-//! Lets the clock thread sleep while little or no input arrives, when a wake-up costs more than the work that it finds.
+//! Lets the clock thread, which does the pipeline's periodic work, sleep while little or no input arrives. Waking every
+//! few ms would then cost more than the work itself.
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::Thread;
@@ -29,8 +30,8 @@ impl Activity {
         self.light_until.store(position, Ordering::Relaxed);
     }
 
-    /// True if input that ends at this position need not wake the clock thread, provided that no subscriber waits for
-    /// it.
+    /// True if input that ends at this position need not wake the clock thread, provided that no live subscriber is
+    /// waiting for rows.
     pub fn is_light(&self, position: u64) -> bool {
         position < self.light_until.load(Ordering::Relaxed)
     }

@@ -19,7 +19,8 @@ pub struct Checks {
     pub rules: Rules,
 }
 
-/// Where a batch enters the pipeline.
+/// Says where a batch enters the pipeline: which worker handles it, and which constant fields (configured keys and
+/// values) its rows get.
 #[derive(Debug, Clone, Copy)]
 pub struct Inlet<'f> {
     /// The index of the worker that handles the batch.
@@ -109,7 +110,8 @@ impl Checks {
         {
             return Admitted::Refused(vec![(reason, metlog_formats::count(code, datagram))]);
         }
-        // Requests are validated on arrival, and decoding a large one twice would slow an already slow path.
+        // Skip the trial decoding for whole requests, such as OTLP's. They are validated on arrival, and decoding a
+        // large one twice would slow an already slow path.
         if is_tight
             && !metlog_formats::is_whole(code)
             && let Some(reasons) = dry_run::rejections(code, datagram)

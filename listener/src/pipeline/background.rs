@@ -1,5 +1,6 @@
-//! Background work: one thread builds the rows of finished windows and segment states, in order; another writes files,
-//! so that a slow disk delays no window. A simulation does both step by step.
+//! The pipeline's two background threads. One does CPU work: it builds the rows of closed statsd windows and the start
+//! states of new segments, in order. The other writes files, so that a slow disk delays no window. Simulation tests run
+//! both step by step.
 use super::failure::Failure;
 use super::lock::{Rank, Ranked};
 use super::outbox::Outbox;
@@ -18,14 +19,14 @@ use std::time::Duration;
 
 /// Delay before retrying after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Delay before the journal is synced again to confirm a state.
+/// Delay before a failed journal sync is retried; see `Background::confirm`.
 const CONFIRM_AGAIN: Duration = Duration::from_millis(50);
 /// How long an idle thread waits unless it is woken.
 const REST: Duration = Duration::from_secs(1);
-/// If the journal uses more than one nth of its budget, the state files of intermediate segments are deleted, since
-/// they can be rebuilt from an earlier state.
+/// If the journal uses more than this fraction (1/n) of its budget, the state files of intermediate segments are
+/// deleted, since they can be rebuilt from an earlier state.
 const STATES_PART: u64 = 4;
-/// The state file of every nth segment is always kept, so that rebuilding is quick.
+/// The state file of every nth segment is always kept, so that rebuilding a state is quick.
 const STATES_KEPT_EVERY: u64 = 16;
 
 /// The queues of the two background threads, and the parts of the pipeline that their work needs.
@@ -188,7 +189,8 @@ impl Background {
         match self.files.pop() {
             None => return Ok(false),
             Some(File::State(segment, state)) => {
-                // After a power cut, the state must not remember a request or a position whose record was lost.
+                // Sync the journal first. After a power cut, the state must not remember a request or a position in a
+                // log whose record was lost.
                 if !state.senders.requests.is_empty() || !state.senders.positions.is_empty() {
                     self.syncer.sync();
                 }

@@ -10,7 +10,8 @@ use std::sync::{Arc, Mutex};
 /// How long a loss counts as recent, in µs.
 const RECENT_MICROS: i64 = 10_000_000;
 
-/// The pipeline's counts. They change under the gate, so that the ledger finds them consistent.
+/// The pipeline's counts. They change only while the pipeline's gate (see `lock`) is held, so that a snapshot for the
+/// ledger is consistent.
 #[derive(Debug)]
 pub struct Counters {
     pub(super) totals: Ranked<Totals>,
@@ -52,8 +53,8 @@ impl Counters {
         }
     }
 
-    /// Adds `refused` to `counted`, and the sum to the totals. `refused` counts input that reached no record, so it is
-    /// also remembered as not yet journaled.
+    /// Adds `refused` to `counted`, and the sum to the totals. `refused` counts input that is in no journal record, so
+    /// those counts are also kept in `unjournaled` until they are journaled themselves.
     pub(super) fn add(&self, counted: &mut Totals, refused: &Totals) {
         if !refused.is_empty() {
             self.activity.note();

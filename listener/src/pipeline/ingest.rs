@@ -1,5 +1,6 @@
-//! Takes a batch of datagrams through the pipeline: admits it, appends it to the journal, and applies it to the rows
-//! and the open window.
+//! Takes a batch of datagrams through the pipeline: `fill` checks the datagrams and builds a record, and `append`
+//! writes the record to the journal and decodes it. A *slot* holds one worker's buffers and decoded rows. The *gate* is
+//! the lock that keeps a segment from being sealed in the middle of a batch.
 mod outcome;
 
 pub use outcome::{Contents, IngestOutcome};
@@ -27,9 +28,9 @@ use metlog_runtime::budget::Budget;
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex};
 
-/// Once the journal uses more than one nth of its budget, input that would be rejected anyway is not journaled.
+/// Once the journal uses more than 1/n of its budget, input that would be rejected anyway is not journaled.
 const TIGHT_FROM_NTH: u64 = 2;
-/// Log files leave one nth of the journal's budget to senders that cannot wait.
+/// Log files leave 1/n of the journal's budget free, for senders that cannot wait.
 const FILES_LEAVE_NTH: u64 = 4;
 
 /// The result of appending the records of a batch.
@@ -75,7 +76,7 @@ pub struct Ingest {
     counters: Arc<Counters>,
     memory: Arc<Memory>,
     syncer: Arc<Syncer>,
-    /// No other lock is taken while this one is held.
+    /// The fragments of incomplete datagrams. No other lock is taken while this one is held.
     fragments: Mutex<Reassembly>,
     pub undated: UndatedSenders,
 }
@@ -206,7 +207,7 @@ impl Ingest {
         let context = BatchContext { checks: &checks, constants: &constants, input: inlet.input, trust, retry };
         let _gate = self.active.gate.shared();
         let mut slot = slot.lock();
-        // Counts the input that reaches no record.
+        // Counts the input that gets into no journal record.
         let mut unrecorded = Totals::default();
         slot.items = items;
         self.fill(&mut slot, code, datagrams, context, &mut unrecorded);
@@ -331,7 +332,7 @@ impl Ingest {
             if !slot.builder.is_empty() {
                 match self.append(slot, context, unrecorded) {
                     Some(end) => position = Some(end),
-                    // Once a part is journaled, the rest cannot be retried without it.
+                    // Ask for a retry only if nothing is journaled yet. Otherwise a retry would repeat the first part.
                     None if position.is_none() && retry != Retry::Never => return Appended::Refused,
                     None => unrecorded.drop(slot.messages()),
                 }
@@ -341,8 +342,7 @@ impl Ingest {
             if let Some(items) = &mut slot.items {
                 items.end_record();
             }
-            // Only rewritten spans and logs are marked. Other messages have no time that tells a retry from a new
-            // message.
+            // Mark only spans and logs as unique. Other messages have no time that tells a retry from a new message.
             if matches!(retry, Retry::Recognised { .. }) && (metlog_formats::is_whole(code) || code == code::LOGS) {
                 slot.builder.mark_unique();
             }
@@ -358,8 +358,8 @@ impl Ingest {
         }
     }
 
-    /// Remembers the original digest of a request that went through rules, once its records are journaled up to `end`.
-    /// Returns the position at which the request ends, including its [`Note`].
+    /// Remembers the digest that a request had before rules changed it, so that a retry is recognised. The request's
+    /// records are journaled up to `end`. Returns where the request ends, including any [`Note`] with the digest.
     fn remember_request(
         &self,
         slot: &Slot,

@@ -13,7 +13,7 @@ enum ItemOutcome {
     Rejected(&'static str),
 }
 
-/// The items of one request. The counts of the [`Decoded`] that it observes must start at zero.
+/// The outcomes of the items of one request. The counts of the observed [`Decoded`] must start at zero.
 #[derive(Debug, Default)]
 pub(super) struct Items {
     outcomes: Vec<ItemOutcome>,
@@ -59,7 +59,8 @@ impl Items {
         }
     }
 
-    /// Stops observing, because the request's own record is done. Later records hold messages that rules have moved.
+    /// Stops observing, because the request's own record is done. Any later records hold messages that rules have
+    /// converted to another format.
     pub fn end_record(&mut self) {
         self.in_record = Vec::new();
     }

@@ -1,4 +1,5 @@
-//! Ranked locks: taking one out of order panics if assertions are enabled, as in every test.
+//! Locks with a fixed order, which rules out deadlocks. Each lock has a *rank*, and taking one out of order panics if
+//! debug assertions are enabled, as in every test.
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
@@ -10,14 +11,14 @@ pub enum Rank {
     Background,
     /// Held while receipts are written, which takes as long as the disk does.
     Acknowledging,
-    /// The gate: shared from before an append until it is fully applied; exclusive while closing a window or sealing a
-    /// segment.
+    /// The *gate*, a read-write lock. Held shared from before an append until the record is fully applied, and
+    /// exclusively while closing a window or sealing a segment.
     Gate,
     /// Segments and receipts.
     Segments,
     /// The next segment's file.
     Spare,
-    /// A worker's slot. No worker locks another slot while it holds its own.
+    /// A worker's *slot*: its buffers and decoded rows. No worker locks another slot while it holds its own.
     Slot,
     /// The journal.
     Journal,

@@ -1,5 +1,7 @@
-//! The pipeline's part of the memory budget, measured every few ms. Under pressure, rows that wait for the store are
-//! evicted first, then the active segment is sealed early. Intake drops messages only if sealing does not keep up.
+//! Keeps the pipeline within its part of the memory budget. The memory in use is measured every few ms.
+//!
+//! Under pressure, the rows of sealed segments are evicted first, since they can be read back from the journal. Then
+//! the active segment is sealed early. Intake drops messages only if sealing does not keep up.
 use super::active::{Active, RowBytes};
 use super::failure::Failure;
 use crate::config::Config;
@@ -12,7 +14,7 @@ use std::time::Duration;
 /// The active segment is sealed when its rows take `roll_bytes` of memory, or this much if that is more. The memory for
 /// writing a segment, and for merging its trace index, grows with the size of the segment.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
-/// If the segment cannot be sealed, messages are dropped at this multiple of the limit.
+/// If the segment cannot be sealed, messages are dropped once its rows take this multiple of the usual limit.
 const OVER_FACTOR: u64 = 12;
 /// Rows may always take this much, even beyond the budget: queries and connections must not be able to stop intake.
 const GUARANTEED_BYTES: usize = 48 << 20;
@@ -62,7 +64,7 @@ impl Memory {
     }
 
     /// Blocks while sealing is behind. A small budget has no room for the rows that a burst of input adds while the
-    /// disk prepares the next segment. The caller must not hold the gate.
+    /// next segment's file is being created. The caller must not hold the pipeline's gate, which sealing needs.
     pub(super) fn wait_for_seal(&self) {
         for _ in 0..BEHIND_MILLISECONDS_MAX {
             if !self.is_behind.load(Ordering::Relaxed) {

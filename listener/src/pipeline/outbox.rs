@@ -1,5 +1,6 @@
-//! The outbox: hands sealed segments and closed windows to the sinks, records the sinks' receipts, and deletes the
-//! segments that every sink has.
+//! The outbox: hands sealed journal segments and closed statsd windows to the sinks, and deletes the segments that
+//! every sink has. A sink's *receipt* is the number of the last segment that the sink has taken. The *store* is the
+//! sink that writes to the warehouse.
 use super::lock::{Rank, Ranked};
 use super::quota::SetAsideQuota;
 use super::writer::Writer;
@@ -65,7 +66,8 @@ pub struct Outbox {
     progress: watch::Sender<()>,
     /// Requests are waiting for the store to have the segments below this number; 0 if no request has ever waited.
     awaited_below: AtomicU64,
-    /// The journal's position when a segment that requests may have waited for was last set aside.
+    /// The journal's position when the store last set a segment aside, if requests wait for the store. Requests up to
+    /// this position may not have been stored.
     refused_up_to: AtomicU64,
     /// Held shared by the disk work of deliveries, which outlives an aborted task. A stop takes the lock exclusively to
     /// wait for that work.
@@ -129,7 +131,8 @@ impl Outbox {
         self.segments.lock().unstored().all(|segment| segment.sealed.is_none())
     }
 
-    /// True if an awaited append that ends at `position` may have been set aside instead of stored.
+    /// True if a request whose record ends at `position`, and which waited for the store, may have been set aside
+    /// instead of stored.
     pub fn may_have_refused(&self, position: u64) -> bool {
         self.refused_up_to.load(Ordering::SeqCst) >= position.max(1)
     }
@@ -238,7 +241,7 @@ impl Outbox {
         Ok(Cold::in_folder(&self.writer.folder, number, Some(sealed)))
     }
 
-    /// Replays a sealed segment to count the facts that can still be read from it.
+    /// Replays a sealed segment to count the messages that can still be read from it.
     ///
     /// # Errors
     /// If the segment cannot be read at all.
@@ -329,7 +332,7 @@ impl Outbox {
         self.segments.lock().store == sink
     }
 
-    /// The number of facts that were counted in a segment.
+    /// The number of accepted messages that were counted in a segment.
     pub fn expected(&self, number: u64) -> u64 {
         self.segments.lock().get(number).map_or(0, |segment| segment.content.facts)
     }

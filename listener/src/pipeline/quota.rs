@@ -1,4 +1,4 @@
-//! The share of the journal's budget that the `set_aside` directory uses.
+//! Limits the disk space of the `set_aside` directory, which keeps undeliverable data and shares the journal's budget.
 //!
 //! The directory may use half of the budget. Beyond that, segments that a sink rejects wait in the journal instead. The
 //! journal always keeps the other half, so an oversized directory does not stop intake as long as the sinks work.

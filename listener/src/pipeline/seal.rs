@@ -22,8 +22,8 @@ const SMALL_ROWS_BYTES: u64 = 8 << 20;
 /// The age in µs before which a segment is not sealed just to save memory.
 const SMALL_AGE_MIN: i64 = 5_000_000;
 
-/// A segment that a request waits for is sealed at this age in µs. Sealing sooner would make more objects, which the
-/// store charges for.
+/// If a request is waiting for its rows to be stored, the segment is sealed at this age in µs. Sealing sooner would
+/// make more objects, which the store charges for.
 const AWAITED_AGE_MIN: i64 = 1_000_000;
 
 /// Seals the active segment.
@@ -56,7 +56,7 @@ impl Sealer {
     pub(super) fn seal_if_due(&self) {
         let now = self.active.clock.now();
         if self.is_due(now) && now.steady >= self.after.load(Ordering::Relaxed) {
-            // A failure is recorded where it happens.
+            // Ignore the result, because `seal` records a failure itself.
             let _ = self.seal();
         }
     }
@@ -69,7 +69,8 @@ impl Sealer {
             return true;
         }
         let age = now.steady - self.begun_at.load(Ordering::Relaxed);
-        // A slow store gets larger segments instead of a growing queue.
+        // Seal early only while the store is idle, so that a slow store gets larger segments instead of a growing
+        // queue.
         if age >= AWAITED_AGE_MIN && self.active.outbox.is_active_awaited() && self.active.outbox.is_store_idle() {
             return true;
         }

@@ -1,4 +1,5 @@
-//! Consistent views across the parts of the pipeline: rows not yet stored, the ledger, current problems.
+//! Consistent snapshots across the parts of the pipeline: the *hot* rows (those not yet stored), the ledger, and the
+//! current problems.
 use super::Pipeline;
 use super::failure::Failure;
 use crate::journal::cold::Cold;

@@ -13,9 +13,9 @@ pub struct Syncer {
     pub(super) failure: Failure,
     /// Set to skip syncs, if no data has to survive a power failure.
     pub is_off: AtomicBool,
-    /// True while a caller is waiting for a sync.
+    /// A flag that is true while a caller is waiting for a sync, and the condition variable that signals it.
     wanted: (Mutex<bool>, Condvar),
-    /// Held during a sync; intake never waits for it.
+    /// Held during a sync, so that only one runs at a time. Intake never waits for this lock.
     one: Mutex<()>,
     reached: watch::Sender<Reached>,
 }
@@ -23,7 +23,7 @@ pub struct Syncer {
 /// The positions that syncs have reached.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Reached {
-    /// Everything up to this position is on disk, except what precedes `failed`.
+    /// Everything up to this journal position is on disk, except what precedes `failed`.
     synced: u64,
     /// Appends up to this position may be lost, because their sync failed.
     failed: u64,
@@ -108,8 +108,8 @@ impl Syncer {
         }
     }
 
-    /// Performs the sync. Requires the lock, because a concurrent sync may have taken files that have unsynced bytes
-    /// before this sync's position.
+    /// Performs the sync. The caller must hold the lock `one`. Otherwise a concurrent sync could have taken some of the
+    /// unsynced files, and this sync would report their bytes as durable too early.
     fn sync_alone(&self, _one: MutexGuard<'_, ()>) -> bool {
         let (files, position) = self.writer.journal.lock().take_unsynced();
         let mut all = true;

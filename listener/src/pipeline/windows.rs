@@ -15,8 +15,8 @@ use crate::lock;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// A wall clock that lags a window's end by less than one nth of the window's length is considered to have drifted, and
-/// not to have been set back.
+/// A wall clock that is behind a window's end by less than 1/n of the window's length is considered to have drifted,
+/// and not to have been set back.
 const DRIFT_PART: i64 = 2;
 
 /// A window that is this many µs overdue shows that the process was paused.

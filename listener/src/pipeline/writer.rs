@@ -1,4 +1,5 @@
-//! The journal's files and their space: the budget, the reserve for a full disk, and whether appends fail.
+//! The journal as the pipeline's threads share it, with its disk budget, its reserve of space for a full disk, and
+//! whether appends currently fail.
 use super::failure::Failure;
 use super::lock::{Rank, Ranked};
 use crate::config::Config;
@@ -10,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A stream is not read, and requests are refused, when the budget has less room than this.
+/// TCP and Unix streams are not read, and requests are refused, when the budget has less room than this.
 const FULL_MARGIN_BYTES: u64 = 256 * 1024;
 
 const GONE: &str =
@@ -96,7 +97,7 @@ impl Writer {
         journal.total_bytes() + FULL_MARGIN_BYTES > journal.budget_bytes()
     }
 
-    /// True if the journal uses more than one `nth` of its budget.
+    /// True if the journal uses more than `1 / nth` of its budget.
     pub(super) fn uses_more_than(&self, nth: u64) -> bool {
         let journal = self.journal.lock();
         journal.total_bytes() > journal.budget_bytes() / nth

@@ -1,13 +1,22 @@
-//! Applies a privacy rule to the copies of a line, which shippers keep beside the fields that they parse from the line.
-//! For a rule that masks the field `email`:
+//! Removes data that a privacy rule covers from *copies* of a log line.
+//!
+//! Log shippers often parse a line into fields, and also keep the original line, in the payload or in another field.
+//! Masking only the parsed field would leave the secret in that copy. For a rule that masks the field `email`:
 //!
 //! ```text
-//! email     ann@example.org                   becomes  ***
-//! original  level=info email=ann@example.org  becomes  level=info email=***
+//! field      before                             after
+//! email      ann@example.org                    ***                      changed by the rule itself
+//! original   level=info email=ann@example.org   level=info email=***     changed by this module
 //! ```
 //!
-//! A copy can be in any field and any format. So every text is searched for logfmt's `key=value` and JSON's
-//! `"key":value` with a covered key, and for the values that the rule has found in the message.
+//! A rule *covers* the keys and values that it matches. A copy can be in any field and any format, so each of the
+//! message's texts is searched in two ways:
+//!
+//! - By key: for logfmt's `key=value` and JSON's `"key":value` with a covered key.
+//! - By value: for the values that the rule has found in the message, here `ann@example.org`. A short value such as
+//!   `42` could occur by chance, so it is removed only from a text that looks like a copy (see `is_copy`).
+//!
+//! If the search would take too much work, it fails with `Unreadable`, and the whole message is refused.
 use super::members::{self, Place, unescaped};
 use super::pattern::Key;
 use super::{Action, JSON_IN_STRINGS_MAX, is_json};
@@ -20,13 +29,13 @@ use std::ops::Range;
 
 /// The usual type of a message that was parsed from a line.
 pub(crate) const LINE_TYPE: &str = "line";
-/// A value shorter than [`DISTINCT_BYTES_MIN`] is removed only from a text that also contains another part of the
-/// message, and so is probably a copy. This many fields are tried as that other part.
+/// The most fields that `is_copy` compares a text with. That check decides whether a value shorter than
+/// [`DISTINCT_BYTES_MIN`] is removed from the text.
 const PARTS_MAX: usize = 100;
-/// The most bytes that are searched for one rule and message. Each value needs a search of its own.
+/// The most bytes that are searched for one rule in one message. Each value needs its own pass over each text.
 const SEARCHED_BYTES_MAX: usize = 256 << 20;
 
-/// The values that a rule has found in a message, and the rule's action.
+/// The values that a rule has found in a message, where it found them, and the action to apply to their copies.
 pub(super) struct CoveredValues<'r> {
     pub values: Vec<String>,
     pub within: Within<'r>,
@@ -38,19 +47,21 @@ pub(super) struct CoveredValues<'r> {
 pub(super) enum Within<'r> {
     Fields(&'r Key),
     Tokens,
-    /// The payload, where a value may be part of a word.
+    /// The payload. A payload rule can match part of a word, so the copies of its values need not be whole words
+    /// either.
     Payload,
 }
 
-/// Removes the found values from the message's copies of its line. For a payload rule, call this before the payload is
-/// changed.
+/// Applies a rule's action to the copies of the `found` values in a message's fields and payload. For a payload rule,
+/// call this before the payload is changed.
 pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Result<(), Unreadable> {
     let is_informative =
         |value: &str| value.contains(char::is_alphanumeric) && !matches!(value, "true" | "false" | "null");
     found.values.retain(|value| is_informative(value));
     found.values.sort_unstable();
     found.values.dedup();
-    // A counter or timer was not parsed from a line, and its field `name` is the metric's name.
+    // A counter or timer was not parsed from a line, so do not search it by value. Its field `name` is the metric's
+    // name, and is skipped below.
     let is_statistic = matches!(message.r#type.as_str(), "counter" | "timer");
     if is_statistic {
         found.values.clear();
@@ -65,7 +76,8 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
         if is_statistic && key == "name" {
             continue;
         }
-        // A field whose whole value merely equals a found value is not a copy, and the rule does not name that field.
+        // Skip a field whose whole value equals a found value. Such a field is not a copy of the line, and the rule
+        // does not name it. The exception is a field that equals the payload.
         if *value == message.payload || search.found.values.binary_search(value).is_err() {
             fields.extend(search.rewritten(key, value, 0)?.map(|text| (at, text)));
         }
@@ -79,7 +91,7 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
     Ok(())
 }
 
-/// The search of one message for one rule. `searched` counts the bytes searched so far.
+/// The search for one rule's data in one message. `searched` counts the bytes searched so far.
 struct CopySearch<'s> {
     found: CoveredValues<'s>,
     message: &'s Message,
@@ -87,8 +99,9 @@ struct CopySearch<'s> {
 }
 
 impl CopySearch<'_> {
-    /// True if the payload may be the line that the fields were parsed from, and not a program's own text. The operator
-    /// can give lines any type, so for types other than [`LINE_TYPE`] the payload's content decides.
+    /// True if the payload must be searched, because it may be the line that the fields were parsed from, and not a
+    /// program's own text. The operator can give lines any type, so for types other than [`LINE_TYPE`] the payload's
+    /// content decides.
     fn is_payload_a_line(&self) -> Result<bool, Unreadable> {
         let Message { r#type, payload, .. } = self.message;
         Ok(match self.found.within {
@@ -101,8 +114,8 @@ impl CopySearch<'_> {
         })
     }
 
-    /// Rewrites one text; `None` if nothing in the text is covered. `field` is the text's key, and `depth` counts the
-    /// JSON strings around the text.
+    /// Applies the rule's action to the covered data in one text. Returns `None` if the text has no such data. `field`
+    /// is the key of the field that holds the text, and `depth` counts the JSON strings that enclose the text.
     fn rewritten(&self, field: &str, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
         if self.found.values.is_empty()
             && !text.contains(['=', ':'])
@@ -123,7 +136,7 @@ impl CopySearch<'_> {
         Ok(replaced(text, places.into_iter().map(put)))
     }
 
-    /// Rewrites a text that is valid JSON. Only string values are changed, so that the text stays JSON.
+    /// Like `rewritten`, for a text that is valid JSON. Only string values are changed, so that the text stays valid.
     fn rewritten_json(&self, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
         if depth == JSON_IN_STRINGS_MAX {
             return Err(Unreadable);
@@ -152,7 +165,7 @@ impl CopySearch<'_> {
         Ok(replaced(text, changes.into_iter()))
     }
 
-    /// Finds the rule's values in the text, either verbatim or escaped.
+    /// Finds where the rule's values occur in the text, either verbatim or escaped.
     fn values_in(&self, text: &str, depth: usize) -> Result<Vec<Place<'_>>, Unreadable> {
         self.searched.set(self.searched.get() + self.found.values.len() * text.len().max(16));
         if self.searched.get() > SEARCHED_BYTES_MAX {
@@ -168,7 +181,7 @@ impl CopySearch<'_> {
                 let ranges = ranges.filter(|_| value.len() >= DISTINCT_BYTES_MIN || *is_copy);
                 places.extend(ranges.map(|range| (range, Cow::Borrowed(value.as_str()))));
             }
-            // Values that overlap could be found in more places than the text has bytes.
+            // Give up if overlapping values produce far more matches than the text has bytes.
             if places.len() > 2 * text.len() {
                 return Err(Unreadable);
             }
@@ -176,14 +189,15 @@ impl CopySearch<'_> {
         Ok(places)
     }
 
-    /// True if the text is probably a copy of the line: it contains the payload, or another field's value, as a whole
-    /// word.
+    /// True if the text is probably a copy of the line: it contains the payload, or the value of a field that the rule
+    /// does not cover, as a whole word. For example, `login bob 42` is a copy if the message has the field `user` =
+    /// `bob`.
     fn is_copy(&self, text: &str, depth: usize) -> bool {
         let Message { payload, fields, .. } = self.message;
         let values = fields.iter().take(PARTS_MAX).map(|(_, value)| value);
         let parts = values.filter(|value| self.found.values.binary_search(value).is_err()).chain([payload]);
-        // Only shorter parts count, since the text is itself one of the parts. A second copy of the payload is handled
-        // below.
+        // Compare only with shorter parts, because the text is itself one of the message's parts and would match
+        // itself. `is_payload` handles a text that is a second, equally long copy of the payload.
         let is_other = |part: &&String| !part.is_empty() && part.len() < text.len();
         let has = |form: Cow<'_, str>| text.match_indices(&*form).any(|(at, _)| is_word(text, &(at..at + form.len())));
         let is_payload = text == payload && (depth > 0 || matches!(self.found.within, Within::Payload));
@@ -191,7 +205,7 @@ impl CopySearch<'_> {
     }
 }
 
-/// Finds the values of the text's `key=value` pairs whose key is covered.
+/// Finds the values of the text's `key=value` pairs whose key matches `key`. A value may be quoted.
 fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
     let mut places = Vec::new();
     let mut from = 0;
@@ -201,7 +215,7 @@ fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
         if name.is_empty() || !key.matches(name) {
             continue;
         }
-        // An escaped quote opens a value that is inside another quoted value.
+        // An escaped quote opens a value that is inside another quoted value, as in `raw="password=\"x\""`.
         let quote = ["\"", "\\\"", "'"].into_iter().find(|quote| after.starts_with(quote));
         let start = from + quote.map_or(0, str::len);
         let rest = &text[start..];
@@ -217,12 +231,12 @@ fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
     places
 }
 
-/// The length of the text before the closing quote, or all of it if there is none.
+/// The length of `text` before the closing `quote`, or its whole length if the quote is never closed.
 fn quoted_length(text: &str, quote: &str) -> usize {
     let bytes = text.as_bytes();
     let mut at = 0;
     while at < bytes.len() && !bytes[at..].starts_with(quote.as_bytes()) {
-        // Between escaped quotes, an escape sequence is escaped again, and so takes four bytes.
+        // In a value between escaped quotes, an escape sequence is escaped a second time, and takes four bytes: `\\\"`.
         let is_twice = quote.len() > 1 && bytes[at..].starts_with(br"\\\");
         at += match bytes[at] {
             b'\\' if is_twice => 4,
@@ -242,7 +256,8 @@ pub(super) fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
     [Cow::Borrowed(value)].into_iter().chain(escaped)
 }
 
-/// False if the range begins or ends within a run of letters and digits.
+/// True if the range is a whole word: it neither begins nor ends within a run of letters and digits. The letter in an
+/// escape sequence `\n` or `\t` does not count.
 fn is_word(text: &str, range: &Range<usize>) -> bool {
     let is_within = |at: usize| {
         let (before, after) = text.split_at(at);

@@ -1,5 +1,5 @@
-//! Start-up recovery: locks the data folder, reads receipts and segments, replays the last segment and starts a new
-//! one. Older segments are left as they are.
+//! Start-up recovery: locks the data folder, reads the sinks' receipts and the journal's segments, replays the last
+//! segment and starts a new one. Older segments are left as they are.
 //!
 //! Anything missing or damaged is logged with its name and count, and never prevents start-up. Messages that were
 //! counted but cannot be found on disk appear as *missing* in the ledger.
@@ -29,7 +29,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// The size of a segment's file before its first record.
+/// The size of a *spare* file: a segment's file that was created in advance, and has a header but no records.
 const SPARE_BYTES: u64 = 16;
 
 /// Locks the data folder for as long as the returned file is open.
@@ -290,8 +290,8 @@ fn is_unused(path: &Path) -> io::Result<bool> {
     Ok(is_cut == Some(true) || is_zero)
 }
 
-/// Loads a segment that has a successor. The number of its facts is the difference between the two segments' starting
-/// counts, so it usually need not be replayed.
+/// Loads a segment that has a successor. Its number of accepted messages is the difference between the two segments'
+/// starting counts, so the segment usually need not be replayed.
 fn older(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Result<Segment> {
     let OnDisk { number, bytes, path, head, healed, has_state } = found;
     let sealed = next.sealed();
@@ -318,7 +318,7 @@ fn heal(
     before: Option<&OnDisk>,
 ) -> io::Result<Option<OnDisk>> {
     let folder = config.data.join("journal");
-    // A header that cannot be read hides the salt, so no record can be found.
+    // If the file's header is unreadable, its salt is unknown, and without the salt no record can be found.
     let Some(mut reader) = Reader::open(path)? else { return Ok(None) };
     let Some((first, _)) = reader.next()? else { return Ok(None) };
     let on_disk = state_file::read(&folder, number);
@@ -326,7 +326,8 @@ fn heal(
         Some(before) => {
             let mut replayed =
                 replay::segment_from(&folder, before.number, None, MissingState::StartEmpty, &mut replay::Discard)?;
-            // Only the stored counts reveal whether the last window closed before or after the seal.
+            // Only the store's receipt reveals whether the last statsd window closed before or after the seal: if the
+            // store has all messages of the previous segment, the window closed before.
             let all_stored = receipts.stored + receipts.set_aside >= replayed.totals.facts;
             if stored == before.number && all_stored {
                 let end = replayed.ordered.aggregator.window_end();
@@ -396,9 +397,9 @@ fn newest(
     }
     // Sync the segment, so that a power cut cannot lose records that the new segment's counts include.
     File::open(&path)?.sync_all()?;
-    // No value arrived after the segment's last record, so the window that was open then can be closed. But if a sink
-    // already has the segment (say a power cut destroyed the next one), the window carries over into the new segment,
-    // since that sink has not received the window.
+    // No value arrived after the segment's last record, so the window that was open then can be closed. The exception
+    // is a segment that a sink already has, for example because a power cut destroyed the next one. That sink has not
+    // received the window, so the window carries over into the new segment.
     if !is_delivered && replayed.ordered.aggregator.window_end() <= now {
         replayed.close_window(now, &mut kept)?;
     }

@@ -1,4 +1,5 @@
-//! `metlog recover`: offers the data in `set_aside` to the sinks again.
+//! `metlog recover`: offers the data in the directory `set_aside`, which could not be read or delivered earlier, to the
+//! sinks again.
 //!
 //! A segment is stored under its own number, so any part that is already stored is overwritten. Three kinds of data are
 //! instead stored under the listener's name plus `.recovered`: records that an older version could not read, the rest
@@ -139,11 +140,12 @@ async fn segment(
         Err(error) => return Ok(left(error)),
     };
     found.expand()?;
-    // Use the name that the listener had then, so that any part that was already stored is overwritten.
+    // Use the name that the listener had when the segment was set aside, so that any part that was already stored is
+    // overwritten.
     let listener = note.as_ref().map_or(&*config.name, |note| note.listener.as_deref().unwrap_or(configured_name));
     let batch = Batch { listener: listener.into(), segment: number, rows: found.rows, windows: found.windows };
-    // The messages of a segment without a note were never counted, so the ledger does not change for them. Messages
-    // that an earlier run counted as stored are not counted again.
+    // A segment without a note (its metadata file) was never counted, so its messages do not change the ledger.
+    // Messages that an earlier run counted as stored are not counted again.
     let (counted, before) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
     let recovered = facts.saturating_sub(before).min(counted);
     let mut stored = 0;

@@ -1,5 +1,8 @@
 //! Applies the actions of rules to a single row. The row keeps borrowing its texts from the datagram or from a rule, so
 //! nothing is copied.
+//!
+//! A row has its `own` fields, and `shared` fields that it has in common with other rows of the same *stream*, such as
+//! the lines of one log file.
 use super::{Rule, Rules, TimeField, joined};
 use crate::privacy::{LINE_TYPE, Scope, Written};
 use metlog_filter::row::{Row, RowFilter};
@@ -16,7 +19,8 @@ const SEVERITY: &str = "severity";
 pub(super) enum Verdict<'r> {
     Unchanged,
     Changed,
-    /// A rule wrote something that privacy rules cover, so this message is stored instead of the row.
+    /// A rule wrote something that a privacy rule covers. This message, with the privacy rules applied, is stored
+    /// instead of the row.
     Covered(Box<Message>),
     Dropped(&'r Rule),
     Refused(&'static str),
@@ -36,10 +40,11 @@ impl Rules {
         let mut written = Vec::new();
         let former_logger = row.logger;
         let former_payload = row.payload;
-        // True once a rule has dropped the first lines, and kept the failure that was joined to them (see `joined`).
+        // True once a rule has dropped the row's first lines, but kept an exception or crash that followed them (see
+        // `joined`).
         let mut is_cut = false;
-        // A client's own message is never split, whatever its text. Lines that a shipper has joined are recognised by
-        // their type.
+        // Only lines from logs can have a failure joined to them; a client's own message is never split, whatever its
+        // text. Lines that a shipper has joined are recognised by their type.
         let may_be_joined = is_from_log || row.r#type == LINE_TYPE;
         for (filter, rule) in &self.message_rules {
             let decide = |seen: &Row<'_>| rule.drops_row(filter, seen, is_cut, may_be_joined);
@@ -87,8 +92,9 @@ impl Rules {
 }
 
 impl Rule {
-    /// `None` if `filter` does not select the row; otherwise, whether this rule drops the whole row. A rule that drops
-    /// spares a failure that was joined to the row. `is_cut` means that only such a failure is left of the row.
+    /// Returns `None` if `filter` does not select the row, and otherwise whether this rule drops the whole row. A
+    /// dropping rule spares a *failure*: an exception or crash in the row's later lines. `is_cut` means that an earlier
+    /// rule has already reduced the row to such a failure.
     #[inline]
     fn drops_row(&self, filter: &RowFilter, row: &Row<'_>, is_cut: bool, may_be_joined: bool) -> Option<bool> {
         if !filter.matches(row) || (self.drops && is_cut && !filter.matches(&joined::without_own_fields(row))) {
@@ -110,7 +116,8 @@ impl Rule {
         let source_key = self.extract_from.as_deref();
         if let Some(pattern) = &self.extract
             && let Some(source) = source_key.map_or(Some(row.payload), |key| row.field(key))
-            // Privacy rules track extracted values by address, so use the payload's address for a field that equals it.
+            // Privacy rules locate an extracted value by its memory address, so for a field that equals the payload,
+            // search the payload itself.
             && let source = if source == row.payload { row.payload } else { source }
             && let Some(groups) = pattern.captures(source)
         {

@@ -57,8 +57,8 @@ pub(super) fn has_other_failure(row: &Row<'_>, filter: &RowFilter) -> bool {
     !filter.matches(&alone)
 }
 
-/// The row without its own fields, which were parsed from the first line. The stream's fields stay, since they describe
-/// the failure too.
+/// The row without its own fields, which were parsed from the first line. The shared fields, such as the file's name,
+/// stay, since they describe the failure too.
 pub(super) fn without_own_fields<'a>(row: &Row<'a>) -> Row<'a> {
     Row { own: Vec::new(), ..row.clone() }
 }

@@ -1,4 +1,7 @@
 //! Applies the rules to the messages of a datagram or of a batch of rows, and encodes the messages that remain.
+//!
+//! The output is usually in the format `streams`, in which the fields that many messages share (a *stream*) are written
+//! only once.
 use super::actions::Verdict;
 use super::rewriter::{Rewriter, Rewritten};
 use arrow::array::{Array, AsArray, MapArray, RecordBatch};

@@ -1,5 +1,6 @@
-//! Intake rules, which drop and change messages and spans, and the constant fields of the listener and its inputs.
-//! Rules run before the journal, so a replay does not need them.
+//! Intake rules, which drop and change messages and spans. This module also holds the *constant fields*: configured
+//! keys and values that every row of the listener, or of one input, gets. Rules run before the journal, so a replay
+//! does not need them.
 //!
 //! Privacy rules come first, so a rule's condition sees a row as a query would. Privacy rules are applied again to each
 //! field that a rule writes (`privacy::written`).
@@ -47,7 +48,7 @@ pub struct Settings {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Rule {
-    /// The rule's name in the ledger.
+    /// The name under which the rows that this rule drops are counted.
     pub name: String,
     /// A filter of messages or of spans. A span's fields are its attributes, and its payload is its name.
     pub filter: Filter,
@@ -170,7 +171,8 @@ impl Rules {
         self.privacy.is_empty() && self.message_rules.is_empty() && self.span_rules.is_empty()
     }
 
-    /// The constant fields of an input, including the listener's. `more` holds the fields of an input that has no key.
+    /// The constant fields of an input, including the listener's. `more` holds the fields of an input that has no key
+    /// in `[listener]`, such as a log file.
     pub(crate) fn constants(&self, input: Option<&str>, more: &[(String, String)]) -> Cow<'_, [(String, String)]> {
         match more {
             [] => {

@@ -1,4 +1,8 @@
-//! Takes the datagrams of one batch through the rules, each in the way that its format allows.
+//! Applies the privacy rules and rules to the datagrams of one batch.
+//!
+//! How a datagram is changed depends on its format. Wire datagrams and spans are edited directly. Messages in other
+//! formats, such as syslog, are *taken out*: they are decoded into rows, and `Rewriter::finish` applies the rules to
+//! all those rows at once and encodes them again.
 use super::{Rule, Rules};
 use metlog_formats::edit::{self, Kind};
 use metlog_formats::{Decoded, Entry, Redacted, Scratch};
@@ -79,7 +83,7 @@ impl<'r> Rewriter<'r> {
         let batches = buffers.1.rows.compact_batches();
         self.buffers.messages.take_if(|_| bytes > KEPT_BYTES_MAX);
         let batch = batches.ok().and_then(|batches| batches[metlog_model::table::Table::Messages].clone());
-        // Arrow refusing the columns would be a bug.
+        // The batch is missing only if Arrow refuses the columns, which would be a bug.
         let refused =
             || Rewritten { rejected: vec![(metlog_formats::UNREADABLE, count as u64)], ..Rewritten::default() };
         batch.and_then(|batch| self.rewrite_rows(&batch, bytes)).unwrap_or_else(refused)
@@ -107,8 +111,8 @@ impl<'r> Rewriter<'r> {
                 Some(rewritten)
             }
             Kind::Streams if has_message_rules => self.rewrite_streams(datagram),
-            // Even messages that no rule changes are taken out, which keeps all in order and is quicker to decode
-            // again.
+            // Take out even the messages that no rule changes. That keeps all messages in order, and the result is
+            // quicker to decode than the original.
             Kind::Messages if has_message_rules => {
                 let (scratch, decoded) = &mut **self.buffers.messages.get_or_insert_default();
                 edit::take_messages(code, datagram, self.at, scratch, decoded).map(Rewritten::from)
@@ -126,7 +130,8 @@ impl<'r> Rewriter<'r> {
     fn apply_to_all(&mut self, code: u8, parts: Redacted) -> Rewritten {
         let mut all = Rewritten { rejected: parts.rejected, ..Rewritten::default() };
         for (part_code, part) in parts.datagram.map(|left| (code, left)).into_iter().chain(parts.moved) {
-            // A datagram that was already converted holds only its sequence number, so rules have nothing to change.
+            // After a conversion, what remains of the original datagram is only its sequence number, so rules have
+            // nothing to change.
             let is_converted = matches!(edit::kind(part_code, &part), Kind::Convertible { .. });
             let rewritten = if is_converted { None } else { self.apply(part_code, &part) };
             let Rewritten { kept, moved, rejected, is_taken } =

@@ -170,7 +170,7 @@ fn cover(
         add_strings(pair.value.as_mut(), &mut texts);
     }
     let services = Vec::from_iter(former_services.iter().map(String::as_str).chain([row.logger]));
-    // In OTLP, the type of a privacy rule is a span's name.
+    // For an OTLP span, a privacy rule's `type` is matched against the span's name too.
     privacy.cover(row, written, Scope { types: &[row.r#type, &span.name], loggers: &services }, &mut texts)
 }
 

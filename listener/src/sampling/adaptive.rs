@@ -31,14 +31,15 @@ const MEMORY: f64 = 0.5;
 const TOLERANCE: f64 = 0.15;
 /// The maximum factor by which a probability rises per step. Decreases are unbounded, since they are urgent.
 const RISE_MAX: f64 = 3.0;
-/// A gap in which up to this many traces were expected is put down to chance. The rest of a longer gap is a pause, and
-/// does not lower the estimate.
+/// A gap without spans is treated as chance for as long as at most this many traces were expected in it. The rest of a
+/// longer gap counts as a pause, and does not lower the estimate.
 const GAP_TRACES_MAX: f64 = 3.0;
-/// A step is low if its traffic is below this share of the estimate.
+/// A step counts as *low* if its traffic is below this share of the estimate.
 const LOW: f64 = 2.0 / 3.0;
 /// This many low steps in a row are ignored: the one in which a pause begins, and the one in which it ends.
 const LOW_STEPS_IGNORED: u32 = 2;
-/// A sudden rise is believed at once if the step has at least this many sampled traces, which rules out noise.
+/// A sudden rise replaces the estimate at once if the step has at least this many sampled traces, which rules out
+/// noise.
 const CERTAIN_TRACES: f64 = 10.0;
 /// Maximum operations per service, as many as Jaeger's clients track.
 const OPERATIONS_MAX: usize = 2_000;
@@ -98,7 +99,7 @@ struct Operation {
     served: Vec<f64>,
     /// Estimated traces per second, sampled or not; `None` until something arrives.
     traffic: Option<f64>,
-    /// The weight of `traffic` in the moving average: how many seconds it stands for.
+    /// The weight of `traffic` in the moving average, as the number of seconds of observation behind it.
     seconds: f64,
     /// Steps since the last one in which something arrived.
     empty_steps: u32,

@@ -1,4 +1,5 @@
-//! Keeps strategies up to date with incoming root spans and edits to the file.
+//! The background task that keeps the sampling strategies up to date with incoming root spans, and with edits to the
+//! strategies file.
 use super::adaptive::STEP_SECONDS;
 use super::current::{Sampling, read};
 use crate::live::{Live, LiveEvent};
@@ -110,7 +111,6 @@ impl Step {
         ) else {
             return;
         };
-        // Most batches have few operations, and each operation's rows are adjacent.
         for row in (0..batch.num_rows()).filter(|row| parent.value(*row).is_empty()) {
             let told = probability.is_valid(row).then(|| probability.value(row).to_bits());
             *self.roots.entry((service.value(row).to_owned(), name.value(row).to_owned(), told)).or_default() += 1;

@@ -1,10 +1,11 @@
-//! What health says about the inputs: those that have stopped working, and what the others have lost.
+//! The part of the health report about inputs: failures of inputs that have stopped working, and warnings about data
+//! that the other inputs have lost or skipped.
 use crate::problems::Level;
 use crate::{Listener, lock};
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// How many are listed of each kind. A directory can have thousands of unreadable files.
+/// The most problems that are listed from each source. A directory can have thousands of unreadable files.
 const LISTED_MAX: usize = 10;
 
 impl Listener {
@@ -27,6 +28,7 @@ impl Listener {
 fn listed(problems: Vec<String>) -> impl Iterator<Item = String> {
     let more = problems.len().saturating_sub(LISTED_MAX);
     let rest = (more > 0).then(|| format!("and {more} more: see /api/files"));
-    // Others choose the names of files, and these go to terminals.
+    // Replace control characters, because problems contain file names that anyone may have chosen, and are printed to
+    // terminals.
     problems.into_iter().take(LISTED_MAX).map(|problem| problem.replace(char::is_control, "\u{fffd}")).chain(rest)
 }

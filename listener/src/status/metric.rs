@@ -1,4 +1,4 @@
-//! Every metric that the listener exposes about itself: the enum is the manual.
+//! The metrics that the listener exposes about itself at `/metrics`, each documented on its variant of `Metric`.
 use metlog_runtime::exposition;
 
 /// A metric at `/metrics`. Those ending in `_total` count from the data folder's creation, unless stated otherwise.
@@ -56,7 +56,7 @@ pub enum Metric {
     SinkFailing,
     /// The memory budget, `limits.memory`, in bytes.
     MemoryBudget,
-    /// Bytes of that budget that are in use, by `use`.
+    /// Bytes of the memory budget that are in use, by `use`.
     MemoryUsed,
     /// Refusals due to an exhausted memory budget since the process started, by `use`. Should be zero.
     MemoryRefused,
@@ -95,7 +95,7 @@ impl Metric {
         Metric::MemoryRefused,
     ];
 
-    /// Its name, which is a stable API.
+    /// The metric's name, which is a stable API.
     pub const fn name(self) -> &'static str {
         match self {
             Metric::Received => "metlog_messages_received_total",
@@ -130,13 +130,13 @@ impl Metric {
     }
 }
 
-/// Messages that were dropped as a `rule` says.
+/// The metric that counts the messages that rules have dropped, by `rule`.
 pub(crate) const FILTERED: &str = "metlog_messages_filtered_total";
 
-/// Idle gauges whose value was forgotten for lack of room.
+/// The metric that counts the idle gauges whose value was forgotten for lack of room.
 pub(crate) const GAUGES_FORGOTTEN: &str = "metlog_gauges_forgotten_total";
 
-/// Prometheus text, version 0.0.4.
+/// Builds a page of metrics in Prometheus's text format, version 0.0.4.
 #[derive(Debug, Default)]
 pub struct Exposition(pub(crate) exposition::Exposition);
 
@@ -151,7 +151,7 @@ impl Exposition {
         self.metric(metric, [(None, value)]);
     }
 
-    /// The text.
+    /// Returns the text of the page.
     pub fn finish(self) -> String {
         self.0.finish()
     }

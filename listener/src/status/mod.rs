@@ -1,5 +1,5 @@
-//! What operators see of a listener: each sink's progress and the journal's fill level here, health and metrics in
-//! `report`.
+//! The status that operators see of a listener. This file has each sink's progress, the followed files and the
+//! journal's size; `report` has health and metrics.
 mod inputs;
 pub mod metric;
 mod report;
@@ -10,7 +10,7 @@ use crate::problems::Level;
 use crate::{Listener, lock};
 
 impl Listener {
-    /// Each sink, by name.
+    /// The delivery status of each sink, sorted by name.
     pub fn sinks(&self) -> Vec<SinkRow> {
         let states = lock(&self.inner.sinks).clone();
         let now = crate::clock::wall();
@@ -32,7 +32,8 @@ impl Listener {
         rows
     }
 
-    /// The log files that it follows, and the files and senders whose lines have no time.
+    /// The status of the log files that the listener follows, and the files and senders whose lines have no readable
+    /// time.
     pub fn files(&self) -> crate::FilesStatus {
         let mut status = lock(&self.inner.files).clone();
         status.problems.extend([Level::Failure, Level::Warning].into_iter().flat_map(|it| self.inner.problems.of(it)));
@@ -41,14 +42,14 @@ impl Listener {
         status
     }
 
-    /// The journal.
+    /// The journal's size, budget and number of segments.
     pub fn journal(&self) -> JournalRow {
         let pipeline = &self.inner.pipeline;
         let budget_bytes = pipeline.writer.budget_bytes();
         JournalRow { bytes: pipeline.writer.total_bytes(), budget_bytes, segments: pipeline.outbox.segment_count() }
     }
 
-    /// True while the journal takes nothing, because its disk has run out of space.
+    /// True while the journal accepts nothing, because its disk has run out of space.
     pub fn is_disk_full(&self) -> bool {
         self.inner.pipeline.writer.reserve.is_given_up()
     }

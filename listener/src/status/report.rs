@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 impl Listener {
-    /// Whether messages are being accepted and delivered.
+    /// Reports whether messages are being accepted and delivered, with any problems and warnings.
     pub fn health(&self) -> Health {
         let mut problems = self.inner.pipeline.problems();
         let ended = self.inner.threads().iter().any(|threads| threads.has_lost_one());
@@ -22,7 +22,8 @@ impl Listener {
             problems.extend(why.map(|why| format!("{sink}: {why}")));
         }
         problems.extend(self.inner.pipeline.outbox.queue_problems());
-        // They leave `ok` alone: restarting this listener, or sending it nothing, would only stop its other inputs too.
+        // Failed inputs do not clear `ok`. Restarting this listener, or routing traffic away from it, would only stop
+        // its other inputs too.
         problems.extend(self.input_failures());
         let mut warnings = self.inner.left_out.clone();
         warnings.extend(self.input_warnings());
@@ -31,7 +32,8 @@ impl Listener {
         warnings.extend(self.kernel_drops().into_iter().map(|(address, count)| {
             format!("datagrams dropped by the kernel at {address} since the server started: {count}")
         }));
-        // A stop leaves `ok` alone for as long as all inputs work: a load balancer may have no other listener.
+        // A stopping listener stays `ok` for as long as all its inputs work, because a load balancer may have no other
+        // listener.
         let is_closing = self.is_stopping() && self.inner.intake.is_ending();
         if self.is_stopping() {
             problems.insert(0, "stopping: it exits once the sinks have what came before the signal".to_owned());
@@ -39,7 +41,7 @@ impl Listener {
         Health { ok: !self.inner.pipeline.is_losing() && !ended && !is_closing, problems, warnings }
     }
 
-    /// True if its journal was deleted or moved, so that the next start will not find what it holds.
+    /// True if the listener's journal was deleted or moved, so that the next start will not find the journal's data.
     pub fn has_lost_its_directory(&self) -> bool {
         self.inner.pipeline.writer.is_gone()
     }
@@ -54,7 +56,7 @@ impl Listener {
         drops
     }
 
-    /// Prometheus text.
+    /// The listener's metrics in Prometheus's text format.
     pub fn metrics_text(&self) -> String {
         let mut text = Exposition::default();
         self.ledger_metrics(&mut text);

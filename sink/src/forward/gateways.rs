@@ -1,4 +1,5 @@
-//! A host's connections to its gateways. Each request is tried on one gateway after another, until one succeeds.
+//! A host's HTTP connections to its gateways, which are the listeners that write the host's segments to the warehouse.
+//! Each request is tried on one gateway after another, until one succeeds.
 use super::Config;
 use super::protocol::{self, Done, Kind, PATH};
 use crate::http::{HeaderError, secret_header};
@@ -263,7 +264,8 @@ impl Gateways {
             };
             kinds.push(kind);
             messages.push(format!("{}: {message}", self.urls[at]));
-            // Do not try the next gateway: it may run a release that would overwrite the rows under this number.
+            // The segment's number is already used for other rows. Do not try the next gateway, which may run an older
+            // release that would overwrite those rows.
             if kind == Kind::Reused {
                 self.first.store(at, Ordering::Relaxed);
                 break;
@@ -302,8 +304,8 @@ async fn exchange(request: RequestBuilder, stored: u64) -> Result<Done, Failure>
 }
 
 impl Registry for Gateways {
-    /// A constant, so that changing the list of gateways needs no new claim. Gateways check the claim with every
-    /// segment anyway.
+    /// Returns a constant, so that the host need not claim its name again when the list of gateways changes. Gateways
+    /// check the claim with every segment anyway.
     fn warehouse(&self) -> String {
         "gateways".to_owned()
     }
@@ -315,7 +317,8 @@ impl Registry for Gateways {
     async fn acquire(&self, _: &str, id: &str, stored: Stored, is_patient: bool) -> Result<(), ClaimError> {
         let limit = if is_patient { self.timeout } else { REMOTE_TIMEOUT };
         self.post(id, "claim", protocol::Claim { stored }, limit).await.map(drop).map_err(|refused| {
-            // A refused token is no reason to give up a name under which a segment may be partly stored.
+            // Only a refusal of the name itself counts as `Taken`. After any other failure, such as a bad token, the
+            // host keeps its name, because a segment may be partly stored under that name.
             if refused.kinds.contains(&Kind::Name) {
                 ClaimError::Taken
             } else {

@@ -1,8 +1,11 @@
-//! The forward sink, which is the store of a host that has no credentials for the warehouse.
+//! The forward sink, which stores the data of a host that has no credentials for the warehouse.
 //!
-//! The sink sends sealed segments to *gateways*. A gateway writes a segment's objects under the host's name and the
-//! segment's number before it responds, so a retry through any gateway overwrites what an earlier attempt left.
-//! Gateways refuse a number that is already used for other rows; the host then takes a new name.
+//! The sink sends sealed journal segments to *gateways*: other listeners that do have credentials. A gateway writes a
+//! segment's objects under the host's name and the segment's number before it responds, so a retry through any gateway
+//! overwrites what an earlier attempt left.
+//!
+//! Gateways refuse a segment number that is already used for other rows. That happens if the host's data directory has
+//! a *twin*: a restored or cloned copy with the same name. The host then takes a new name.
 mod gateways;
 #[doc(hidden)]
 pub mod protocol;
@@ -29,9 +32,10 @@ use tokio::sync::watch;
 pub const NAME: &str = "forward";
 /// How long one gateway may take to write a report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A host counts as down once it has missed this many reports, and [`LISTING_SECONDS`] have passed on top.
+/// A host counts as down once it has missed this many reports, and a further [`LISTING_SECONDS`] have passed.
 const REPORTS_MISSED_MAX: u32 = 3;
-/// Extra time that a host may be silent, because servers do not list the announcements for every query.
+/// Extra time that a host may be silent. Servers learn of a host's reports by listing the announcements that gateways
+/// write to the warehouse, and do not repeat that listing for every query.
 const LISTING_SECONDS: u32 = 15;
 const NOT_SETTLED: &str = "the listener's name is not settled";
 
@@ -46,7 +50,7 @@ pub struct Config {
     /// How long a gateway may go without accepting more of a segment or responding. The sink raises this limit for a
     /// slow link.
     pub timeout: Duration,
-    /// How often this host reports its ledger to the fleet; `None` for never.
+    /// How often this host reports its ledger (its counts of messages) to the other listeners; `None` for never.
     pub report_interval: Option<Duration>,
 }
 
@@ -102,13 +106,14 @@ impl Forward {
         })
     }
 
-    /// Sets what the host's reports tell the fleet about where its metrics end up.
+    /// Sets the profile that is sent with each report, and tells other listeners where this host's metrics end up.
     #[must_use]
     pub fn with_profile(self, profile: Value) -> Forward {
         Forward { profile: Some(profile), ..self }
     }
 
-    /// Settles the data directory's name in the warehouse as [`Owner::settle`] does, and returns the name.
+    /// Decides the name under which the data directory's objects are stored, as [`Owner::settle`] does, and returns the
+    /// name.
     ///
     /// # Errors
     /// If the data directory cannot be read or written.
@@ -130,8 +135,8 @@ impl Forward {
         self.owner.as_ref()
     }
 
-    /// Asks a gateway to keep the checkpoint of a stored segment. Only a restore needs the checkpoint, so a failure is
-    /// just logged.
+    /// Asks a gateway to keep a checkpoint: how far the host had read its logs at the end of a stored segment. Only a
+    /// restore needs the checkpoint, so a failure is just logged.
     #[doc(hidden)]
     #[boxed]
     pub async fn save_checkpoint(&mut self, checkpoint: String) {
@@ -238,7 +243,7 @@ impl Sink for Forward {
     }
 }
 
-/// Sends a host's reports to its gateways, which announce the host to the fleet.
+/// Sends a host's status reports to its gateways, which announce the host to the other listeners (the *fleet*).
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Reporter {

@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 /// The start of every path.
 pub const PATH: &str = "/api/forward/v1";
 
-/// The body of `claim`.
+/// The body of `claim`, with which a host's data directory asks for the sole use of a name in the warehouse.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Claim {
     /// What the host has stored under its name so far.
     pub stored: Stored,
 }
 
-/// The body of `withdraw`.
+/// The body of `withdraw`, with which a host has the announcement of its former name deleted.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Withdraw {
     /// A name that the host no longer has.

@@ -1,8 +1,9 @@
-//! Combines points that carbon would store in one place, where the last would overwrite the others.
+//! Combines points that have the same path and time. Carbon would keep only the last of such points.
 //!
-//! Different series can share a path: cleaning turns the tags `lang:c` and `lang:c++` into one, carbon discards the tag
-//! `name`, and in the legacy namespace the counter `gauges.a` is named like the gauge `a`. A naming scheme without
-//! collisions would also rename the series that collide with nothing, so the colliding series are combined instead.
+//! Different series can share a path. Replacing the characters that carbon forbids makes the tags `lang:c` and
+//! `lang:c++` equal, carbon discards the tag `name`, and in the legacy namespace the counter `gauges.a` is named like
+//! the gauge `a`. A naming scheme without collisions would also rename the series that collide with nothing, so the
+//! colliding series are combined instead.
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,7 +18,7 @@ pub struct Point {
     pub at: i64,
 }
 
-/// How a statistic of two series becomes one.
+/// How to combine the values of one statistic when two series collide.
 #[derive(Debug, Clone, Copy)]
 pub enum Rule {
     Sum,
@@ -27,9 +28,9 @@ pub enum Rule {
     Deviation { samples: f64, mean: f64 },
 }
 
-/// One point for each series that carbon tells apart. The given points must be of one time.
+/// Combines the points that carbon would store under the same path. All points must have the same time.
 pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
-    // For each point, its place in the result.
+    // For each input point, the index of its merged point in the result.
     let mut places = Vec::with_capacity(points.len());
     let mut by_path = HashMap::with_capacity(points.len());
     for (point, _) in &points {

@@ -1,11 +1,14 @@
-//! The Graphite sink: sends windows, and statsd values that have their own timestamp, to carbon as points, using the
-//! plaintext or pickle protocol. The sink ignores messages.
+//! The Graphite sink: sends statsd metrics to carbon, Graphite's receiver, using the plaintext or pickle protocol. The
+//! sink takes *windows* (the aggregates of one flush interval) and statsd values that have their own timestamp. It
+//! ignores messages.
 //!
-//! `points` names the points, `merge` and `totals` give each point one writer, and `sender` has the rule of delivery.
+//! `points` converts metrics to carbon's points. `merge` and `totals` combine values that would overwrite each other in
+//! carbon. `sender` writes a batch and decides whether carbon has read it.
 //!
 //! In a listener, `Ok` from a write means that the points are in the sink's [`Queue`], which keeps them until carbon
 //! has read them. A sink that is used by itself has no queue and sends at once. `Ok` then means that carbon has read
-//! the points or, if the receiver has never closed a connection, that they were written.
+//! the points. If the receiver has never closed a connection, and so confirms nothing, `Ok` only means that the points
+//! were written to the socket.
 pub mod config;
 mod merge;
 mod points;
@@ -37,7 +40,7 @@ use totals::{MakePoints, Totals};
 /// The default of [`Graphite::with_confirm_after`]. HAProxy gives up on a dead server after three seconds by default.
 pub const CONFIRM_AFTER: Duration = Duration::from_secs(4);
 
-/// How long the queue waits for a stalled carbon. Breaking off earlier would cut a batch short, or pile up connections.
+/// How long the queue waits for a stalled carbon. Disconnecting earlier would truncate a batch, or pile up connections.
 const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// The sink that sends metrics to carbon.
@@ -45,18 +48,19 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 pub struct Graphite {
     config: Config,
     last: Flush,
-    /// The flush interval, in µs. Carbon's points are at least a second apart.
+    /// The flush interval, in µs. At least one second, which is carbon's resolution.
     interval: i64,
     confirm_after: Duration,
     has_running_totals: bool,
     resend_arguments: String,
     queue: Option<Arc<Queue>>,
-    /// Sends the points of a sink without a queue. The caller is waiting, so this sender writes at once.
+    /// The sender that is used if the sink has no queue. The caller is waiting, so this sender skips the pause that
+    /// `confirm_after` puts before each write.
     direct: Sender,
 }
 
 impl Graphite {
-    /// Connects on the first write.
+    /// Creates the sink, which connects on the first write.
     pub fn new(config: Config) -> Graphite {
         Graphite {
             direct: Sender::new(config.clone(), Duration::ZERO, false),
@@ -70,13 +74,15 @@ impl Graphite {
         }
     }
 
-    /// Sets the interval that a count with its own timestamp covers, for its rate. The default is ten seconds.
+    /// Sets the flush interval; the default is ten seconds. A count that has its own timestamp is divided by this
+    /// interval to give its rate.
     #[must_use]
     pub fn with_flush_interval(self, flush_interval: Duration) -> Graphite {
         Graphite { interval: (flush_interval.as_micros() as i64).max(SECOND), ..self }
     }
 
-    /// Sets how long the queue's connections wait before a batch is written, so that a proxy without carbon gives up.
+    /// Sets how long the queue waits between connecting and writing a batch. A proxy that cannot reach carbon should
+    /// close the connection within this time, so that no batch is lost in the proxy.
     #[must_use]
     pub fn with_confirm_after(self, confirm_after: Duration) -> Graphite {
         Graphite { confirm_after, ..self }
@@ -89,7 +95,8 @@ impl Graphite {
         Graphite { has_running_totals, ..self }
     }
 
-    /// Sets what follows the time range when the queue names a `metlog resend` command, already quoted for the shell.
+    /// Sets the arguments that follow the time range in the `metlog resend` commands that the queue's warnings suggest.
+    /// The arguments must already be quoted for the shell.
     #[must_use]
     pub fn with_resend_arguments(self, arguments: impl Into<String>) -> Graphite {
         Graphite { resend_arguments: arguments.into(), ..self }
@@ -100,13 +107,15 @@ impl Graphite {
         Resend::new(self.patient_sender(), self.interval)
     }
 
-    /// A sender that outlasts carbon's flow control, which stops reading for longer than the usual `write_timeout`.
+    /// Creates a sender with a longer write timeout, because carbon's flow control can stop reading for longer than the
+    /// usual `write_timeout`.
     fn patient_sender(&self) -> Sender {
         let write_timeout = self.config.write_timeout.max(STALL_MAX);
         Sender::new(Config { write_timeout, ..self.config.clone() }, self.confirm_after, !self.has_running_totals)
     }
 
-    /// Queues or sends the points that `make` returns for this many statsd values. Returns their size in bytes.
+    /// Queues or sends the points that `make` returns, and returns their size in bytes. `values` is the number of
+    /// statsd values that the points were made from.
     async fn send(&mut self, segment: u64, values: u64, make: impl MakePoints) -> Result<usize, SinkError> {
         if let Some(queue) = &self.queue {
             self.last.failed_at = queue.failed_at.load(Ordering::Relaxed);

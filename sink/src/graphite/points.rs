@@ -1,8 +1,8 @@
-//! Converts windows to points, and points to carbon's formats. Values follow etsy's statsd (`lib/process_metrics.js`),
-//! as do the names built by `metlog_model::carbon`.
+//! Converts windows (the statsd aggregates of one flush interval) to Graphite's points, and encodes points for carbon.
+//! Values follow Etsy's statsd (`lib/process_metrics.js`), as do the names built by `metlog_model::carbon`.
 //!
-//! Deliberately absent: `statsd.timestamp_lag` and `processing_time`, which describe a flush timer and a thread that
-//! clock-aligned windows do not have.
+//! statsd's `statsd.timestamp_lag` and `processing_time` are deliberately left out. Those metrics describe statsd's
+//! flush timer and thread, and metlog's windows are aligned to the clock instead.
 use super::config::{Config, Protocol};
 use super::merge::{Point, Rule, merge, stored_path};
 use metlog_formats::statsd::timestamped::Timestamped;
@@ -14,7 +14,8 @@ use std::fmt::Write;
 
 /// Carbon closes the connection at a line of more than 16 KiB, and would never read the lines after that.
 const PATH_BYTES_MAX: usize = 16 * 1024 - 64;
-/// A large window is split into parts, so that a batch can be small enough for a slow carbon.
+/// The most points that are queued or sent as one unit. A large window is split, so that a batch can be small enough
+/// for a slow carbon.
 pub const PART_POINTS_MAX: usize = 8_000;
 
 /// Statistics on the sink's last flush, reported as `graphiteStats`.
@@ -42,11 +43,11 @@ pub struct WindowPoints {
     pub counters: Vec<u64>,
 }
 
-/// All points of a window, stamped with its end in whole seconds. For sub-second windows, Graphite keeps the last.
-/// Without the `last` flush, statsd's own statistics are left out.
+/// Converts a window to points, stamped with the window's end in whole seconds. Of several windows within one second,
+/// Graphite keeps the last. If `last` is `None`, statsd's statistics about itself are left out.
 pub fn window_points(window: &Window, last: Option<&Flush>, config: &Config) -> WindowPoints {
     let mut points = Points::new(&window.hostname, window.end, window.length, config);
-    // Graphite gets what statsd would send, and statsd knows no losses.
+    // Leave out metlog's counters of lost data, because Graphite should get only what statsd would send.
     let rows = || window.rows.iter().filter(|row| !LOSS_COUNTERS.contains(&&*row.name));
     for row in rows() {
         points.metric(row);
@@ -57,11 +58,11 @@ pub fn window_points(window: &Window, last: Option<&Flush>, config: &Config) -> 
     WindowPoints { points: merge(points.made), at: points.at, counters: points.counters }
 }
 
-/// What one value adds to one point.
+/// The contribution of one statsd value with its own timestamp to one of carbon's points.
 #[derive(Debug)]
 pub struct Share {
     pub point: Point,
-    /// In µs since 1970 UTC.
+    /// The value's timestamp, in µs since 1970 UTC.
     pub time: i64,
     pub series: Series,
 }
@@ -70,11 +71,12 @@ pub struct Share {
 pub enum Series {
     /// A counter, with its ID in [`WindowPoints::counters`].
     Counter(u64),
-    /// A gauge, with a text that tells it from other gauges of the same path.
+    /// A gauge, with its name and tags as JSON, which distinguish it from other gauges that have the same path.
     Gauge(String),
 }
 
-/// What values that have their own timestamp add to carbon's points. A count covers `interval`, in µs.
+/// Converts values that have their own timestamp to contributions to carbon's points. A count is divided by `interval`,
+/// which is in µs, to give its rate.
 pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Share> {
     let mut shares = Vec::new();
     for Timestamped { time, hostname, metric } in values {
@@ -89,7 +91,8 @@ pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Sha
     shares
 }
 
-/// A hash that is equal for counters which share their paths. It is stored, so it is FNV-1a in every build.
+/// A hash that is equal for counters that have the same paths in carbon. The hash is saved to disk and must not change
+/// between builds, so it is FNV-1a.
 fn counter_id(name: &str, tags: &str) -> u64 {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     stored_path(&[name, tags].concat()).bytes().fold(0xcbf2_9ce4_8422_2325, step)
@@ -220,7 +223,7 @@ pub fn encode(points: &[Point], protocol: Protocol) -> Vec<u8> {
     }
 }
 
-/// `path value seconds` and a newline for each point.
+/// Encodes points in the plaintext protocol: one line `path value seconds` for each point.
 pub fn plaintext(points: &[Point]) -> Vec<u8> {
     let mut text = String::with_capacity(points.len() * 64);
     for point in points {
@@ -230,7 +233,7 @@ pub fn plaintext(points: &[Point]) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// The points of lines that [`plaintext`] wrote.
+/// Parses the lines that [`plaintext`] wrote.
 pub fn from_plaintext(lines: &[u8]) -> Vec<Point> {
     let point = |line: &str| {
         let (rest, at) = line.rsplit_once(' ')?;

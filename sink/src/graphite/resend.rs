@@ -1,4 +1,5 @@
-//! Sends stored windows to carbon again, with the formatting and the rule of delivery that listeners use.
+//! Sends statsd windows from the warehouse to carbon again, for `metlog resend`. Points are formatted and batches are
+//! confirmed in the same way as in a listener.
 use super::merge::{Point, stored_path};
 use super::points::{PART_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
 use super::queue::rfc3339_seconds;
@@ -12,10 +13,10 @@ use metlog_model::window::Window;
 use std::collections::HashSet;
 use std::mem::take;
 
-/// How often a batch is tried, unless the receiver sums.
+/// How many times a batch is tried. A receiver that sums points, such as carbon-aggregator, gets only one attempt.
 const ATTEMPTS: u32 = 3;
 
-/// One run of [`Graphite::resend`](super::Graphite::resend). It takes whole flush intervals, in ascending order.
+/// One run of [`Graphite::resend`](super::Graphite::resend). Add all data of one flush interval before any of the next.
 ///
 /// Each method fails if carbon does not confirm a batch, and the error says from which time points may be missing.
 #[derive(Debug)]
@@ -58,7 +59,7 @@ impl Resend {
         }
     }
 
-    /// Adds a window, without statsd's own statistics, which the table `metrics` lacks.
+    /// Adds a window. statsd's statistics about itself are not sent, because the table `metrics` does not have them.
     pub async fn add_window(&mut self, window: &Window) -> Result<(), SinkError> {
         self.advance_to(window.end).boxed().await?;
         self.windows.push(window_points(window, None, &self.sender.config));
@@ -74,7 +75,7 @@ impl Resend {
         Ok(())
     }
 
-    /// Sends the rest, and returns once carbon has read everything.
+    /// Sends the remaining points, and returns once carbon has read everything.
     pub async fn finish(mut self) -> Result<Resent, SinkError> {
         self.end_interval().boxed().await?;
         self.send_batch().boxed().await?;
@@ -93,7 +94,8 @@ impl Resend {
         Ok(())
     }
 
-    /// Moves the interval's points into the batch. A count with its own timestamp joins the window's point, if any.
+    /// Moves the current interval's points into the batch. A count with its own timestamp is added to the window's
+    /// point for the same counter, if there is one.
     async fn end_interval(&mut self) -> Result<(), SinkError> {
         let mut totals = Totals::default();
         let mut timestamped = totals.add_values(0, take(&mut self.shares), self.interval).points;

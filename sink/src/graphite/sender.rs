@@ -1,14 +1,15 @@
 //! Sends a batch over a connection of its own, and finds out whether carbon has read the batch.
 //!
-//! Carbon acknowledges nothing, but closes a connection once it has read to the end. A proxy that cannot reach carbon
-//! also takes data and closes, but on its own schedule. The sender tells the two apart by the time of the close:
+//! Carbon sends no acknowledgements, but closes a connection once it has read to the end. A proxy that cannot reach
+//! carbon also accepts data and closes, but only when its own timeout expires. The sender tells the two apart by the
+//! time of the close:
 //!
 //! 1. Connect, and wait `confirm_after` without writing. A close in that time loses nothing.
-//! 2. Write the batch, and end the connection.
-//! 3. Only a prompt close confirms the batch.
+//! 2. Write the batch, and shut down the sending side of the connection.
+//! 3. Count the batch as *confirmed* only if the receiver closes promptly.
 //!
-//! A slow carbon gets smaller batches and more time for its close. The wait grows by the same time, so a proxy that
-//! only looked like a slow carbon gives up before the next write.
+//! A slow carbon gets smaller batches and more time to close. The wait in step 1 grows by the same time, so a proxy
+//! that was mistaken for a slow carbon times out before the next write.
 //!
 //! # Example
 //!
@@ -30,13 +31,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
-/// How soon the close must follow a small batch. With the default wait, a proxy's usual timeout of 5 s ends later.
+/// How soon the receiver must close after a small batch. Together with the default `confirm_after` of 4 s, this is less
+/// than a proxy's usual timeout of 5 s.
 const PROMPT: Duration = Duration::from_millis(750);
-/// A larger batch gets the time that a carbon of this speed needs to read it.
+/// The slowest reading speed that is expected of carbon. A batch gets extra time to close in proportion to its size.
 const SLOWEST_BYTES_PER_SECOND: f64 = 32_768.0;
-/// The most that a batch gets for its size. With the defaults, HAProxy gives up on a silent host 16 s after the write.
+/// The most time to close that a batch gets because of its size. The limit is below the 16 s after the write at which
+/// HAProxy, with default settings, gives up on a silent host.
 const DELAY_MAX: Duration = Duration::from_secs(14);
-/// After this time without a close, a receiver of which nothing is known counts as one that never closes.
+/// If a receiver with unknown behaviour has not closed after this time, it is assumed never to close connections.
 const SILENT_AFTER: Duration = Duration::from_secs(4);
 const BATCH_BYTES_FIRST: u64 = 1 << 20;
 const BATCH_BYTES_MIN: u64 = 64 << 10;
@@ -46,13 +49,14 @@ const BATCH_BYTES_MAX: u64 = 64 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Closing {
     Unknown,
-    /// The receiver gets the whole `write_timeout`, so that a proxy without carbon gives up first.
+    /// The receiver is expected to close. The sender waits the whole `write_timeout` for the close, so that a proxy
+    /// that cannot reach carbon times out first.
     Expected,
-    /// The receiver has confirmed a batch to this process, so its silence is an outage.
+    /// The receiver has confirmed a batch to this process, so a missing close means an outage.
     Seen,
 }
 
-/// Applies the rule, and remembers how the receiver has behaved.
+/// Sends batches, and adapts their size and time limits to how the receiver has behaved.
 #[derive(Debug, Clone)]
 pub struct Sender {
     pub config: Config,
@@ -64,7 +68,8 @@ pub struct Sender {
     pub closing: Closing,
     /// Whether the last close took longer than the batch's size explains.
     was_slow: bool,
-    /// What the next connection adds to its wait, and to the time for the close.
+    /// Extra time for a slow receiver. The next connection adds it both to the wait before the write and to the time
+    /// allowed for the close.
     extra_time: Duration,
 }
 
@@ -81,14 +86,15 @@ impl Sender {
         }
     }
 
-    /// All three steps, for a batch that is in memory. The result is that of [`Sender::confirm`].
+    /// Connects, writes a batch that is in memory, and waits for its confirmation. The result is that of
+    /// [`Sender::confirm`].
     pub async fn send(&mut self, batch: &[u8]) -> Result<bool, SinkError> {
         let mut connection = self.connect().await?;
         connection.write(batch).await?;
         self.confirm(&mut connection).await
     }
 
-    /// Returns a connection that has stayed open during the wait.
+    /// Connects, and waits `confirm_after` plus any extra time. Fails if the receiver closes during that wait.
     pub async fn connect(&mut self) -> Result<Connection, SinkError> {
         let extra_time = std::mem::take(&mut self.extra_time);
         let mut connection = Connection::open(&self.config).await?;
@@ -146,15 +152,15 @@ pub struct Connection {
     stream: TcpStream,
     /// The time that connecting took, which is at least one round trip.
     connect_time: Duration,
-    /// The time that the receiver took to accept the bytes. Waiting for the local disk does not count against it.
+    /// The time that the receiver took to accept the bytes. Time spent reading the local disk is not included.
     writing_time: Duration,
-    /// How much longer than `confirm_after` the wait was.
+    /// How much longer than `confirm_after` this connection waited before the write.
     extra_time: Duration,
     bytes: u64,
 }
 
 impl Connection {
-    /// Looks carbon's name up, and connects.
+    /// Resolves carbon's host name, and connects.
     pub async fn open(config: &Config) -> Result<Connection, SinkError> {
         let Config { address, connect_timeout, .. } = config;
         let started = Instant::now();
@@ -162,7 +168,7 @@ impl Connection {
             .await
             .unwrap_or_else(|_| Err(io::Error::other(format!("timed out after {connect_timeout:?}"))))
             .map_err(|error| SinkError::retry(format!("connect to {address}: {error}")))?;
-        // Without this timeout, nothing would reveal the dead host of a receiver that never closes.
+        // Without this timeout, the sender would not notice that the host of a receiver that never closes has died.
         #[cfg(target_os = "linux")]
         let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(config.write_timeout));
         let _ = stream.set_nodelay(true);
@@ -199,7 +205,8 @@ impl Connection {
 
     /// Closes this side of the connection, and waits for the receiver to close the other.
     async fn end(&mut self) -> Result<(), SinkError> {
-        // An earlier close is no answer. The kernel is asked directly, since the runtime may not know of it yet.
+        // A close that came before the end of the batch confirms nothing. Ask the kernel directly, because Tokio may
+        // not have noticed the close yet.
         match SockRef::from(&self.stream).peek(&mut [MaybeUninit::uninit()]) {
             Ok(0) => return Err(self.error("the connection was closed before the end of the batch")),
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(self.error(error)),
@@ -209,7 +216,8 @@ impl Connection {
         self.closed().await
     }
 
-    /// Fails if the receiver closed while the last lines were on their way, which its host answers with a reset.
+    /// Fails if the receiver closed while the last lines were in flight. The receiver's kernel answers such lines with
+    /// a TCP reset, which arrives within a round trip.
     async fn check_for_reset(&self) -> Result<(), SinkError> {
         sleep(2 * self.connect_time).await;
         match self.stream.take_error() {
@@ -218,7 +226,7 @@ impl Connection {
         }
     }
 
-    /// Whether carbon's name now leads to another host than this connection's.
+    /// Whether carbon's host name no longer resolves to the address of this connection.
     pub async fn has_moved(&self) -> bool {
         let found = timeout(self.config.connect_timeout, lookup_host(self.config.address.as_str())).await;
         let (Ok(Ok(mut found)), Ok(peer)) = (found, self.stream.peer_addr()) else { return false };

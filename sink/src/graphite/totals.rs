@@ -1,14 +1,17 @@
-//! Gives each of carbon's points one writer, although counts come both in windows and with their own timestamp. No I/O
-//! or clock.
+//! Combines statsd values that have their own timestamp with each other and with windows, so that carbon's points get
+//! the right totals. This module does no I/O and reads no clock.
 //!
-//! Carbon keeps only the last point of each path and interval, and an aggregator adds up every point that it gets.
+//! Carbon keeps only the last point of each path and interval, so a second point would replace the first. A summing
+//! receiver, such as carbon-aggregator, instead adds up every point that it gets.
 //!
-//! - If windows have the counter, a count with a timestamp is *held*, and is sent as part of the next window. The point
-//!   is written once, which suits both receivers.
+//! - If a counter also appears in windows, a count with a timestamp is *held*, and is added to the next window's point.
+//!   That point is written once, which suits both kinds of receiver.
 //! - Any other value keeps its own time. An interval's values may arrive in several journal segments, so each point is
 //!   sent as the total so far: the sum of the counts, or of each gauge's latest value.
 //!
 //! # Example
+//!
+//! Points are shown as `path value time`, and the flush interval is ten seconds.
 //!
 //! | input | sent |
 //! |---|---|
@@ -30,17 +33,17 @@ const POINTS_MAX: usize = 100_000;
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Totals {
-    /// By the first second of the interval, and by path as carbon understands it.
+    /// The running totals, by the first second of their interval and then by the path under which carbon stores them.
     intervals: BTreeMap<i64, BTreeMap<String, Total>>,
-    /// The last segment whose values were added. After a kill that segment comes again, and must not count twice.
+    /// The last segment whose values were added. After a crash that segment is replayed, and must not count twice.
     segment: Option<u64>,
-    /// From the earliest to the latest interval that was forgotten.
+    /// The range of the intervals whose totals were dropped to stay within `POINTS_MAX`.
     forgotten: Option<RangeInclusive<i64>>,
     /// The end of the latest window, in seconds since 1970 UTC.
     last_window: i64,
     /// The end of each counter's latest window, by the counter's ID.
     windowed: HashMap<u64, i64>,
-    /// The counts for the next window, by path as carbon understands it.
+    /// The counts that will be added to the next window, by the path under which carbon stores them.
     held: BTreeMap<String, Exact>,
     /// Whether a total or a held count has changed, or a counter is new, since the last save.
     #[serde(skip)]
@@ -49,7 +52,8 @@ pub struct Totals {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Total {
-    /// The time of the first point. Later points keep that time, so that they replace the first at any step of carbon.
+    /// The time of the first point that was sent. Later points reuse this time, so that they replace the first point
+    /// whatever resolution carbon stores.
     at: i64,
     first_segment: u64,
     last_segment: u64,
@@ -64,7 +68,7 @@ struct Gauge {
     value: Exact,
 }
 
-/// A number as its bits, since JSON has no infinity.
+/// An `f64` that is serialised as its bits, since JSON has no infinity.
 #[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
 struct Exact(u64);
 
@@ -110,7 +114,7 @@ impl Total {
 pub struct Added {
     /// The points to send.
     pub points: Vec<Point>,
-    /// The times of the points that may replace a total which was forgotten.
+    /// The times of points that may overwrite an earlier total in carbon, because that total is no longer remembered.
     pub doubtful: BTreeSet<i64>,
 }
 
@@ -131,7 +135,8 @@ impl Totals {
         for share in shares {
             let start = (share.time - share.time.rem_euclid(interval)).div_euclid(SECOND);
             let path = stored_path(&share.point.path).into_owned();
-            // The counter is in the latest window, or was in a window that may have written this point.
+            // Hold the count if its counter is in the latest window, or was in a window that may already have written
+            // this interval's point.
             if let Series::Counter(id) = share.series
                 && let Some(last) = self.windowed.get_mut(&id).filter(|last| **last >= start.min(self.last_window))
             {
@@ -152,7 +157,8 @@ impl Totals {
         added
     }
 
-    /// The window's points, with the held counts and with any counts that were sent ahead of their time.
+    /// Returns a window's points, after adding the held counts, and any counts that were already sent with a timestamp
+    /// in the same interval.
     pub fn add_window(&mut self, segment: u64, window: WindowPoints) -> Added {
         let WindowPoints { mut points, at, counters } = window;
         self.last_window = at;
@@ -164,7 +170,8 @@ impl Totals {
         if self.windowed.len() > counters.len() + POINTS_MAX {
             self.windowed.retain(|_, last| *last >= at);
         }
-        // A window of the held counts' own segment is a repeat after a kill, and is not sent again.
+        // Only a window of a later segment takes the held counts. A window of the counts' own segment is a replay after
+        // a crash, and is not sent again.
         let mut held = if Some(segment) > self.segment { take(&mut self.held) } else { BTreeMap::new() };
         self.is_unsaved |= !held.is_empty();
         let ahead = self.intervals.get(&at);
@@ -182,7 +189,8 @@ impl Totals {
         Added { points, ..Added::default() }
     }
 
-    /// The held counts, in an otherwise empty window after the latest. `interval` is in µs.
+    /// Returns the held counts as the points of an otherwise empty window that follows the latest one. `interval` is in
+    /// µs.
     pub fn release(&mut self, interval: i64) -> Added {
         let at = self.last_window + interval / SECOND;
         self.add_window(u64::MAX, WindowPoints { points: Vec::new(), at, counters: Vec::new() })
@@ -193,7 +201,8 @@ impl Totals {
         self.segment.filter(|_| !self.held.is_empty())
     }
 
-    /// Forgets the intervals that have not changed for the longest. A receiver that sums needs no totals at all.
+    /// Drops the least recently changed intervals until at most `POINTS_MAX` totals remain. A summing receiver needs no
+    /// totals, so all are dropped.
     pub fn shrink(&mut self, receiver_sums: bool) {
         if receiver_sums {
             self.intervals.clear();

@@ -1,4 +1,5 @@
-//! Converts a batch to documents: message grouping, uuids and JSON encoding.
+//! Splits a batch's messages into *documents*, encodes them and computes their UUIDs. A document is the JSON array of
+//! messages that one request carries.
 //!
 //! Invariant: the same batch and configuration always produce the same documents.
 use super::config::Config;

@@ -1,18 +1,29 @@
-//! The HTTP sink: posts messages as JSON arrays, each to its own URL, as Mozilla's Bagheera expects. It ignores
-//! windows.
+//! The HTTP sink: posts messages to a server, as Mozilla's Bagheera expects them. The sink ignores statsd metrics.
+//!
+//! A batch's messages are split into *documents*. A document is a JSON array of messages, and is posted to a URL that
+//! contains the document's UUID. For example, with the default of 100 messages per document:
+//!
+//! ```text
+//! a batch of 250 messages  ->  POST /submit/<UUID 1>    messages 1 to 100
+//!                              POST /submit/<UUID 2>    messages 101 to 200
+//!                              POST /submit/<UUID 3>    messages 201 to 250
+//! ```
+//!
+//! The server's response decides what happens to each document. To *set aside* a document is to save it in a local
+//! folder, from where an operator can send it again.
 //!
 //! | response | action |
 //! |---|---|
-//! | 2xx | delivered |
-//! | 413 | sent again as two halves; a single message is set aside |
-//! | 400, 409, 410, 414, 422, 451 | set aside on disk, with the server's response |
-//! | any other, or none | an error to retry, not before `Retry-After` |
+//! | 2xx | the document is delivered |
+//! | 413 | the document is split in half and both halves are sent; a single message is set aside |
+//! | 400, 409, 410, 414, 422, 451 | the document is set aside, together with the server's response |
+//! | any other, or none | the write fails and is retried, no sooner than `Retry-After` asks |
 //!
-//! The probe is an OPTIONS request, with the same headers and token.
+//! A write returns `Ok` once every document is delivered or set aside. The sink remembers which documents of the
+//! current batch are done, so a retry sends only the others. A document's UUID is derived from its content, so the
+//! server can recognise a document that arrives twice.
 //!
-//! `Ok` means that every message is in a document that the server accepted or that is set aside. A document's
-//! uuid is derived from its content, so that a retry is the same document. Documents of the current batch that were
-//! already delivered are remembered, so that a retry resumes where it stopped.
+//! The start-up check (`probe`) is an OPTIONS request, with the same headers and token as a post.
 pub mod config;
 mod documents;
 mod post;
@@ -43,7 +54,8 @@ pub struct Http {
     progress: Progress,
 }
 
-/// The outcomes of the current batch's documents.
+/// The outcomes so far of the current batch's documents, by UUID. A retry of the batch skips these documents. `batch`
+/// identifies the batch by its listener and segment.
 #[derive(Debug, Default)]
 struct Progress {
     batch: Option<(Arc<str>, u64)>,

@@ -1,4 +1,5 @@
-//! Posts the set-aside documents again, under their original UUIDs and with the current configuration.
+//! Posts the documents that the server once refused, and that were saved on disk (*set aside*), again. Each document
+//! keeps its original UUID, and is sent with the current configuration.
 use super::config::Config;
 use super::post::{PostOutcome, Poster};
 use crate::set_aside::{Redelivery, to_redeliver};
@@ -8,7 +9,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// The parts of a message that can appear in its URL.
+/// The fields of a message that can appear in a document's URL.
 #[derive(Deserialize)]
 struct Route {
     logger: String,
@@ -27,7 +28,8 @@ struct Request {
 pub async fn redeliver(config: &Config, poster: &Poster, listener: &str) -> Result<Vec<Redelivery>, SinkError> {
     let directory = config.set_aside.clone();
     let mut outcomes = Vec::new();
-    // An unavailable route is tried once, so that a dead server does not cost a timeout for each document.
+    // After one failure, the other documents for the same endpoint are skipped, so that a dead server does not cost a
+    // timeout for each document.
     let mut unavailable = HashMap::new();
     for file in crate::in_background(move || to_redeliver(&directory)).await? {
         let result = post(config, poster, listener, file.clone(), &mut unavailable).await;

@@ -1,31 +1,31 @@
-//! Decides whether a segment may be stored under its name and number, and which of its rows.
+//! Decides whether a journal segment may be stored under its listener's name and its number, and which of its rows.
 //!
-//! An object's key is made of its listener's name and its segment's number, so that a retry overwrites the first
-//! attempt instead of doubling it. That is safe only while a number always means the same rows. A data directory that
-//! was restored, reverted or cloned has a *twin*: another directory, or its own lost future, that uses the same name
-//! and numbers. Nothing on its own disk need show that, so the warehouse decides.
+//! An object's key is made of that name and number, so that a retry overwrites the first attempt instead of duplicating
+//! it. That is safe only while a number always means the same rows. A data directory that was restored, reverted or
+//! cloned has a *twin* that uses the same name and numbers: either another directory, or the same directory as it was
+//! before the restore. The local disk may show no sign of a twin, so the check uses the warehouse.
 //!
-//! Each name has a *register* there, with an entry for each recent segment: its number, and a fingerprint of its
-//! journal file. A writer adds its entry, and then lists the register again. Of two writers with one number, at least
-//! the later one sees the other, and goes on under a new name.
+//! In the warehouse, each name has a *register* with an entry for each recent segment: the segment's number, and a
+//! fingerprint of its journal file. A writer adds its entry, and then lists the register again. Of two writers with the
+//! same number, at least the later one sees the other's entry, and continues under a new name.
 //!
-//! For a segment that was never set aside, the register decides like this:
+//! For an ordinary segment (not one that was *set aside* as damaged or unstorable), the register decides like this:
 //!
 //! | for the segment's number, the register has | which means | so the segment is |
 //! |---|---|---|
-//! | no entry, and none for a higher number | it is new | entered, and stored whole |
-//! | its own entry | this is a retry | stored whole, over the earlier attempt |
+//! | no entry, and none for a higher number | the segment is new | registered, and stored whole |
+//! | the segment's own entry | this is a retry | stored whole, over the earlier attempt |
 //! | an entry with another fingerprint | a twin has used the number | refused |
 //! | no entry, but one for a higher number | a twin has gone further | refused |
-//! | a note that its file is stored under another name | a twin has some of its rows | stored without those |
+//! | a note that the file is stored under another name | a twin stored some rows | stored without those rows |
 //!
 //! A new segment is also refused if its keys already hold other rows, since earlier releases made no entries.
 //!
 //! # Invariants
 //!
-//! - An object is overwritten only by one that has its rows too.
-//! - A row is left out only if it has been found in an object of the warehouse. An entry alone does not prove that its
-//!   objects were written, or that a backup has them.
+//! - An object is overwritten only by an object that has all of its rows.
+//! - A row is left out only if it has been found in an object of the warehouse. An entry alone does not prove that the
+//!   segment's objects were written, or that a backup has them.
 //!
 //! # Example
 //!
@@ -47,7 +47,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum History {
-    /// Nothing unusual is known.
+    /// The segment was written under the directory's current name, and was never set aside.
     #[default]
     Own,
     /// The segment was begun while the directory had this former name, which a twin has too.
@@ -110,7 +110,8 @@ pub(super) enum Admitted {
 pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin) -> Result<Admitted, Unstored> {
     let register = Register { writer, name: &batch.listener };
     let Some(entries) = register.around(batch.segment).await? else {
-        // The register may not be listed, so only check the keys. The start-up check reports the missing permission.
+        // The credentials do not allow listing the register, so only check the objects at the segment's keys. The
+        // start-up check reports the missing permission.
         let has_others = at_keys(register, batch, Match::Row).await?.has_others;
         return if has_others { Err(Unstored::Reused) } else { Ok(Admitted::Whole) };
     };
@@ -139,14 +140,15 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
     if !may_be_shared {
         return Ok(Admitted::Whole);
     }
-    // If this copy ends within a window, a longer copy has the whole window, so match by series. A shorter copy has
-    // only a part of the window, so then match whole rows.
+    // If this copy of the segment ends within a statsd window, a twin's longer copy has the whole window with other
+    // values, so match the window's rows by series. If a twin stored a shorter copy, that copy has only a part of the
+    // window, so match whole rows.
     let is_longer = copies(&own, &entries).any(|entry| entry.fingerprint.bytes < own.fingerprint.bytes);
     let by = if origin.is_cut && !is_longer { Match::Series } else { Match::Row };
     Ok(Admitted::Rest(stored_rows::rest(writer, batch, by).await?.into()))
 }
 
-/// Reserves the segment's number for this content in the register, and returns the entries around it.
+/// Adds the segment's entry to the register, unless a twin has used the number. Returns the register's nearby entries.
 async fn reserve(
     register: Register<'_>,
     own: &Entry,
@@ -157,7 +159,8 @@ async fn reserve(
         entries.iter().any(|entry| entry.segment == own.segment && !entry.is_elsewhere && entry != own)
     };
     let is_used = |entries: &[Entry]| has_rival(entries) || highest(entries) > Some(own.segment);
-    // An entry far below the highest proves no retry, since a rival's entry for that number may have been deleted.
+    // Finding the segment's own entry proves a retry only if the entry is recent. Far below the highest number, a
+    // twin's entry for the same number may have been pruned.
     let is_retry = entries.contains(own) && highest(&entries) <= Some(own.segment.saturating_add(KEPT));
     if is_retry {
         return if has_rival(&entries) { Err(Unstored::Reused) } else { Ok(entries) };

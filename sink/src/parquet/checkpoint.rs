@@ -1,9 +1,9 @@
 //! Stores *checkpoints*, which record how far a listener had read its logs in the stored segments. A restored data
-//! directory resumes reading from there. This module treats a checkpoint as opaque text.
+//! directory resumes reading from its checkpoint. This module treats a checkpoint as opaque text.
 //!
-//! Each data directory's newest checkpoint is written to a file after its segment's objects. A copy of a local
-//! warehouse may have that file from before or after the objects, so in a local warehouse the objects also carry their
-//! checkpoint in their footers.
+//! Each data directory's newest checkpoint is written to a file in the warehouse, after the segment's objects. A backup
+//! of a local warehouse may copy that file at another moment than the objects, so in a local warehouse the objects also
+//! carry their checkpoint in their Parquet footers.
 use super::put::ObjectWriter;
 use crate::SinkError;
 use futures::TryStreamExt;

@@ -1,5 +1,6 @@
-//! Writes the markers that compactors need: that a warehouse is new, that an object is late (see `metlog_store::late`),
-//! and which objects a segment has (see `metlog_store::stored`).
+//! Writes *markers*: empty objects in the warehouse whose keys tell compactors something. A marker says that the
+//! warehouse is new, that an object was stored long after its hour (is *late*; see `metlog_store::late`), or which
+//! objects a segment has (see `metlog_store::stored`).
 use super::put::ObjectWriter;
 use crate::SinkError;
 use bytes::Bytes;
@@ -16,8 +17,8 @@ use std::time::Duration;
 /// How long a write waits for the listing that shows whether the warehouse is new.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Marks the warehouse as new if it has no table yet. A failure is only logged, and does not stop rows from being
-/// stored.
+/// Marks the warehouse as new if it has no table yet. In a new warehouse, compactors by default delete the objects that
+/// they have merged. A failure is only logged, and does not stop rows from being stored.
 pub(super) async fn try_to_mark_if_new(writer: &ObjectWriter) {
     // Warn only once: while the store is down, every attempt to store the first segment fails here.
     static WARNING: Once = Once::new();
@@ -65,7 +66,7 @@ pub(super) async fn announce(writer: &ObjectWriter, path: &ObjectPath) -> Result
     }
 }
 
-/// Writes the notes that list the objects of one segment. A failure is only logged, and the segment stays stored.
+/// Writes the markers that list the objects of one segment. A failure is only logged, and the segment stays stored.
 pub(super) async fn note_objects(writer: &ObjectWriter, paths: &[ObjectPath]) {
     let Some(first) = paths.first() else { return };
     let places: Vec<_> = paths.iter().map(|path| (path.table, path.partition)).collect();

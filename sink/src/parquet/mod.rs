@@ -79,7 +79,8 @@ impl Parquet {
         }
     }
 
-    /// Makes the sink store nothing until the name of `owner` is confirmed. Batches must carry that name.
+    /// Makes the sink store nothing until the warehouse has confirmed that `owner` may use its name. Batches must carry
+    /// that name.
     #[must_use]
     pub fn owned_by(self, owner: Owner) -> Parquet {
         Parquet { probe: Probe::new(owner.name()), owner: Some(owner), ..self }
@@ -108,7 +109,8 @@ impl Parquet {
     pub async fn store(&mut self, batch: &Batch, origin: &Origin) -> Result<Receipt, Unstored> {
         if has_rows(batch) {
             self.confirm_owner().await?;
-            // Report first, because this segment's entry in the register would hide that earlier segments have none.
+            // Look for missing objects first. The check compares them with the highest segment number that is
+            // registered in the warehouse, which storing this segment raises.
             self.report_missing().await?;
             let in_footer = origin.checkpoint.as_deref().filter(|_| self.is_local());
             let paths = match admit::admit(&self.writer, batch, origin).await? {
@@ -130,7 +132,7 @@ impl Parquet {
         self.owner.as_ref()
     }
 
-    /// The latest checkpoints of this data directory and its twins.
+    /// The latest checkpoints (read positions in logs) of this data directory and its twins.
     ///
     /// # Errors
     /// If the store fails.
@@ -219,7 +221,8 @@ impl Parquet {
         let mut paths = Vec::new();
         for rows in ordered.await?.into_iter().map(Arc::new) {
             first = first.or(rows.first_partition());
-            // Only a sole object carries the checkpoint, because a backup may have just one of several objects.
+            // Put the checkpoint into a footer only if one object has all the segment's messages. A backup might have
+            // just one of several objects, and the checkpoint would then skip the lines of the others.
             let checkpoint = checkpoint.filter(|_| rows.len() == 1 && rows.table() == Table::Messages);
             // Sequentially, so that only one encoded object is in memory at a time.
             for at in 0..rows.len() {
@@ -237,7 +240,7 @@ impl Parquet {
                     paths.push(path);
                 }
             }
-            // The index is written after the objects, so everything it refers to exists.
+            // Write the trace index after the objects, so that every object that the index refers to exists.
             let batch = shared.clone();
             let config = self.config.clone();
             if let Some((path, bytes)) = in_background(move || traces::of_batch(&rows, &batch, &config)).await? {

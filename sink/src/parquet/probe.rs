@@ -86,7 +86,7 @@ async fn find(objects: &dyn ObjectStore, folder: &Path, path: &Path) -> Result<(
     if content == CONTENT { Ok(()) } else { Err(refused("read", "the content differs from what was written")) }
 }
 
-/// An error that names the missing permission.
+/// An error that names the operation that failed; `done` is a word such as "written".
 fn refused(done: &str, why: impl std::fmt::Display) -> SinkError {
     SinkError::retry(format!("objects cannot be {done}: {why}"))
 }

@@ -1,7 +1,8 @@
-//! Writes one object to its destination atomically.
+//! Reads and writes single objects in the warehouse. Each write is atomic.
 //!
-//! In a remote store, an object appears when its upload completes. In a folder, it is written under a name that readers
-//! ignore, synced and renamed, and then the folder is synced, since the journal discards acknowledged data.
+//! In a remote store, an object appears when its upload completes. In a local folder, the object is written under a
+//! name that readers ignore, synced and renamed. The folder is then synced too, because the journal deletes data once a
+//! sink has acknowledged it.
 use crate::SinkError;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -115,8 +116,8 @@ impl ObjectWriter {
     }
 
     /// The time limit for putting an object of this size. A remote store's client already ends a large upload as soon
-    /// as it stalls, so this limit only has to outlast the slowest link. The limit is the fallback for stores without
-    /// such a client.
+    /// as it stalls, so this limit only has to be long enough for the slowest link. The limit is the fallback for
+    /// stores without such a client.
     fn time_limit(&self, bytes: usize) -> Duration {
         if self.store.folder.is_some() || bytes < UNHURRIED_BYTES_MIN {
             return self.timeout;

@@ -1,5 +1,6 @@
-//! The *register* of a listener name: which of the name's latest segment numbers are used, and for what content.
-//! `admit` explains how the register protects stored rows.
+//! The *register* of a listener name: a list, kept in the warehouse, of the latest segment numbers that were stored
+//! under the name, and of each segment's content. The register keeps a restored or cloned data directory from
+//! overwriting stored rows; `admit` explains how.
 //!
 //! An entry is an empty object, `_owners/.segments/<name>/<number>-<fingerprint>`, that is written before the segment's
 //! objects. The entry outlives those objects, so a number stays used after they are merged. Entries are never
@@ -18,11 +19,11 @@ use std::time::Duration;
 const DIRECTORY: &str = "_owners/.segments";
 /// The suffix of an entry for a segment that a copy of the data directory stores under another name.
 const ELSEWHERE: &str = ".elsewhere";
-/// Entries are kept for this many numbers below the highest.
+/// How many segment numbers below the highest keep their entries.
 pub const KEPT: u64 = 64;
 /// The most entries that are deleted after storing one segment. More than one, so that a backlog shrinks.
 const DELETES_MAX: usize = 4;
-/// How long whole tables are searched for a name's objects. A large warehouse is searched only in part.
+/// The time limit for searching whole tables for a name's objects. A large warehouse is searched only in part.
 const SEARCH_TIME: Duration = Duration::from_millis(1_500);
 
 /// Identifies the content of a journal segment.

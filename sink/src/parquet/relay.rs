@@ -1,5 +1,6 @@
-//! A gateway's work in its warehouse on behalf of a forwarding host: claiming the host's name, storing the host's
-//! batches, and announcing the host to the fleet.
+//! A gateway's access to its warehouse. A *gateway* is a listener that stores data for *forwarding hosts*, which have
+//! no credentials of their own. The gateway claims a host's name, stores the host's batches, and announces the host's
+//! status to the other listeners (the *fleet*).
 //!
 //! The gateway keeps no state about a host, because the host's next request may go to another gateway. An attempt that
 //! the host has abandoned may also still be running on another gateway.
@@ -41,8 +42,8 @@ impl Host {
         (is_listener_name(name) && is_id(id)).then(|| Host { wanted: visible_to_hive(name), id: id.to_owned() })
     }
 
-    /// Whether the host must hold the claim to its name in order to store as `listener`. Returns `None` if the host may
-    /// never store under that name.
+    /// Whether the host needs a claim in order to store as `listener`. The configured name needs one, and a name that
+    /// ends in the host's ID does not. Returns `None` if the host may never store under that name.
     pub fn needs_claim(&self, listener: &str) -> Option<bool> {
         let is_of = |name: &str| listener == name || listener == recovered_name(name);
         if is_of(&unique_name(&self.wanted, &self.id)) { Some(false) } else { is_of(&self.wanted).then_some(true) }
@@ -64,7 +65,7 @@ pub struct Presence {
     pub overdue_seconds: u32,
     /// Whether the host has shut down, and will send nothing more.
     pub stopped: bool,
-    /// The host's ledger and lag.
+    /// The host's counts of messages, and how far its delivery is behind.
     pub report: Report,
     /// Where the host's metrics end up, in the format of the `fleet` crate. A gateway only passes it on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -161,7 +162,7 @@ impl Relay {
         Ok(())
     }
 
-    /// Replaces the host's checkpoint.
+    /// Replaces the host's checkpoint, which records how far the host has read its logs.
     ///
     /// # Errors
     /// If the store refuses.
@@ -170,7 +171,7 @@ impl Relay {
         checkpoint::save(&self.writer(), &host.wanted, &host.id, checkpoint, None).await
     }
 
-    /// The latest checkpoints of the host and its twins.
+    /// The latest checkpoints of the host, and of any restored or cloned copies of its data directory.
     ///
     /// # Errors
     /// If the store refuses.

@@ -1,8 +1,9 @@
-//! Compares the rows of a batch with the rows in the warehouse, for the few segments that two journals may share.
+//! Compares the rows of a batch with the rows in the warehouse. This is needed only for the few segments that a
+//! restored or cloned data directory may share with the original.
 //!
-//! The batch's rows are counted by time and hash in a `Tally`, and each matching stored row takes one off. For a batch
-//! with the rows a, a and b, and a stored object with a and c, the rows a and b are left to store, and the object is
-//! known to have another row.
+//! A `Tally` counts the batch's rows by time and hash, and each matching stored row subtracts one. For a batch with the
+//! rows a, a and b, and a stored object with a and c, the rows a and b are left to store, and the object is known to
+//! have another row.
 //!
 //! Objects are read one row group at a time, and only where their times overlap the batch's.
 use super::objects::HOURS_MAX;
@@ -45,13 +46,14 @@ pub enum Match {
 
 /// The batch without the rows that are already stored, in merged objects or under other names for the same segment.
 pub async fn rest(writer: &ObjectWriter, batch: &Batch, by: Match) -> Result<Batch, SinkError> {
-    // A window that is open when a segment is sealed ends in the next one.
+    // A statsd window that is open when a segment is sealed is stored with the next segment, so look there too.
     let segments = batch.segment..=batch.segment.saturating_add(u64::from(by == Match::Series));
     let mut rest = batch.clone();
     for (table, rows) in batch.rows.iter().filter(|(table, _)| batch.row_count(*table) > 0) {
         let hours = hours(table, rows)?;
-        // Skip this listener's own earlier attempt, so that its rows stay in the batch and get indexed. The exception
-        // is a batch with so many hours that fewer rows could be split differently among objects.
+        // Skip the objects of this listener's own earlier attempt, so that their rows stay in the batch and get
+        // indexed. The exception is a batch with more than `HOURS_MAX` hours, whose remaining rows might be split
+        // differently among objects than in the earlier attempt.
         let is_candidate = |path: &ObjectPath| {
             let counts = path.listener != *batch.listener || hours.len() > HOURS_MAX;
             [MERGED, MOVED].contains(&path.listener.as_str()) || (counts && segments.contains(&path.segment))
@@ -118,7 +120,8 @@ async fn candidates(
                 continue;
             }
             let is_guard = GUARDS.contains(&path.listener.as_str());
-            // A guard means that objects are being replaced, so the listing may miss both the old and the new ones.
+            // A *guard* is a marker that the partition's objects are being replaced. The listing may then miss both the
+            // old and the new objects, so also list the partition's directory under `COPIES`.
             if is_guard && replacing.insert(path.partition) {
                 directories.push(format!("{COPIES}/{}", directory(path.partition)));
             } else if !is_guard && is_candidate(&path) {

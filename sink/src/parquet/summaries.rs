@@ -27,7 +27,7 @@ pub(super) fn of_batch(batch: &Batch, config: &Config) -> Result<Vec<(String, By
         return Ok(objects);
     }
     for of_hour in summarize(spans)?.chunk_by(|(a, _), (b, _)| a == b) {
-        // Only an hour of this size is sure to have its own object. Smaller hours are quick to read anyway.
+        // Only an hour with this many spans is sure to have its own object. Smaller hours are quick to read anyway.
         if of_hour.iter().map(|(_, rows)| span_count(rows)).sum::<usize>() < OWN_ROWS_MIN {
             continue;
         }

@@ -1,5 +1,5 @@
-//! Writes the trace index (`metlog_model::trace_index`) with a batch's objects, and merges the index objects
-//! afterwards.
+//! Writes the trace index (`metlog_model::trace_index`), which says which objects hold the spans of each trace. Each
+//! batch adds one index object at level 0, and index objects are later merged into larger ones at higher levels.
 //!
 //! Writing the index object is part of storing a batch: if that write fails, the whole batch is retried. Merging is
 //! not: a failed merge is retried with the next batch, and until then readers just have a few more objects to read.
@@ -47,7 +47,7 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many objects that still need deleting are remembered. The next listing finds any others.
 const OBSOLETE_MAX: usize = 10_000;
 
-/// A listing is assumed to be sorted, and is ended early, once this many other listeners' keys have come in order.
+/// A listing is assumed to be sorted, and is ended early, once this many keys of other listeners have come in order.
 const SORTED_KEYS_MIN: usize = 32;
 
 /// A trace, and the segment and hour of one object with its spans. An index is sorted by these fields, in this order.
@@ -151,7 +151,8 @@ fn writer(level: u32, buffer: Vec<u8>, config: &Config) -> Result<ArrowWriter<Ve
 pub(super) struct Merger {
     /// The objects that readers use, with their sizes.
     current: Vec<(IndexPath, u64)>,
-    /// The objects that a merged object covers. Readers skip them, so a failed delete only means more names to list.
+    /// The objects that have been merged and await deletion. Readers skip them, so a failed delete only means more
+    /// names to list.
     obsolete: VecDeque<IndexPath>,
     has_warned: bool,
     /// The largest total size of the inputs of a merge, because a merge holds its inputs and its result in memory.
@@ -242,13 +243,14 @@ impl Merger {
 }
 
 /// Lists a listener's index objects with their sizes. In a store that lists keys in order, one request is enough,
-/// however large the fleet is.
+/// however many listeners there are.
 async fn list_own(store: &Store, listener: &str) -> object_store::Result<Vec<(IndexPath, u64)>> {
     let mut previous = store.path(&format!("{FOLDER}/{listener}-"));
     let mut listing = store.objects.list_with_offset(Some(&store.path(FOLDER)), &previous);
     let mut own = Vec::new();
     let mut others = 0;
-    // Read an unsorted listing to its end, because a merged object would hide any object that the listing missed.
+    // Read an unsorted listing to its end. A merged object hides all objects in its range of segments, including any
+    // that the listing missed.
     let mut is_sorted = store.folder.is_none();
     while !(is_sorted && others >= SORTED_KEYS_MIN)
         && let Some(meta) = listing.try_next().await?

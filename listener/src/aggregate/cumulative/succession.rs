@@ -1,32 +1,45 @@
-//! Tells a process that has begun to count from a collector that has begun to report another's lifetime total. Both
-//! bring a new start time, so only their numbers can tell.
+//! Decides whether the first total of a new writer continues the previous writer's total. A *writer* is a series
+//! together with a start time.
+//!
+//! A new start time has two possible causes. Either a process has started and counts from zero, or a collector has
+//! restarted and goes on reporting another process's lifetime total. Only the numbers can tell which:
+//!
+//! ```text
+//! previous writer   1,000,000, growing by about 10 a second
+//! new writer        1,000,100, ten seconds after its start time
+//! ```
+//!
+//! To count that much from zero would take 100,000 a second. So the new writer continues the old total, and the
+//! increase is 100.
 use super::{Key, Last};
 use metlog_formats::Total;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 
-/// A total is not new if that would take this many times any rate that the series is known to have.
+/// A total continues the previous one if counting it from zero would take more than this multiple of the series'
+/// highest known rate.
 const IMPLAUSIBLE_FACTOR: f64 = 10.0;
 
-/// What is known of the writers besides their last totals. It has a section of its own in the state file, which older
-/// programs skip.
+/// What is known about the writers besides their last totals. Saved in a section of its own in the state file, which
+/// older releases skip.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Histories {
     pub(super) of_writers: HashMap<Key, History>,
-    /// By series, the writer that appeared last.
+    /// For each series, the writer that appeared most recently.
     pub(super) newest: HashMap<Key, Key>,
 }
 
 /// How a writer's total has grown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct History {
-    /// The time of its last point, in ns. It is behind if an older program has written rows in the meantime.
+    /// The time of the writer's last point, in ns. Out of date if an older release has written rows in the meantime.
     pub(super) time: u64,
-    /// The hash of the constant fields in that point's row.
+    /// The hash of the constant fields in the row of the writer's last point.
     pub(super) constants: u64,
-    /// True if that point was without one of its numbers.
+    /// True if the writer's last point lacked one of its numbers, such as a histogram's sum.
     pub(super) lacked_number: bool,
-    /// The fastest growth between two of its points, per ns, with at least 1 in each interval. `None` after one point.
+    /// The writer's fastest growth between two consecutive points, per ns; `None` until the second point. An interval
+    /// without growth counts as a growth of one.
     pub(super) peak_rate: Option<f64>,
 }
 
@@ -39,18 +52,19 @@ fn rate(amount: f64, since: u64, until: u64) -> f64 {
 }
 
 impl History {
-    /// Its peak rate after this increase.
+    /// The writer's peak rate, taking into account an increase between `since` and `until`.
     pub(super) fn peak_rate_with(self, increase: &[f64], since: u64, until: u64) -> Option<f64> {
         Some(rate(count(increase).max(1.0), since, until).max(self.peak_rate.unwrap_or_default()))
     }
 
-    /// True if the first total of a new writer goes on from `last`, which is this one's, and is not below it.
+    /// True if `total`, the first total of a new writer, continues `last`, the last total of this history's writer. The
+    /// caller checks that `total` is not below `last`.
     pub(super) fn is_continued_by(self, last: &Last, total: &Total) -> bool {
-        // A writer that started before this one's last point runs beside it.
+        // A writer that started before the last point of the previous writer is a separate, concurrent process.
         if total.start <= last.start || total.start < last.time || total.time <= last.time {
             return false;
         }
-        // One point shows no rate: it may be all that a short job sends.
+        // A single point gives no rate to compare with, and may be all that a short job sends.
         let Some(known_rate) = self.peak_rate else { return false };
         let all = count(&total.numbers);
         let more = all - count(&last.numbers);

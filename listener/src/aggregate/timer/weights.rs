@@ -1,4 +1,5 @@
-//! How many calls the samples of a timer stand for, which only its sketch needs to know.
+//! The weights of a timer's samples: how many calls each sample stands for. Only the timer's sketch, from which queries
+//! estimate percentiles, uses the weights.
 //!
 //! Ten lines `query:5|ms|@0.01` and twenty lines `query:900|ms` stand for 1,000 quick calls and 20 slow ones, so the
 //! median is 5. Nearly every timer has a single rate. Therefore the first sample's weight, here 100, is stored once,
@@ -70,7 +71,7 @@ impl Weights {
     }
 }
 
-/// A sample stands for at least itself, even if its rate is above 1.
+/// Clamps a weight to between 1 and `WEIGHT_MAX`. A sample stands for at least one call, even if its rate is above 1.
 fn limited(weight: f64) -> f64 {
     weight.clamp(1.0, WEIGHT_MAX)
 }

@@ -1,5 +1,6 @@
-//! Bagheera-style `POST /submit/{logger}` and `POST /submit/{logger}/{id}`: one message, an array, or lines of Metlog
-//! JSON, from clients that cannot send datagrams. That includes browsers' `sendBeacon`, so the content type is ignored.
+//! `POST /submit/{logger}` and `POST /submit/{logger}/{id}`, in the style of Mozilla's Bagheera server, for clients
+//! that cannot send datagrams. The body is Metlog JSON: one message, an array, or one message per line. The content
+//! type is ignored, so that browsers' `sendBeacon` works.
 //!
 //! 201 means journaled and synced; the body is the id. The logger in the URL applies to every message. A supplied id
 //! becomes the `submit_id` field; the same document with the same id is not stored again while it is remembered.
@@ -181,7 +182,8 @@ fn address(path: &str) -> Result<(String, Option<String>), &'static str> {
     }
 }
 
-/// The suffix that replaces each message's closing `}`; with duplicate keys, the last one wins.
+/// The suffix that replaces each message's closing `}`, to add the logger and the id. The suffix overrides the
+/// message's own logger, because the last of duplicate keys wins.
 fn ending(logger: &str, id: Option<&str>) -> Vec<u8> {
     let mut ending = format!("\"logger\":{}", json!(logger));
     if let Some(id) = id {

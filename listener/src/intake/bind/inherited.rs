@@ -51,8 +51,8 @@ impl Inherited {
         Some(Inherited { socket, kind, address, is_used: AtomicBool::new(false) })
     }
 
-    /// True if the socket is bound to `wanted`. For a port without an address, systemd makes one IPv6 socket that takes
-    /// IPv4 too.
+    /// True if the socket is bound to `wanted`. For a port without an address, systemd makes one IPv6 socket that
+    /// accepts IPv4 too.
     fn has(&self, wanted: SocketAddr) -> bool {
         self.address.as_socket().is_some_and(|own| {
             let is_everywhere = own.ip().is_unspecified() && own.is_ipv6() && !self.socket.only_v6().unwrap_or(true);

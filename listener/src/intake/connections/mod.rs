@@ -224,7 +224,8 @@ fn service(
         request.extensions_mut().insert(limit.clone());
         let request = request
             .map(|body| Body::new(TimedBody { body: Some(body), until, limit, is_read: false, is_http1, is_sending }));
-        // The request is in progress until the body of its response is dropped.
+        // Move the `busy` guard into the response's body, so that the request counts as in progress until that body is
+        // dropped.
         let hold = move |error: axum::Error| {
             let _busy = &busy;
             error
@@ -277,7 +278,8 @@ async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits:
 async fn http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; HTTP2_PREFACE_BYTES];
     let begins = async {
-        // A peer that trickles bytes wakes `readable` each time; `peek` does not consume them.
+        // Sleep between attempts, because `peek` does not consume bytes and so would return at once on a partial
+        // preface.
         while stream.peek(&mut first).await? < HTTP2_PREFACE_BYTES {
             sleep(Duration::from_millis(20)).await;
             if stream.peek(&mut first[..1]).await? == 0 {

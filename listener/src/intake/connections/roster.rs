@@ -1,4 +1,4 @@
-//! The open connections of one port, and the choice of which to close when the port is full.
+//! The open connections of one port (its *roster*), and the choice of which to close when the port is full.
 //!
 //! Refusing new connections would let one client lock everybody out by holding connections. Instead, the address with
 //! the most connections loses the connection that has been idle longest. A request in progress is cut off only for a

@@ -1,4 +1,4 @@
-//! The registry entry of a protocol's server, and the code that passes connections to the server.
+//! Describes a protocol's server, such as OTLP's or Zipkin's, for the list `SERVERS`, and passes connections to it.
 use super::roster::Peer;
 use super::{Limits, accept_each, http1};
 use crate::intake::submit::Submit;

@@ -1,4 +1,4 @@
-//! The OpenAPI description of each HTTP intake, which its router registers its routes with.
+//! The OpenAPI description of each HTTP intake. Each router registers its routes through its description.
 use metlog_runtime::openapi::Description;
 
 pub const MESSAGES: Description = Description::new(include_str!("messages.json"));

@@ -11,7 +11,7 @@ use axum::{Extension, Router};
 use metlog_formats::otlp::Signal;
 use std::net::SocketAddr;
 
-/// The registry entry.
+/// This server's entry in `SERVERS`.
 pub static GRPC: Server = Server {
     key: "otlp_grpc",
     name: "listener.otlp_grpc",

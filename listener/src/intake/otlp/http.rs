@@ -20,7 +20,7 @@ use metlog_formats::otlp::Signal;
 use serde_json::json;
 use std::net::SocketAddr;
 
-/// The registry entry.
+/// This server's entry in `SERVERS`.
 pub static HTTP: Server = Server {
     key: "otlp_http",
     name: "listener.otlp_http",

@@ -1,5 +1,7 @@
-//! OTLP: traces, logs and metrics, over gRPC and HTTP. A request is validated as a whole before it is journaled and
-//! span by span afterwards, and is acknowledged once it is on disk.
+//! Receives OTLP traces, logs and metrics, over gRPC and HTTP.
+//!
+//! A request's outer structure is validated before it is journaled, and its single items afterwards. The request is
+//! acknowledged once it is on disk.
 mod grpc;
 mod http;
 mod unique;
@@ -38,8 +40,8 @@ struct Received {
     bytes: Vec<u8>,
 }
 
-/// Journals a request, and returns once the request is on disk. The ledger counts an unreadable or oversized request as
-/// one rejected message.
+/// Journals a request, and returns once the request is on disk. An unreadable or oversized request counts as one
+/// rejected message.
 async fn export(submit: &Submit, received: Received, source: Source, room: Room) -> Result<Whole, Failure> {
     let signal = received.signal;
     let is_unique = move |request: &[u8]| unique::is_unique(signal, request);

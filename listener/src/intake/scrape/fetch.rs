@@ -59,7 +59,7 @@ impl From<reqwest::Error> for Error {
     }
 }
 
-/// A job, and the clients that its targets share.
+/// Fetches the pages of one scrape job. The job's targets share its HTTP clients.
 #[derive(Debug)]
 pub struct Fetcher {
     pub job: ScrapeJob,

@@ -1,4 +1,5 @@
-//! The task for one scrape target: schedules the scrapes, and journals their samples and staleness markers.
+//! The task for one scrape target: schedules the scrapes, and journals their samples. A series that has disappeared
+//! from the page gets a *staleness marker*, the sample with which Prometheus ends a series.
 use super::fetch::{Error, Fetched, Fetcher};
 use crate::intake::failure::{Failure, Unavailable};
 use crate::intake::remote_write::{ActiveSeries, Admission, explain, journal_metadata};
@@ -24,8 +25,8 @@ const COPIES: usize = 5;
 const MARKER_COPIES: usize = 3;
 /// The mean wait before another attempt, if other requests are using the memory.
 const BUSY_WAIT: Duration = Duration::from_millis(250);
-/// A scrape that starts within this fraction of its interval gets the planned time, since regular times compress
-/// better.
+/// A scrape that is late by less than this fraction of its interval is stamped with its planned time, since regular
+/// times compress better.
 const PUNCTUAL_FRACTION: i64 = 100;
 
 /// An instruction for a target's task.
@@ -125,7 +126,8 @@ impl Scraper {
     }
 
     async fn scrape(&mut self, plan: &Arc<Plan>, due: i64) -> Findings {
-        // New constant fields start new series. End the old series first, while `self.submit` still has the old fields.
+        // Changed constant fields (labels from the configuration) start new series. End the old series first, while
+        // `self.submit` still has the old fields.
         if let Some(submit) = self.submit.with_new_constants() {
             self.end(due - 1).await;
             self.submit = submit;
@@ -148,7 +150,7 @@ impl Scraper {
             Ok(room) => self.store_page(plan, Page::default(), report, time, room).await,
             Err(unavailable) => Err(unavailable.into()),
         };
-        // Count the loss only if `up = 0` could not be stored, since that sample would show the failure.
+        // Count a rejection only if the sample `up = 0` could not be stored, since that sample would show the failure.
         if stored.is_err() {
             self.submit.refuse(NOT_JOURNALED, None, b"");
         }

@@ -1,5 +1,6 @@
-//! Servers for protocols that expect a response: one registry drives configuration, binding and start-up. A new server
-//! is one file here and one line in [`SERVERS`]; datagrams use the format registry instead.
+//! The list of servers for protocols that expect a response. This one list drives configuration, binding and start-up.
+//! A new server needs a `Server` value and one line in [`SERVERS`]. Datagram formats are listed in `metlog_formats`
+//! instead.
 mod bind;
 
 pub use super::connections::service::Server;

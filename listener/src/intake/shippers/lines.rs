@@ -1,4 +1,4 @@
-//! The `format` parameter of `POST /api/messages`: reads a body of log lines with the parsers of files.
+//! The `format` parameter of `POST /api/messages`: parses a body of log lines with the same parsers as log files.
 use super::{Journaled, journal};
 use crate::intake::body::{Body, ITEMS_MAX};
 use crate::intake::failure::Failure;
@@ -134,7 +134,8 @@ fn warnings(parser: &Parser) -> Vec<String> {
     parser.warnings().iter().map(reword).collect()
 }
 
-/// A remark ends with the options of `metlog replay` that may help. Keeps those that this route has as parameters.
+/// Rewords a parser's warning for an HTTP client. A warning ends with the options of `metlog replay` that may help;
+/// only those that this route has as parameters are kept, so `--time-zone` becomes `time_zone`.
 fn reword(remark: &Remark) -> String {
     let text = remark.to_string();
     let (problem, advice) = text.split_once(": see ").unwrap_or((&text, ""));

@@ -1,4 +1,5 @@
-//! The routes for log shippers on `listener.http`, and the code that journals their requests.
+//! The routes on `listener.http` for *log shippers*, such as Fluent Bit, Vector and Promtail, and the code that
+//! journals their requests.
 //!
 //! As at `/api/messages`, a successful response means that the accepted messages are journaled and synced.
 mod elasticsearch;
@@ -56,7 +57,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// Checks a shipper's token. The ledger counts a request that is not allowed as one message.
+/// Checks a shipper's token. A request that is not allowed counts as one rejected message.
 pub(super) fn allow(submit: &Submit, config: &SubmitConfig, request: &Request) -> Result<(), Failure> {
     submit.denials.check(config, request).map_err(|denied| {
         submit.refuse(denials::reason(denied), peer_of(request), request.uri().path().as_bytes());
@@ -65,7 +66,7 @@ pub(super) fn allow(submit: &Submit, config: &SubmitConfig, request: &Request) -
 }
 
 impl Intake {
-    /// Like [`journal`], for Loki and Elasticsearch. The ledger counts a request that fails permanently as one message,
+    /// Like [`journal`], for Loki and Elasticsearch. A request that fails permanently counts as one rejected message,
     /// with the reason `unreadable` or [`TOO_LONG`].
     async fn take<T: Send + 'static>(
         &self,

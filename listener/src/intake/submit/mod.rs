@@ -1,9 +1,16 @@
-//! Acknowledged intake: many concurrent requests, each validated item by item and answered once its data is on disk.
+//! Intake for requests that get a response. Many requests run at once; each is validated item by item, and answered
+//! once its data is on disk.
 //!
-//! One sync serves all waiters (`pipeline/sync.rs`). A request that cannot be accepted now is refused with a retry
-//! delay. The submodules hold the state that all requests share: `uploads` limits the memory of unfinished bodies,
-//! `turns` queues requests that wait for memory, `storing` lets requests wait for the store, and `denials` logs
-//! requests that were not allowed.
+//! A handler takes these steps:
+//!
+//! 1. `Submit::begin` reserves memory for the request, as a `Room`.
+//! 2. The handler reads the body, and grows the `Room` as needed.
+//! 3. One of the `submit` methods appends a record to the journal, and waits until the journal is synced. One sync
+//!    serves all waiting requests (`pipeline/sync.rs`).
+//!
+//! A request that cannot be accepted now is refused with a retry delay. The submodules hold the state that all requests
+//! share: `uploads` limits the memory of unfinished bodies, `turns` queues requests that wait for memory, `storing`
+//! lets requests wait for the store, and `denials` logs requests that were not allowed.
 pub(super) mod denials;
 mod storing;
 pub(super) mod turns;
@@ -66,7 +73,7 @@ pub(super) struct Unsynced<T> {
     outcome: T,
     /// `None` if nothing was journaled.
     position: Option<u64>,
-    /// The window that may hold values from the request: see [`Contents::window`].
+    /// The statsd window that may hold values from the request: see [`Contents::window`].
     window: Option<u64>,
 }
 
@@ -222,8 +229,8 @@ impl Submit {
         let _ = self.reads.set(routes);
     }
 
-    /// Journals the items, and returns once they are on disk. Either all valid items are accepted or none. `code` is
-    /// the journal record code; `room` is released once the outcome is known.
+    /// Journals the items, and returns once they are on disk. Either all valid items are accepted or none. `code`
+    /// identifies the items' format in the journal; `room` is released once the outcome is known.
     ///
     /// # Errors
     /// [`Unavailable`], in which case nothing from the request is counted.
@@ -439,7 +446,8 @@ impl Submit {
         self.memory.clone().try_acquire_many_owned(permits).map_err(|_| Unavailable::Busy(BUSY_WAIT))
     }
 
-    /// The inlet for the next request. Requests take turns among the workers.
+    /// The inlet (pipeline worker, input and constant fields) for the next request. Requests take turns among the
+    /// workers.
     pub(super) fn inlet(&self) -> Inlet<'_> {
         let worker = self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS;
         Inlet { input: self.input, exact: self.constants.as_deref(), ..worker.into() }

@@ -1,4 +1,5 @@
-//! Lets requests wait until the store has their rows. Waiting requests share a segment, which is sealed early for them.
+//! Lets requests wait until their rows are in the warehouse, and not just in the journal, if the configuration asks for
+//! that. The waiting requests share a journal segment, which is sealed early for them.
 use crate::lock;
 use crate::pipeline::Pipeline;
 use std::sync::{Arc, Mutex};
@@ -6,7 +7,7 @@ use std::time::{Duration, Instant};
 
 /// A store that keeps a request waiting for this long counts as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
-/// How often a waiting request checks whether its window has closed.
+/// How often a waiting request checks whether the statsd window with its values has closed.
 const WINDOW_POLL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Copy)]
@@ -35,8 +36,9 @@ impl Storing {
         oldest.is_some_and(|wait| wait.since.elapsed() >= STALLED_AFTER && !self.has_passed(wait.segment))
     }
 
-    /// Waits until the store has a request that is journaled up to `position`, and may have added values to a `window`.
-    /// Returns false if the store may have refused the request's rows.
+    /// Waits until the store has the rows of a request. The request's record ends at `position` in the journal, and may
+    /// have added values to the statsd window with the serial number `window`. Returns false if the store may have
+    /// refused the request's rows.
     ///
     /// There is no time limit: the rows will be stored anyway, so an error would only make the client send them twice.
     pub async fn wait(&self, position: u64, window: Option<u64>) -> bool {

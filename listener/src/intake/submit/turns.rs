@@ -8,13 +8,14 @@ use axum::http::{HeaderMap, header};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The bodies in progress may total one nth of the memory for requests, since each body is in memory several times.
+/// The bodies in progress may total this fraction (1/n) of the memory for requests, since each body is in memory
+/// several times.
 const SHARE_NTH: usize = 8;
 /// The approximate factor by which a body of log lines grows when it is decompressed.
 const COMPRESSION_RATIO: usize = 20;
-/// After this long, a request goes ahead without its turn.
+/// After waiting this long, a request proceeds without a permit.
 const WAIT_MAX: Duration = Duration::from_secs(120);
-/// A request whose body takes longer than this to arrive gives up its turn, so that a stalled sender does not hold up
+/// A request whose body takes longer than this to arrive releases its permit, so that a stalled sender does not hold up
 /// the others.
 pub const ARRIVAL_MAX: Duration = Duration::from_secs(2);
 

@@ -20,7 +20,7 @@ pub struct Upload<'u> {
 }
 
 impl Uploads {
-    /// One address gets half of the memory for requests, which is more than the largest request.
+    /// Creates the tracker. One address may use half of `requests_bytes`, which is more than the largest request.
     pub fn new(requests_bytes: usize) -> Uploads {
         Uploads { bytes: Mutex::default(), address_bytes_max: requests_bytes / 2 }
     }

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use metlog_formats::jaeger;
 
-/// The registry entry.
+/// This server's entry in `SERVERS`.
 pub static JAEGER_GRPC: Server = Server {
     key: "jaeger_grpc",
     name: "listener.jaeger_grpc",
@@ -39,7 +39,7 @@ async fn post_spans(State(submit): State<Submit>, request: Request) -> Response 
         Ok(call) => call,
         Err(status) => return status.into_response(),
     };
-    // Without spans there is nothing to journal, and nothing to identify the format by.
+    // An empty request has no spans to journal, and no bytes by which the decoder could identify its format.
     if message.is_empty() {
         return respond(b"");
     }

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use metlog_formats::jaeger;
 
-/// The registry entry.
+/// This server's entry in `SERVERS`.
 pub static JAEGER_HTTP: Server = Server {
     key: "jaeger_http",
     name: "listener.jaeger_http",

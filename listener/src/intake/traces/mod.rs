@@ -1,5 +1,7 @@
-//! Servers that accept Jaeger, Zipkin and Milo spans. A request is validated as a whole before it is journaled and span
-//! by span afterwards, and is acknowledged once it is on disk.
+//! Servers that accept Jaeger, Zipkin and Milo spans.
+//!
+//! A request's outer structure is validated before it is journaled, and its single spans afterwards. The request is
+//! acknowledged once it is on disk.
 mod jaeger_grpc;
 mod jaeger_http;
 mod scribe;
@@ -53,8 +55,8 @@ pub(super) struct RequestFormat {
     has_spans: fn(&[u8]) -> bool,
 }
 
-/// Journals a request, and returns once the request is on disk. The ledger counts an unreadable or oversized request as
-/// one rejected message.
+/// Journals a request, and returns once the request is on disk. An unreadable or oversized request counts as one
+/// rejected message.
 async fn take(
     submit: &Submit,
     kind: RequestFormat,

@@ -15,11 +15,11 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// The registry entry.
+/// This server's entry in `SERVERS`.
 pub static SCRIBE: Server =
     Server { key: "scribe", name: "listener.scribe", default_port: 1463, service: |submit| service(submit) };
 
-/// The registry entry for a second Scribe server, on Milo's collector port.
+/// The entry in `SERVERS` for a second Scribe server, on the collector port of the Milo tracer.
 pub static MILO: Server =
     Server { key: "milo", name: "listener.milo", default_port: 2100, service: |submit| service(submit) };
 
@@ -89,7 +89,8 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
             Ok(Method::Log { start, end }) => {
                 let list = frame[start..end].to_vec();
                 let with = match take(&submit, LOG, Encoding::Identity, list, Some(peer), room).await {
-                    // Rejected entries are counted, and a retry would be rejected too.
+                    // Reply OK even if some entries were rejected: those are counted, and a retry would be rejected
+                    // too.
                     Ok(_) => Reply::Result(OK),
                     Err(Failure::Unavailable(_) | Failure::NotStoring) => Reply::Result(TRY_LATER),
                     Err(failure @ Failure::OverBudget) => Reply::Exception(PROTOCOL_ERROR, failure.to_string()),

@@ -13,7 +13,7 @@ use axum::routing::post;
 use metlog_formats::zipkin::{self, request};
 use tower::ServiceExt;
 
-/// The registry entry.
+/// This server's entry in `SERVERS`.
 pub static ZIPKIN: Server = Server {
     key: "zipkin",
     name: "listener.zipkin",

@@ -12,8 +12,8 @@ pub enum IngestOutcome {
     },
     /// The batch was rejected for its content and counted, or it has only fragments of datagrams.
     NothingToJournal(Contents),
-    /// The journal refused messages, which are counted as dropped. Except from [`Ingest::take`](super::Ingest::take),
-    /// this means that the journal had already accepted an earlier part of the batch.
+    /// The journal refused messages, which are counted as dropped. For a sender that can retry, this happens only if
+    /// the journal had already accepted an earlier part of the batch.
     Dropped,
     /// The journal refused the batch, and nothing is counted. The sender has to offer the batch again.
     TryAgain,
@@ -22,7 +22,7 @@ pub enum IngestOutcome {
 /// What a batch contained.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contents {
-    /// The serial number of the window that may hold values from the batch.
+    /// The serial number of the statsd window that may hold values from the batch.
     pub window: Option<u64>,
     pub counts: Totals,
     /// The index and reason of each rejected item. Only [`Ingest::offer_items`](super::Ingest::offer_items) fills this.

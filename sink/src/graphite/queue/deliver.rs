@@ -1,4 +1,7 @@
-//! Sends one batch of parts after another, and records the outcome of each batch in the queue.
+//! The task that sends the Graphite queue to carbon, one batch after another, and records each batch's outcome.
+//!
+//! A batch consists of *parts*, the queue's files. A receiver *confirms* a batch by closing the connection promptly
+//! (see `sender`). A *test* is an empty batch, which shows whether the receiver is working without risking any points.
 use super::Queue;
 use super::spool::Spool;
 use crate::graphite::config::Protocol;
@@ -13,14 +16,15 @@ use tokio::time::{sleep, timeout};
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// A write or a confirmation that takes this long is reported as a failure, although it may still succeed.
 const STALL_REPORTED_AFTER: Duration = Duration::from_secs(10);
-/// How often a lasting connection looks carbon's name up again.
+/// How often carbon's host name is resolved again while a connection stays open.
 const LOOKUP_EVERY: Duration = Duration::from_secs(10);
-/// The most tests in a row that a receiver which sums must pass before it gets another batch.
+/// The most tests in a row that a summing receiver, such as carbon-aggregator, must pass before it gets another batch.
 const TESTS_MAX: u32 = 4;
 
 pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
 
-/// Delivers what is queued, for ever. The first connection is made at once, to learn whether the receiver confirms.
+/// Delivers what is queued, and never returns. The first connection is made at once, to learn whether the receiver
+/// confirms batches.
 pub async fn deliver(queue: &Queue, report: Report<'_>) {
     let delivery = Delivery { queue, report };
     let mut sender = queue.sender.clone();
@@ -28,8 +32,8 @@ pub async fn deliver(queue: &Queue, report: Report<'_>) {
         sender.closing = Closing::Expected;
     }
     let mut backoff = BACKOFF;
-    // A receiver that sums gets each part only once, so it is tested after a start and after a failure. Each lost batch
-    // adds a test, because a balancer that takes turns may give the tests to live servers and the batch to a dead one.
+    // A summing receiver gets each part only once, so it is tested after a start and after a failure. Each lost batch
+    // adds a test, because a round-robin load balancer may give the tests to live servers and the batch to a dead one.
     let mut lost_batches = 0;
     let mut tests = u32::from(sender.receiver_sums);
     loop {
@@ -62,13 +66,14 @@ impl Delivery<'_> {
         let _ = self.queue.summary.subscribe().wait_for(|summary| summary.oldest.is_some_and(is_due)).await;
     }
 
-    /// Sends a batch, or else this many tests, which are empty batches.
+    /// Sends a batch, or `tests` empty batches if that number is not zero. Returns once the receiver has confirmed.
     async fn send_until_confirmed(&self, sender: &mut Sender, tests: u32) -> Result<(), SinkError> {
         for _ in 1..tests {
             sender.send(&[]).await?;
         }
         loop {
-            // A passed test has the unconfirmed parts sent again, and those must precede the new ones.
+            // If earlier parts are unconfirmed, send a test instead of new parts. A passed test queues the unconfirmed
+            // parts again, and they must reach carbon before the new ones.
             let is_test = tests > 0 || (!sender.receiver_sums && !self.queue.summary().written_runs.is_empty());
             let mut connection = sender.connect().await?;
             if !is_test {
@@ -83,8 +88,9 @@ impl Delivery<'_> {
         }
     }
 
-    /// Serves a receiver that never closes, and so might keep a descriptor for every connection. All parts go over the
-    /// `lasting` connection, until the receiver closes `left_open` after all, or carbon's name moves.
+    /// Sends parts to a receiver that never closes connections. Such a receiver might leak a file descriptor for each
+    /// connection, so all parts go over the one connection `lasting`. Returns if the receiver closes the earlier
+    /// connection `left_open` after all, or if carbon's host name resolves to another address.
     async fn send_unconfirmed(&self, mut lasting: Connection, mut left_open: Connection) -> Result<(), SinkError> {
         let mut lookups = tokio::time::interval(LOOKUP_EVERY);
         loop {

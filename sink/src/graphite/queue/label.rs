@@ -1,12 +1,18 @@
-//! The name of a part's file, which says all that the queue needs to know without reading the file.
+//! The file names of the Graphite queue. A file holds one *part*: the points of a statsd window, or some of the points
+//! of a large window. The name has all that the queue needs to know without reading the file:
+//!
+//! ```text
+//! <stage>_<ID>_<segment>_<first time>_<last time>_<bytes>_<values>.v1.zst
+//! waiting_12_7_1767322810_1767322810_5300_24.v1.zst
+//! ```
 use metlog_model::time::{SECOND, rfc3339};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The version of the files: carbon's plaintext lines, compressed with zstd.
+/// The extension, with the version of the files' format: carbon's plaintext lines, compressed with zstd.
 const EXTENSION: &str = ".v1.zst";
 
-/// The times of some points, in seconds since 1970 UTC. Both ends are included.
+/// The time range of a set of points, in seconds since 1970 UTC. Both ends are included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Times {
     pub first: i64,
@@ -14,7 +20,7 @@ pub struct Times {
 }
 
 impl Times {
-    /// From the earliest of these seconds to the latest.
+    /// The range from the earliest to the latest of the given times; `None` if there are no times.
     pub fn from_seconds(seconds: impl IntoIterator<Item = i64>) -> Option<Times> {
         seconds.into_iter().map(|at| Times { first: at, last: at }).reduce(Times::join)
     }
@@ -35,16 +41,17 @@ pub fn rfc3339_seconds(seconds: i64) -> String {
     rfc3339(seconds.saturating_mul(SECOND)).replace(".000000", "")
 }
 
-/// How far a part has got.
+/// The delivery status of a part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// The part is to be sent, for the first time or again.
     Waiting,
     /// The part is in the current batch.
     Sending,
-    /// The part was sent without a confirmation. It counts as delivered, but is in doubt.
+    /// The part was sent, but not confirmed. The part counts as delivered, with a warning that carbon may lack it.
     Written,
-    /// Carbon has read the part. The file stays only while the journal could repeat the part's window.
+    /// Carbon has read the part. The file is kept only while a restart could replay the part's window from the journal,
+    /// so that the window is not queued twice.
     Read,
 }
 
@@ -55,7 +62,7 @@ impl Stage {
     }
 }
 
-/// Describes a part: the lines of a window, or some of a large one's.
+/// The description of a part that is kept in its file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Label {
     /// The journal segment that the part came from.
@@ -63,7 +70,7 @@ pub struct Label {
     pub times: Times,
     /// The size of the part's lines.
     pub bytes: u64,
-    /// The statsd values that count as delivered with the part.
+    /// The number of statsd values that count as delivered once the part is delivered.
     pub values: u64,
 }
 
@@ -79,7 +86,7 @@ impl Label {
         format!("{state}_{id}_{segment}_{first}_{last}_{bytes}_{values}{EXTENSION}")
     }
 
-    /// The label, the part's ID, and its stage; `None` for any other file.
+    /// Parses a file name into the label, the part's ID and its stage. Returns `None` for a file that is not a part.
     pub fn from_file_name(name: &str) -> Option<(Label, u64, Stage)> {
         let fields: Vec<&str> = name.strip_suffix(EXTENSION)?.split('_').collect();
         let [state, id, segment, first, last, bytes, values] = fields[..] else { return None };

@@ -1,13 +1,16 @@
-//! The windows that carbon has yet to read. The windows wait in a directory of their own, so that the journal need not
-//! keep whole segments for them.
+//! The on-disk queue of statsd windows that carbon has yet to read. The windows wait in a directory of their own, so
+//! that the journal need not keep whole segments for them.
 //!
-//! A window's lines are queued as one or more *parts* (`label`), each in a file (`spool`). `deliver` sends the parts.
+//! A window's lines are queued as one or more *parts*, each in a file. `label` names the files, `spool` manages the
+//! directory, and `deliver` sends the parts. A window is *given up* if it is dropped unsent, because the queue is full
+//! or damaged. A window is *in doubt* if carbon has not confirmed it. A *summing receiver*, such as carbon-aggregator,
+//! adds up points of the same path and time, where carbon keeps the last.
 //!
 //! # Invariants
 //!
 //! - A part leaves the queue only if carbon has read it, or if it is reported as given up or in doubt.
 //! - Parts are sent in order, so an older running total never replaces a newer one.
-//! - A confirmed part is never sent again, and a receiver that sums gets no part twice.
+//! - A confirmed part is never sent again, and a summing receiver gets no part twice.
 mod deliver;
 mod label;
 mod spool;
@@ -29,9 +32,9 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// The wait after the disk has refused a part, and between two looks at the counts that are held for a window.
+/// The pause before a failed disk write is retried, and between checks for held counts (see `release_held_counts`).
 const TICK: Duration = Duration::from_secs(1);
-/// The most ranges in doubt that are named one by one.
+/// The most time ranges in doubt that get a warning each. Older ranges share one warning.
 const RUNS_NAMED_MAX: usize = 10;
 
 /// The queue of a listener's Graphite sink; see [`Sink::open_queue`](crate::Sink::open_queue).
@@ -44,7 +47,8 @@ pub struct Queue {
     resend_arguments: String,
     spool: Arc<Mutex<Spool>>,
     summary: watch::Sender<Summary>,
-    /// Set by a stop: the parts of later segments are left to the next process.
+    /// The last segment whose parts may be sent. A shutdown sets this limit, and leaves later parts to the next
+    /// process.
     last_segment: AtomicU64,
     /// When a batch last failed, in seconds since 1970 UTC.
     pub(super) failed_at: AtomicI64,
@@ -95,12 +99,13 @@ impl Queue {
         self.summary.borrow().clone()
     }
 
-    /// Queues the points that `make` returns for this many statsd values. Returns the size of their lines.
+    /// Queues the points that `make` returns, and returns the size of their lines. `values` is the number of statsd
+    /// values that the points were made from.
     pub(super) async fn add(&self, segment: u64, values: u64, make: impl MakePoints) -> Result<usize, SinkError> {
         self.with_spool(move |spool| spool.add(segment, values, make)).await?.map_err(|error| self.disk_error(error))
     }
 
-    /// Waits until the journal may forget what was added: each part is on disk, delivered or given up.
+    /// Waits until each queued part is on disk, delivered or given up. The journal may then delete the parts' segments.
     pub(super) async fn save(&self) {
         let Ok(Err(error)) = self.with_spool(Spool::save).await else { return };
         tracing::warn!("graphite: windows stay in the journal for now: {}", self.disk_error(error));
@@ -115,13 +120,13 @@ impl Queue {
         oldest.into_iter().chain(held).min()
     }
 
-    /// Describes the windows that an outage holds up, and the windows that were given up.
+    /// Describes the windows that are delayed by an outage, and the windows that were given up.
     pub fn problems(&self) -> Vec<String> {
         let summary = self.summary();
         let mut problems = Vec::new();
         if let Some(times) = summary.waiting.filter(|_| summary.is_failing) {
             let mut text = format!("the windows {times} are in doubt; they are kept until carbon has read them");
-            // A receiver that sums would count the command's points as well as the queue's.
+            // Suggest no resend to a summing receiver, which would count both the resent and the queued points.
             if !self.sender.receiver_sums {
                 text += &format!(". {} also sends them", self.resend_command(times, ""));
             }
@@ -141,7 +146,8 @@ impl Queue {
     /// Describes the windows that count as delivered, although it cannot be known whether carbon has them.
     pub fn warnings(&self) -> Vec<String> {
         let Summary { mut written_runs, doubt, .. } = self.summary();
-        // A receiver that sums would count a confirmed window twice, so its ranges are not joined.
+        // Name each range separately for a summing receiver. A joined range would include confirmed windows, which a
+        // resend would count twice.
         let named = if self.sender.receiver_sums { RUNS_NAMED_MAX } else { 0 };
         let runs = written_runs.split_off(written_runs.len().saturating_sub(named));
         let recent = doubt.filter(|(_, until)| SystemTime::now() < *until).map(|(times, _)| times);
@@ -166,18 +172,19 @@ impl Queue {
         format!("`{}`", Vec::from_iter(words.into_iter().filter(|word| !word.is_empty())).join(" "))
     }
 
-    /// Sends no windows of later segments, so that a stop does not cut off a batch.
+    /// Stops sending windows of segments after `segment`, so that a shutdown does not interrupt a batch.
     pub fn end_with(&self, segment: u64) {
         self.last_segment.store(segment, Ordering::Relaxed);
         self.summary.send_modify(|_| ());
     }
 
-    /// Delivers what is queued until this future is dropped. `report` is told each success, failure and stall.
+    /// Delivers what is queued until this future is dropped. `report` is called for each success, failure and stall.
     pub async fn deliver(&self, report: impl Fn(Result<Receipt, SinkError>) + Send + Sync) {
         tokio::join!(deliver::deliver(self, &report), self.release_held_counts());
     }
 
-    /// Queues the counts that are held for the next window if that window does not come, as on an idle listener.
+    /// Queues held counts if no window arrives in time, as on an idle listener. A *held* count has its own timestamp,
+    /// and waits to be added to its counter's next window (see `totals`).
     async fn release_held_counts(&self) {
         let interval = self.interval;
         loop {
@@ -185,7 +192,7 @@ impl Queue {
             if held.is_some() {
                 sleep(Duration::from_micros(interval as u64) + TICK).await;
             }
-            // This sleep is separate so that the windows get a turn after the process was suspended.
+            // This sleep is separate so that, after the process was suspended, the overdue window can arrive first.
             sleep(TICK).await;
             let Some((segment, _)) = held.filter(|_| self.summary().held == held) else { continue };
             if let Err(error) = self.add(segment, 0, move |totals: &mut Totals| totals.release(interval)).await {

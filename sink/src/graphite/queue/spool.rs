@@ -1,4 +1,16 @@
-//! The queue's directory: a file for each part, the running totals, and a note of what was given up. Its methods block.
+//! The directory of the Graphite queue. All methods block on the disk.
+//!
+//! The directory has a file for each *part* (the lines of a statsd window, or some of a large window's lines), a file
+//! with the running totals (see `totals`), and a note of the times that were *given up*, which means dropped unsent. A
+//! part's file is renamed as the part moves through these stages:
+//!
+//! ```text
+//! Waiting -> Sending -> Read       carbon confirmed the batch
+//!                    -> Written    the receiver did not confirm, so the part is "in doubt"
+//!                    -> Waiting    the batch failed; for a summing receiver, Written instead
+//! ```
+//!
+//! A *summing* receiver, such as carbon-aggregator, adds up the points that it gets, and so must get no part twice.
 use super::label::{Label, Stage, Times};
 use crate::graphite::points::{PART_POINTS_MAX, plaintext};
 use crate::graphite::totals::{MakePoints, Totals};
@@ -10,16 +22,17 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use zstd::zstd_safe::CParameter;
 
-/// The times of the points that the queue has given up. The times are reported until an operator deletes the file.
+/// The file that notes the time range of the points that the queue has given up. The range is reported as a problem
+/// until an operator deletes the file.
 pub const GIVEN_UP: &str = "given_up.json";
-/// An empty file that says that the receiver has confirmed its last batch or test.
+/// An empty file that exists if the receiver confirmed the last batch, which may have been an empty test batch.
 const CLOSES: &str = "receiver_closes";
 const TOTALS: &str = "totals.v1.json.zst";
-/// How long a doubt is reported if no later delivery can resolve it.
+/// How long a warning about windows in doubt is shown, if no later delivery can resolve the doubt.
 const REPORTED_FOR: Duration = Duration::from_secs(24 * 3_600);
-/// The most parts that are kept for a receiver that confirms nothing: a day of small windows.
+/// The most unconfirmed parts that are kept for a receiver that never confirms: one day of ten-second windows.
 const WRITTEN_MAX: usize = 8_640;
-/// The unit in which files take up space.
+/// The block size to which a file's size is rounded up, to estimate its disk usage.
 const BLOCK_BYTES: u64 = 4096;
 
 #[derive(Debug)]
@@ -29,27 +42,27 @@ struct Part {
     /// The earliest segment with values in the part, and when those values were queued.
     origin: (u64, SystemTime),
     disk_bytes: u64,
-    /// The content of the part's file, until that is written. On a full disk, the part is sent from here.
+    /// The content of the part's file, until the file is written. If the disk is full, the part is sent from memory.
     unsaved: Option<Vec<u8>>,
 }
 
-/// What the rest of the queue needs to know without waiting for the disk.
+/// A snapshot of the spool's state, which the rest of the queue can read without waiting for the disk.
 #[derive(Debug, Default, Clone)]
 pub struct Summary {
-    /// Whether the receiver is known to close connections, also from an earlier process.
+    /// Whether the receiver is known to confirm batches by closing the connection. Survives a restart.
     pub receiver_closes: bool,
     /// True from a failure or a stall until a batch succeeds.
     pub is_failing: bool,
-    /// The origin of the oldest part that is not delivered.
+    /// The journal segment of the oldest undelivered part, and when the part's values were queued.
     pub oldest: Option<(u64, SystemTime)>,
-    /// The origin of the oldest count that is held for the next window.
+    /// The journal segment of the oldest count that is held for the next window, and when the count was added.
     pub held: Option<(u64, SystemTime)>,
     pub waiting: Option<Times>,
-    /// The times of the unconfirmed parts, cut wherever a confirmed part lies between two.
+    /// The time ranges of the unconfirmed parts. Consecutive parts share a range, and a confirmed part ends it.
     pub written_runs: Vec<Times>,
-    /// The windows in doubt that no part stands for, and until when they are reported.
+    /// The time range of the windows that are in doubt but have no file in the queue, and when that warning expires.
     pub doubt: Option<(Times, SystemTime)>,
-    /// The times that were given up and are not in the note yet, as on a full disk.
+    /// The time range that was given up but could not be written to the note yet, for example on a full disk.
     pub unnoted: Option<Times>,
 }
 
@@ -58,14 +71,14 @@ pub struct Spool {
     directory: PathBuf,
     bytes_max: u64,
     receiver_sums: bool,
-    /// By ID, which is the order in which the parts were queued and are sent.
+    /// The parts by ID. IDs give the order in which the parts were queued, and in which they are sent.
     parts: BTreeMap<u64, Part>,
     next_id: u64,
-    /// How many parts the previous process left, by segment and times. After a kill, the journal repeats the windows of
-    /// its last segment, and their parts must not be queued a second time.
+    /// How many parts the previous process left, by segment and time range. After a crash, the windows of the journal's
+    /// last segment are replayed, and their parts must not be queued a second time.
     inherited: BTreeMap<(u64, Times), usize>,
     totals: Totals,
-    /// The statsd values that the next part will stand for.
+    /// The number of statsd values that were added but belong to no part yet. The next part takes this count.
     values: u64,
     pub state: Summary,
 }
@@ -82,7 +95,7 @@ fn read_totals(path: &Path) -> io::Result<Totals> {
     Ok(serde_json::from_slice(&zstd::decode_all(fs::File::open(path)?)?)?)
 }
 
-/// The times in the note of a directory, joined with the times that are not noted yet.
+/// The whole time range that was given up: the range in the directory's note, joined with `unnoted`.
 pub fn given_up(directory: &Path, unnoted: Option<Times>) -> Option<Times> {
     let noted = fs::read(directory.join(GIVEN_UP)).ok().and_then(|note| serde_json::from_slice::<Times>(&note).ok());
     noted.into_iter().chain(unnoted).reduce(Times::join)
@@ -102,7 +115,8 @@ impl Spool {
                 let file = entry.metadata()?;
                 let disk_bytes = file.len().next_multiple_of(BLOCK_BYTES);
                 let origin = (label.segment, file.modified()?);
-                // Two words stand for `Written`, and only one of them is used from here on.
+                // A `Written` part's name may begin with `written` or `repeat`. Rename the file to the name that the
+                // other methods expect.
                 fs::rename(entry.path(), spool.directory.join(label.file_name(id, stage)))?;
                 spool.parts.insert(id, Part { label, stage, origin, disk_bytes, unsaved: None });
                 spool.next_id = spool.next_id.max(id + 1);
@@ -115,7 +129,7 @@ impl Spool {
             } else if name == CLOSES {
                 spool.state.receiver_closes = true;
             } else if name.ends_with(".part") {
-                // A kill interrupted the writing of this file, so the journal still has its window.
+                // A crash interrupted the writing of this file, so the journal still has the file's window.
                 fs::remove_file(entry.path())?;
             }
         }
@@ -147,7 +161,8 @@ impl Spool {
         self.parts.iter().filter(|(_, part)| is_wanted(part)).map(|(id, _)| *id).collect()
     }
 
-    /// Queues the points that `make` returns for this many statsd values. Returns the size of their lines.
+    /// Queues the points that `make` returns, and returns the size of their lines. `values` is the number of statsd
+    /// values that the points were made from.
     pub fn add(&mut self, segment: u64, values: u64, make: impl MakePoints) -> io::Result<usize> {
         let now = SystemTime::now();
         let added = make(&mut self.totals);
@@ -193,7 +208,7 @@ impl Spool {
         self.remove(&ids, "it has expired");
     }
 
-    /// Makes room, and writes the parts that are only in memory.
+    /// Removes parts if the queue is too large, then writes the parts and totals that are only in memory.
     pub fn save(&mut self) -> io::Result<()> {
         self.remove(&self.excess(self.free_bytes().unwrap_or(u64::MAX)), "the queue is full");
         for (id, part) in &mut self.parts {
@@ -203,7 +218,8 @@ impl Spool {
             }
         }
         if self.totals.is_unsaved {
-            // A full disk gets room only if the journal can go on, so the totals do not hold the journal up.
+            // A failure to write the totals is only logged. An error would keep the journal from deleting segments,
+            // which is how a full disk gets space back.
             match write(&self.directory, TOTALS, &compress(&serde_json::to_vec(&self.totals)?)?) {
                 Ok(()) => self.totals.is_unsaved = false,
                 Err(error) => tracing::warn!("graphite: {TOTALS} cannot be written, and will be retried: {error}"),
@@ -218,10 +234,11 @@ impl Spool {
         (disk.blocks() > 0).then(|| (disk.blocks_available() as u64).saturating_mul(disk.fragment_size() as u64))
     }
 
-    /// The parts that must go to make room: the delivered ones first, and then the oldest.
+    /// The IDs of the parts that must be removed to make room: the delivered parts first, and then the oldest.
     ///
-    /// The rest takes at most `bytes_max`. On a small disk the rest also takes no more than it leaves free for the
-    /// journal, except for the parts that a working carbon is about to get.
+    /// The remaining parts take at most `bytes_max`. On a small disk, they also take at most half of the available
+    /// space, which leaves the other half to the journal. While carbon is working, that second limit does not apply to
+    /// waiting parts, because those are about to be sent.
     pub fn excess(&self, free_bytes: u64) -> Vec<u64> {
         let mut total: u64 = self.parts.values().map(|part| part.disk_bytes).sum();
         let saved: u64 = self.parts.values().filter(|part| part.unsaved.is_none()).map(|part| part.disk_bytes).sum();
@@ -239,8 +256,9 @@ impl Spool {
         excess
     }
 
-    /// Adds the oldest waiting part to the batch, and returns the part's lines. The part must fit into `room`, unless
-    /// it is the batch's first, and must not come from after `last_segment`. A damaged part is given up.
+    /// Adds the oldest waiting part to the current batch, and returns the part's lines. Returns `None` if the part is
+    /// larger than `room` bytes, or comes from a segment after `last_segment`. `room` is `None` for a batch's first
+    /// part, which may have any size. A damaged part is given up.
     pub fn next_lines(&mut self, room: Option<u64>, last_segment: u64) -> io::Result<Option<Vec<u8>>> {
         while let Some((&id, part)) = self.parts.iter().find(|(_, part)| part.stage == Stage::Waiting)
             && part.origin.0 <= last_segment
@@ -270,23 +288,25 @@ impl Spool {
             self.set_stage(id, if is_confirmed { Stage::Read } else { Stage::Written });
         }
         if is_confirmed && !self.receiver_sums {
-            // The receiver does confirm, so its earlier silence was an outage.
+            // This receiver does confirm batches, so the earlier unconfirmed parts met an outage. Send them again.
             for id in self.ids(|part| part.stage == Stage::Written) {
                 self.set_stage(id, Stage::Waiting);
             }
         }
-        // On a full disk, the journal would go on waiting for the files of these parts.
+        // Drop delivered parts that were never written. On a full disk, `save` would otherwise keep failing on them,
+        // and hold up the journal.
         self.remove(&self.ids(|part| part.unsaved.is_some() && !part.stage.is_waiting()), "it is delivered");
         self.state.is_failing = false;
         if std::mem::replace(&mut self.state.receiver_closes, is_confirmed) != is_confirmed {
-            // The file only makes the next process more patient, so an error is ignored.
+            // The file only makes the next process wait longer for its first confirmation, so an error is ignored.
             let path = self.directory.join(CLOSES);
             let _ = if is_confirmed { write(&self.directory, CLOSES, &[]) } else { fs::remove_file(path) };
         }
         values
     }
 
-    /// Has an unconfirmed batch sent again, unless the receiver sums. Returns false if the batch is empty.
+    /// Puts the parts of a failed batch back into the queue, or marks them as in doubt if the receiver sums. Returns
+    /// false if the batch is empty.
     pub fn fail_batch(&mut self) -> bool {
         let batch = self.ids(|part| part.stage == Stage::Sending);
         for id in &batch {
@@ -295,7 +315,7 @@ impl Spool {
         !batch.is_empty()
     }
 
-    /// Changes a part's stage, and renames its file for the next process.
+    /// Changes a part's stage, and renames its file so that the stage survives a restart.
     fn set_stage(&mut self, id: u64, stage: Stage) {
         let Some(part) = self.parts.get_mut(&id) else { return };
         let old = self.directory.join(part.label.file_name(id, part.stage));
@@ -303,7 +323,7 @@ impl Spool {
         if !stage.is_waiting() {
             part.label.values = 0;
         }
-        // At worst, a file that keeps its name is sent again after the next start.
+        // If the rename fails, the worst outcome is that the part is sent again after the next start.
         let _ = fs::rename(old, self.directory.join(part.label.file_name(id, stage)));
     }
 

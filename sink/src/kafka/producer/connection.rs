@@ -1,4 +1,7 @@
-//! One producer session: connecting, transactions and acknowledgements. Every call blocks, at most until a deadline.
+//! One Kafka producer session: connecting, transactions and acknowledgements. Every call blocks, at most until a
+//! deadline.
+//!
+//! Each transaction also commits the topic's *progress*, which records the rows that the topic has (see `progress`).
 use super::progress::Progress;
 use super::properties;
 use super::records::Record;

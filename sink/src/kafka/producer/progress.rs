@@ -1,6 +1,6 @@
-//! Tracks how many rows of each recent segment a topic has received. Kafka stores this progress as the metadata of a
-//! consumer group's offset. For example, `8:500:0:900 7:1200:1:1200` says that segment 7 is complete, with one row set
-//! aside, and that 500 of the 900 rows of segment 8 are delivered.
+//! Tracks how many rows of each recent journal segment a topic has received. Kafka stores this progress as the metadata
+//! of a consumer group's offset. For example, `8:500:0:900 7:1200:1:1200` says that 500 of the 900 rows of segment 8
+//! are delivered, and that segment 7 is complete, with one row set aside on disk as too large.
 //!
 //! Progress is a list and not a high-water mark. If the clock was set back, a new data folder may start at a lower
 //! segment number, and its rows must not count as delivered.
@@ -15,7 +15,7 @@ pub struct Position {
     pub segment: u64,
     /// How many rows, from the start of the segment, are delivered or set aside.
     pub rows: usize,
-    /// How many of those rows were set aside because they were too large.
+    /// How many of the `rows` were set aside because they were too large.
     pub set_aside: usize,
     /// The total number of the table's rows in the segment.
     pub total: usize,

@@ -1,4 +1,5 @@
-//! Resends the rows that were set aside as too large, with their original IDs and keys.
+//! Resends the rows that were too large for a Kafka record and were saved on disk (*set aside*). Each row keeps its
+//! original ID and key.
 use super::connection::Connection;
 use super::records::Record;
 use super::{Worker, check_size};

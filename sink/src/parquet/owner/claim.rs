@@ -1,7 +1,7 @@
-//! Claims a name in the warehouse, without conditional writes.
+//! Claims a listener name in the warehouse for one data directory, without conditional writes.
 //!
 //! A candidate writes `_owners/<name>/<id>.claim` and then lists that directory. Of two candidates, at least the later
-//! one sees the other's file, so at most one finds itself alone. That candidate writes `owner.json`, which from then on
+//! one sees the other's file, so at most one sees only its own. That candidate writes `owner.json`, which from then on
 //! says who owns the name.
 use crate::SinkError;
 use crate::parquet::put::ObjectWriter;

@@ -34,7 +34,7 @@ use record::{FoundRecord, Record};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The longest name that leaves room for the ID, and for the suffix that the listener may append in turn.
+/// The longest name that leaves room for the ID, and for the suffix that recovered segments add to a name.
 const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - RECOVERED.len();
 
 /// A data directory's right to the name in its object keys.
@@ -55,9 +55,9 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Settles the name of the data directory `data`, whose listener is configured as `name`. The caller must hold the
-    /// directory's lock. `last_segment` is the newest segment in the journal, which may have been written by a release
-    /// that recorded no owner.
+    /// Decides (*settles*) the name of the data directory `data`, whose listener is configured as `name`. The caller
+    /// must hold the directory's lock. `last_segment` is the newest segment in the journal, which may have been written
+    /// by a release that recorded no owner.
     ///
     /// The store need not be available.
     ///
@@ -68,7 +68,7 @@ impl Owner {
         Owner::settle_in(name, data, last_segment, &ObjectWriter::new(store.clone(), registry::timeout(store))).await
     }
 
-    /// Like [`Owner::settle`], in any registry.
+    /// Like [`Owner::settle`], but claims the name through `registry`, which is the store or a host's gateways.
     pub(crate) async fn settle_in(
         name: &str,
         data: &Path,
@@ -78,10 +78,10 @@ impl Owner {
         let wanted = visible_to_hive(name);
         let warehouse = registry.warehouse();
         let found = Record::read(data)?;
-        // A copy that brought its warehouse along shares nothing with the original.
+        // If the warehouse is inside the data directory, a copy has a warehouse of its own, and can keep its name.
         let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
         let former_names = found.as_ref().map_or(0, |found| found.record.former.len());
-        // Wrongly treating such a directory as a backup costs only a listing, so a suspicion is enough.
+        // Wrongly treating the directory as a restored backup costs only a listing, so weak evidence is enough.
         let is_backup = has_warehouse && found.as_ref().is_some_and(|found| found.may_be_copy);
         let record = match found {
             Some(FoundRecord { record, is_copy, .. }) if !is_copy || has_warehouse => match last_segment {
@@ -144,7 +144,8 @@ impl Owner {
             }
         };
         owner.record.write(data)?;
-        // An announcement under the former name would count the ledger twice, and look like a listener that is down.
+        // Delete the announcement (the listener's status in the warehouse) under the former name. Otherwise the
+        // listener's messages would be counted twice, and the former name would look like a listener that is down.
         if let Some(announced) = announced {
             registry.withdraw(&announced, &owner.record.id).await;
         }
@@ -196,8 +197,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Records the objects and the checkpoint of a stored segment. Only a restore needs them, so failures are not
-    /// errors.
+    /// Records the object keys and the checkpoint (read positions in logs) of a stored segment. Only a restore needs
+    /// these records, so failures are not errors.
     pub(super) async fn note_stored(&self, writer: &ObjectWriter, paths: Vec<ObjectPath>, checkpoint: Option<&str>) {
         // Only an object of `messages` can prove that a warehouse has the lines up to the checkpoint.
         let object = paths.iter().rfind(|path| path.table == Table::Messages).map(ObjectPath::key);
@@ -210,7 +211,7 @@ impl Owner {
         let has_warehouse = self.has_warehouse;
         let note = move || {
             if has_warehouse {
-                // If this fails, a restore is merely noticed later.
+                // If this call fails, a restore is merely noticed later.
                 Record::touch(&data)?;
             }
             stored_keys::append(&data, &paths)

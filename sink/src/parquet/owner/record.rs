@@ -24,8 +24,8 @@ pub struct Record {
     pub name: String,
     /// The warehouse that granted the name. `None` for a name that ends in the ID, or that is not claimed yet.
     pub warehouse: Option<String>,
-    /// The directory's former names, oldest first. One is added each time that the directory turns out to be a copy, or
-    /// older than the warehouse.
+    /// The directory's former names, oldest first. A name is added each time that the directory turns out to be a copy,
+    /// or older than the warehouse.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<Former>,
 }
@@ -40,7 +40,7 @@ pub struct FoundRecord {
     pub may_be_copy: bool,
 }
 
-/// The name that a data directory shared with a twin.
+/// A name that the data directory gave up, because a *twin* (a restored or cloned copy) also used it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Former {
     pub name: String,

@@ -1,4 +1,5 @@
-//! Where a data directory claims its name: in the store, or through a gateway.
+//! The trait through which a data directory claims the name in its object keys, and its implementation for direct
+//! access to the store. A host without access claims its name through a gateway instead.
 use super::claim::{Claim, ClaimError, Stored};
 use crate::parquet::put::ObjectWriter;
 use crate::parquet::register::{Register, highest};
@@ -9,7 +10,8 @@ use std::time::Duration;
 
 /// The longest that a remote store, or one gateway, can delay start-up.
 pub const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest start-up delay for a data directory that already has its name, and only looks for signs of a restore.
+/// The longest that a remote store can delay start-up if the data directory already has its name, and only checks
+/// whether it was restored from a backup.
 const REMOTE_LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest that a local warehouse can delay start-up. The limit is generous because a local directory is only ever
 /// slow to sync, which is no reason to give up a name.
@@ -36,7 +38,7 @@ pub trait Registry: Sync {
     fn is_ahead(&self, _name: &str, _last: u64, _is_backup: bool) -> impl Future<Output = bool> + Send {
         std::future::ready(false)
     }
-    /// Tries to delete the announcement under a name that the directory no longer has.
+    /// Tries to delete the announcement (the listener's status in the warehouse) under the directory's former name.
     fn withdraw(&self, name: &str, id: &str) -> impl Future<Output = ()> + Send;
 }
 

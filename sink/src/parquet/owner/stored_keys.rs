@@ -36,7 +36,8 @@ pub async fn report_missing(data: &Path, writer: &ObjectWriter) -> Result<usize,
     let stored: Vec<ObjectPath> = text.lines().filter_map(ObjectPath::parse).collect();
     let Some(last) = stored.last() else { return Ok(0) };
     let entries = Register { writer, name: &last.listener }.around(0).await?.unwrap_or_default();
-    // If the register has no entry for the name, this is a different warehouse and not a restored one.
+    // The register lists the segments stored under a name. If it is empty, this is a different warehouse and not a
+    // restored one.
     let Some(known) = highest(&entries) else { return Ok(0) };
     let mut missing = 0;
     for unknown in stored.iter().filter(|path| path.listener == last.listener && path.segment > known) {
