@@ -18,7 +18,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let address = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:8123".to_owned());
     let _guard = metlog::init(metlog::Config::default().logger("axum").with_env()?)?;
 
-    // The router has found the route when this runs: its template names the span, and not the path, of which there are many.
+    // The layer runs after the router has matched a route. The span is named after the route's template, and not after
+    // the path, so that the number of span names stays small.
     let traced = Layer::new().route(|request| request.extensions.get::<MatchedPath>().map(|path| path.as_str().into()));
     let app = Router::new().route("/users/{id}", get(user)).route("/test", post(pass_on)).layer(traced);
 
@@ -28,7 +29,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// A handler runs inside its request's span: the message carries its IDs, and the new span is its child.
+/// A handler runs inside its request's span. The message below carries that span's IDs, and `select` becomes its child.
 async fn user(Path(id): Path<u64>) -> Result<String, StatusCode> {
     metlog::send(["user", "asked"], id.to_string());
     let name = find(id).in_span(metlog::start_span("select")).await;
@@ -48,7 +49,7 @@ async fn pass_on(Json(calls): Json<Vec<Value>>) -> StatusCode {
         span.kind(SpanKind::Client).attribute("url.full", url.as_str());
         let ask = async {
             let mut headers = HeaderMap::new();
-            metlog::tower::inject(&mut headers); // of the span that this future is in
+            metlog::tower::inject(&mut headers); // writes the context of the span that this future runs in
             client.post(&url).headers(headers).json(&call["arguments"]).send().await
         };
         if let Err(error) = ask.in_span(span).await {

@@ -13,6 +13,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     debug!(target: "hyper::proto", "not sent");
     error!(error:% = std::io::Error::other("disk full"); "could not store");
 
-    drop(guard); // what still waits is sent
+    drop(guard); // sends everything that is still queued
     Ok(())
 }

@@ -20,6 +20,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         requests.decrement(1);
     }
 
-    drop(guard); // what still waits is sent
+    drop(guard); // sends everything that is still queued
     Ok(())
 }

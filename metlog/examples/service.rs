@@ -14,13 +14,13 @@ fn main() -> Result<(), metlog::ConfigError> {
     metlog::gauge("queue", 0);
     metlog::flush();
     println!("{:?}", metlog::stats());
-    drop(guard); // what still waits is sent
+    drop(guard); // sends everything that is still queued
     Ok(())
 }
 
 /// Handles one instrumented request.
 fn serve(request: usize, user: &str) {
-    let _timer = metlog::timer("request"); // says how long, whichever way this returns
+    let _timer = metlog::timer("request"); // records the duration on every return path
     metlog::incr("requests");
     metlog::incr_with_rate("requests.sampled", 0.1);
     metlog::set("users", user);

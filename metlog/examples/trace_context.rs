@@ -1,7 +1,8 @@
-//! A service that passes trace contexts on: `cargo run -p metlog --example trace_context -- 127.0.0.1:8123`.
+//! A service that propagates trace contexts: `cargo run -p metlog --example trace_context -- 127.0.0.1:8123`.
 //!
-//! It takes what the W3C's suite for trace context sends, `POST /test` with `[{"url": …, "arguments": […]}]`, and posts the
-//! arguments to each URL, within a span and with the headers that carry it. One request at a time, over plain HTTP.
+//! The service is an endpoint for the W3C Trace Context test suite, which sends `POST /test` with the body
+//! `[{"url": …, "arguments": […]}]`. The service posts the arguments to each URL, inside a span and with that span's
+//! trace headers. It speaks plain HTTP, with one request per connection.
 use metlog::{Context, Format, SpanKind};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};

@@ -14,6 +14,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing::trace!(target: "h2", "not sent");
     tracing::error!(error = %std::io::Error::other("disk full"), "could not store");
 
-    drop(guard); // what still waits is sent
+    drop(guard); // sends everything that is still queued
     Ok(())
 }

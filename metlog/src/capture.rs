@@ -114,7 +114,7 @@ impl Captured {
         self.kept().datagrams.clone()
     }
 
-    /// Removes and returns the datagrams in one step, so that none that arrives meanwhile is missed.
+    /// Removes and returns the datagrams in one step, so that a datagram that arrives meanwhile is not missed.
     pub fn take_datagrams(&self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.kept().datagrams)
     }

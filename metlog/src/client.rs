@@ -1,4 +1,5 @@
-//! The client: what applications call, for one configuration.
+//! `Client`, the handle through which an application sends with one configuration. The crate's free functions offer the
+//! same calls for the process-wide client.
 use crate::config::{Config, ConfigError};
 use crate::emitter::Emitter;
 use crate::message::MessageBuilder;
@@ -15,8 +16,8 @@ use std::time::Duration;
 /// A client that is not global. Clones are cheap and share everything; when the last one is dropped, everything
 /// queued is sent, within [`Config::exit_timeout`].
 ///
-/// No call blocks, panics or fails, whatever the state of network and listener. A forked child may continue to
-/// use it: the child gets a queue, a sender thread and an identity of its own with its first call.
+/// No call blocks, panics or fails, whatever the state of network and listener. A forked child may continue to use the
+/// client: on the child's first call, the child gets its own queue, sender thread and sender ID.
 ///
 /// ```
 /// use metlog::{Client, Config, Destination, Outcome};
@@ -33,7 +34,7 @@ pub struct Client {
     owner: Arc<Owner>,
 }
 
-/// Closes the pipe when the last client is dropped.
+/// Closes the queue and stops the sender thread when the last clone of a client is dropped.
 #[derive(Debug)]
 struct Owner {
     emitter: Arc<Emitter>,
@@ -60,7 +61,7 @@ impl Client {
         &self.owner.emitter
     }
 
-    /// True if another clone of this client exists, so that dropping this one will not close the pipe.
+    /// True if another clone of this client exists, so that dropping this one will not close the queue.
     pub(crate) fn is_shared(&self) -> bool {
         Arc::strong_count(&self.owner) > 1
     }
@@ -76,7 +77,8 @@ impl Client {
         MessageBuilder::new(Some(self.emitter()), payload)
     }
 
-    /// Starts and enters a child of the current span, or a new trace. Dropping the guard ends and sends it.
+    /// Starts a child of the current span, or a new trace, and makes the new span current. Dropping the returned guard
+    /// ends and sends the span.
     pub fn span(&self, name: &str) -> Entered<'static> {
         self.start_span(name).entered()
     }
@@ -86,7 +88,7 @@ impl Client {
         self.start_span_of(parent, name).entered()
     }
 
-    /// Starts a child of the current span, or a new trace, without entering it.
+    /// Starts a child of the current span, or a new trace, without making the new span current.
     pub fn start_span(&self, name: &str) -> Span {
         Span::start_here(self.to(), name)
     }
@@ -100,12 +102,12 @@ impl Client {
         To::Client(Arc::downgrade(self.emitter()))
     }
 
-    /// Sends a result of the mesh. No filter applies.
+    /// Sends a summary of network probes for the *mesh*, metlog's network prober. The message filters do not apply.
     pub fn ping(&self, ping: &Ping<'_>) -> Outcome {
         self.emitter().pipes.current().push_ping(ping)
     }
 
-    /// Sends a single probe of the mesh. No filter applies.
+    /// Sends a single network probe for the mesh. The message filters do not apply.
     pub fn probe(&self, probe: &Probe<'_>) -> Outcome {
         self.emitter().pipes.current().push_probe(probe)
     }
@@ -115,7 +117,7 @@ impl Client {
         self.count(name, 1)
     }
 
-    /// Adds one to a counter, sampled at `rate`; the listener scales it up again.
+    /// Adds one to a counter, but sends only the fraction `rate` of the calls. The listener scales the count up again.
     pub fn incr_with_rate(&self, name: &str, rate: f64) -> Outcome {
         self.count_with_rate(name, 1, rate)
     }
@@ -125,7 +127,7 @@ impl Client {
         self.count_with_rate(name, increment, 1.0)
     }
 
-    /// Like [`Client::count`], sampled at `rate`; the listener scales it up again.
+    /// Like [`Client::count`], but sends only the fraction `rate` of the calls. The listener scales the count up again.
     pub fn count_with_rate(&self, name: &str, increment: impl Number, rate: f64) -> Outcome {
         Statsd::on(&self.emitter().statsd, |statsd| statsd.count(name, increment.quantity(), rate, ""))
     }
@@ -186,8 +188,8 @@ impl Client {
         Tagged::new(Some(self.emitter()), Tags::new(tags))
     }
 
-    /// Returns a cadence client on the same queue, for histograms and distributions; `None` if statsd is off. cadence's
-    /// calls allocate but do not block. To keep fractions of a millisecond, pass an
+    /// Returns a client of the statsd crate `cadence` that writes to the same queue, for histograms and distributions;
+    /// `None` if statsd is off. cadence's calls allocate but do not block. To keep fractions of a millisecond, pass an
     /// [`ExactDuration`](crate::ExactDuration).
     pub fn statsd(&self) -> Option<&cadence::StatsdClient> {
         self.emitter().statsd.as_ref().map(Statsd::cadence)

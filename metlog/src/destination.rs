@@ -7,8 +7,8 @@ use std::str::FromStr;
 /// A place that datagrams are sent to: UDP over IPv4 or IPv6, a Unix datagram socket, or, for tests, memory
 /// or nowhere.
 ///
-/// As text: `host:port`, `[::1]:5565` or `unix:/path`. A host's name is looked up by the sender thread, not
-/// by the caller; of several addresses the first IPv4 one is taken.
+/// As text, a destination is `host:port`, `[::1]:5565` or `unix:/path`. A host name is resolved by the sender thread,
+/// so callers never wait for DNS. If the name has several addresses, the first IPv4 address is preferred.
 #[derive(Debug, Clone)]
 pub struct Destination(pub(crate) Target);
 
@@ -22,7 +22,7 @@ pub(crate) enum Target {
     Unix(PathBuf),
     Capture(Captured),
     Noop,
-    /// An invalid destination: refused, with its text, when the client is created.
+    /// Text that is not a valid destination. The error is reported when the client is created.
     Malformed(String),
 }
 
@@ -38,7 +38,7 @@ impl Destination {
         Destination(Target::Noop)
     }
 
-    /// A Unix datagram socket. On Windows, which has none, a configuration with one is invalid.
+    /// A Unix datagram socket. Windows has no such sockets, so there a configuration with this destination is invalid.
     pub fn unix(path: impl Into<PathBuf>) -> Destination {
         Destination(Target::Unix(path.into()))
     }
@@ -51,7 +51,7 @@ impl Destination {
         is_valid.then(|| Destination(Target::Udp { host: bare.to_owned(), port }))
     }
 
-    /// True for UDP to anything but the usual names of this host.
+    /// True for a UDP destination whose host is not `127.0.0.1`, `::1` or `localhost`.
     pub(crate) fn is_remote(&self) -> bool {
         matches!(&self.0, Target::Udp { host, .. } if !["127.0.0.1", "::1", "localhost"].contains(&host.as_str()))
     }

@@ -1,4 +1,5 @@
-//! The state behind every call of a client, and the process-wide instance of that state.
+//! The `Emitter`, which holds one client's settings and queues. Every call that sends something goes through an
+//! emitter: a `Client`'s own, or the process-wide one for the crate's free functions.
 use crate::config::Settings;
 use crate::outcome::Outcome;
 use crate::pipe::Pipes;
@@ -11,7 +12,8 @@ use std::time::Duration;
 /// The process-wide emitter, which [`init`](crate::init) sets.
 pub(crate) static GLOBAL: Slot<Emitter> = Slot::empty();
 
-/// The field, and the attribute of a resource, that holds the service's version.
+/// The key under which the service's version is sent: as a field of each message, and a resource attribute of each
+/// span.
 pub(crate) const VERSION: &str = "service.version";
 
 /// One client's settings and queues, shared by [`Client`](crate::Client) and the crate's free functions.
@@ -23,7 +25,7 @@ pub(crate) struct Emitter {
     pub(crate) statsd: Option<Statsd>,
     /// True if no filter is configured, so that every message passes.
     pub(crate) unfiltered: bool,
-    /// The attributes that spans have besides service, host and process, if any.
+    /// The resource attributes of spans, other than service, host and process: `service.version`, if it is configured.
     pub(crate) resource: Option<Encoded>,
 }
 

@@ -1,4 +1,5 @@
-//! The four filters that Metlog has had since 2011: which messages are filtered out by type and severity.
+//! Filters that decide, by type and severity, which messages the client sends. These are the four filters of the
+//! original Metlog clients.
 use metlog_wire::Severity;
 use std::collections::{HashMap, HashSet};
 
@@ -11,7 +12,7 @@ pub struct Filters {
     pub type_blacklist: HashSet<String>,
     /// The only types that are sent, unless this set is empty.
     pub type_whitelist: HashSet<String>,
-    /// As `severity_max`, for single types.
+    /// Like `severity_max`, with a separate limit for each listed type.
     pub type_severity_max: HashMap<String, Severity>,
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 #[cfg(test)]
 pub(crate) static TEST_TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
 
-/// Keeps the process's client; when it is dropped, everything queued is sent and later calls return
+/// Keeps the process-wide client alive. When the guard is dropped, everything queued is sent, and later calls return
 /// [`Outcome::Off`].
 #[derive(Debug)]
 #[must_use = "dropping the guard closes the client at once"]
@@ -43,7 +43,8 @@ impl Drop for Guard {
     }
 }
 
-/// Sets up the process-wide client. A second call replaces the first client, which the first guard still flushes.
+/// Sets up the process-wide client. A second call replaces the first client; dropping the first guard then still
+/// flushes what the first client has queued.
 ///
 /// # Errors
 /// If the configuration is invalid; then nothing has changed.
@@ -53,7 +54,8 @@ pub fn init(config: Config) -> Result<Guard, ConfigError> {
     Ok(Guard { client })
 }
 
-/// Starts and enters a child of the current span, or a new trace. Dropping the guard ends and sends it.
+/// Starts a child of the current span, or a new trace, and makes the new span current. Dropping the returned guard ends
+/// and sends the span.
 ///
 /// ```
 /// let span = metlog::span("work");
@@ -68,7 +70,7 @@ pub fn span_of(parent: Option<&Context>, name: &str) -> Entered<'static> {
     start_span_of(parent, name).entered()
 }
 
-/// Starts a child of the current span, or a new trace, without entering it.
+/// Starts a child of the current span, or a new trace, without making the new span current.
 pub fn start_span(name: &str) -> Span {
     Span::start_here(To::Global, name)
 }
@@ -107,7 +109,7 @@ pub fn incr(name: &str) -> Outcome {
     count(name, 1)
 }
 
-/// Adds one to a counter, sampled at `rate`; the listener scales it up again.
+/// Adds one to a counter, but sends only the fraction `rate` of the calls. The listener scales the count up again.
 pub fn incr_with_rate(name: &str, rate: f64) -> Outcome {
     count_with_rate(name, 1, rate)
 }
@@ -117,7 +119,7 @@ pub fn count(name: &str, increment: impl Number) -> Outcome {
     count_with_rate(name, increment, 1.0)
 }
 
-/// As [`count`], sampled at `rate`; the listener scales it up again.
+/// Like [`count`], but sends only the fraction `rate` of the calls. The listener scales the count up again.
 pub fn count_with_rate(name: &str, increment: impl Number, rate: f64) -> Outcome {
     on_statsd(|statsd| statsd.count(name, increment.quantity(), rate, ""))
 }
@@ -193,8 +195,9 @@ pub fn with_tags(tags: impl IntoIterator<Item = (impl Display, impl Display)>) -
     Tagged::new(None, Tags::new(tags))
 }
 
-/// Returns a cadence client on the same queue, for histograms and distributions; `None` before [`init`] or if statsd
-/// is off. To keep fractions of a millisecond, pass an [`ExactDuration`](crate::ExactDuration).
+/// Returns a client of the statsd crate `cadence` that writes to the same queue, for histograms and distributions;
+/// `None` before [`init`] or if statsd is off. To keep fractions of a millisecond, pass an
+/// [`ExactDuration`](crate::ExactDuration).
 pub fn statsd() -> Option<&'static cadence::StatsdClient> {
     Emitter::global()?.statsd.as_ref().map(Statsd::cadence)
 }

@@ -1,4 +1,5 @@
-//! Events of the `tracing` crate as messages, and its spans as spans (cargo feature `tracing`).
+//! A `tracing_subscriber` layer that sends the `tracing` crate's events as messages, and optionally its spans as spans
+//! (cargo feature `tracing`).
 mod fields;
 mod open;
 mod spans;
@@ -18,13 +19,21 @@ use tracing_subscriber::layer::Context;
 /// Default type of the messages that a [`Layer`] creates.
 pub const LAYER_TYPE_DEFAULT: &str = "log";
 
-/// A `tracing_subscriber` layer that turns each event into a message. The level becomes the severity (ERROR 3, WARN 4,
-/// INFO 6, DEBUG and TRACE 7), the target the logger, `message` the payload, and other fields its fields. It adds the
-/// fields of the spans around the event, an error's sources as `NAME.sources[0]` and so on, and the client's logger as
-/// `service.name`. An event that exceeds a datagram is shortened, and gets the field `metlog.truncated`. Defaults and
-/// filters come from [`init`](crate::init). [`Layer::with_spans`] sends spans too.
+/// A `tracing_subscriber` layer that turns each event into a message.
 ///
-/// Like any layer, it gets the events of all levels and all crates unless it is given a filter:
+/// | in the event | in the message |
+/// |---|---|
+/// | level | severity: ERROR 3, WARN 4, INFO 6, DEBUG and TRACE 7 |
+/// | target | logger |
+/// | the field `message` | payload |
+/// | other fields, and the fields of the enclosing spans | fields |
+/// | the sources of an error in the field `NAME` | the fields `NAME.sources[0]` and so on |
+///
+/// The client's logger is added as the field `service.name`. An event that exceeds a datagram is shortened, and gets
+/// the field `metlog.truncated`. Defaults and filters come from [`init`](crate::init). [`Layer::with_spans`] sends
+/// spans too.
+///
+/// Like any layer, this one gets the events of all levels and all crates unless it is given a filter:
 ///
 /// ```
 /// use tracing_subscriber::{filter::LevelFilter, prelude::*};

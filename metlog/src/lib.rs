@@ -1,8 +1,9 @@
 //! The client library of metlog: messages and statsd values from an application, fire and forget.
 //!
 //! [`init`] once, then call [`send`], [`message`], [`incr`], [`timer`] and the others from anywhere. No call
-//! blocks on network or disk, panics, or fails its host. A message that cannot be queued is reported as an [`Outcome`],
-//! which may be ignored, is counted in [`Stats`], and is reported to the listener in the next datagram's header.
+//! blocks on network or disk, panics, or makes the application fail. If a message cannot be queued, the call's
+//! [`Outcome`] says so, but may be ignored. The loss is also counted in [`Stats`], and reported to the listener in the
+//! next datagram's header.
 //!
 //! ```
 //! use metlog::{Config, Destination, Outcome, Severity};
@@ -81,15 +82,15 @@
 //! entering it. [`Sampling`] is decided once, at the root of a trace.
 //!
 //! # What happens to a message
-//! The calling thread encodes it straight into the datagram that will carry it, under a mutex that is never held
-//! while anything is sent. A sender thread checks the queue every 20 ms. The memory for datagrams is allocated at the
-//! start; when it is full, messages are dropped and counted. A message too long for a batch gets a datagram of its own,
-//! which the call allocates and charges to the queue. A process that ends without dropping the [`Guard`]
-//! loses what is still queued. In a forked child the first call starts a queue, a sender thread and an identity of its
-//! own. Do not call this library from signal handlers.
+//! The calling thread encodes the message straight into the datagram that will carry it, under a mutex that is never
+//! held while anything is sent. A sender thread checks the queue every 20 ms. The memory for datagrams is allocated at
+//! the start; when it is full, messages are dropped and counted. A message too long for a batch gets a datagram of its
+//! own, which the call allocates and charges to the queue. A process that ends without dropping the [`Guard`] loses
+//! what is still queued. In a forked child the first call starts a queue, a sender thread and an identity of its own.
+//! Do not call this library from signal handlers.
 //!
-//! The client deliberately has no retries (the listener sees each lost datagram as a gap), no async runtime, and
-//! nothing that a listener can do as well.
+//! The client deliberately has no retries (the listener sees each lost datagram as a gap), no async runtime, and no
+//! feature that the listener could provide just as well.
 //!
 //! # Features
 //! All features are off by default: `tracing` (a subscriber layer), `log` (a logger), `metrics` (a recorder) and

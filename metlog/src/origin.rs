@@ -1,4 +1,5 @@
-//! The sender's identity: hostname, process ID and a random sender ID.
+//! What the client reads from the operating system about the origin of a message: the hostname, the process ID and the
+//! time. Also makes the random sender ID.
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,10 +14,10 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// The identity of the calling process; each call gives another `sender`.
+    /// Creates an identity for the calling process. Each call gives a different `sender`.
     ///
-    /// `RandomState` alone would not do: a forked child inherits its keys, so pid, time and a count are
-    /// hashed in.
+    /// `RandomState` alone is not enough, because a forked child inherits its keys. So the pid, the time and a counter
+    /// are hashed too.
     pub fn new() -> Origin {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let pid = std::process::id();
@@ -54,9 +55,9 @@ pub(crate) fn now() -> i64 {
     nanos() / 1_000
 }
 
-/// Now, in ns since 1970 UTC. Read from the vDSO: no system call.
+/// The current time, in ns since 1970 UTC. On Linux, the vDSO provides this without a system call.
 ///
-/// Calls libc directly: `SystemTime` and its conversions cost a tenth of a `send`.
+/// This function calls libc directly, because `SystemTime` and its conversions cost a tenth of a whole `send`.
 #[cfg(unix)]
 #[inline]
 pub(crate) fn nanos() -> i64 {

@@ -19,7 +19,7 @@ pub enum Outcome {
 
 /// One client's running totals in this process. A forked child starts again at zero.
 ///
-/// Each message counted in `queued` was sent in one of the `datagrams`, or is still in the queue.
+/// Each message counted in `queued` either was sent in one of the `datagrams`, or is still in the queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Messages that entered the queue.
@@ -28,8 +28,9 @@ pub struct Stats {
     pub statsd_queued: u64,
     /// Messages that a filter rejected.
     pub filtered: u64,
-    /// Messages that never reached a datagram, and statsd values that were never sent. Reported in each header.
-    /// Messages in a failed datagram are excluded, because they show as a sequence gap.
+    /// Messages that never reached a datagram, and statsd values that were never sent. Each datagram's header reports
+    /// this count to the listener. Messages in a datagram that a socket refused are not included, because the listener
+    /// sees that loss as a gap in the sequence numbers.
     pub dropped: u64,
     /// How many of `dropped` were too large for a datagram.
     pub oversize: u64,

@@ -1,4 +1,4 @@
-//! Records of the `log` crate as messages (cargo feature `log`).
+//! A logger for the `log` crate, which sends that crate's records as messages (cargo feature `log`).
 use crate::Severity;
 use crate::client::Client;
 use crate::emitter::Emitter;
@@ -11,7 +11,7 @@ use std::fmt::{self, Write};
 
 /// Default type of the messages that a [`Log`] creates.
 pub const LOG_TYPE_DEFAULT: &str = "log";
-/// Longer payloads than this allocate.
+/// A payload of up to this many bytes is formatted on the stack, and a longer one on the heap.
 const PAYLOAD_BYTES_INLINE: usize = 512;
 
 thread_local! {
@@ -19,11 +19,19 @@ thread_local! {
     static LOGGING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// A `log` logger that turns each record into a message. The level becomes the severity (`error!` 3, `warn!` 4, `info!`
-/// 6, `debug!` and `trace!` 7), the target the logger, the text the payload, and key-values its fields. It adds
-/// `source` (`file:line`), `module` if that differs from the target, and the client's logger as `service.name`.
-/// Defaults and filters come from [`init`](crate::init). A record that exceeds a datagram is shortened, and gets the
-/// field `metlog.truncated`.
+/// A `log` logger that turns each record into a message.
+///
+/// | in the record | in the message |
+/// |---|---|
+/// | level | severity: `error!` 3, `warn!` 4, `info!` 6, `debug!` and `trace!` 7 |
+/// | target | logger |
+/// | text | payload |
+/// | key-values | fields |
+/// | file and line | the field `source`, as `file:line` |
+/// | module, if it differs from the target | the field `module` |
+///
+/// The client's logger is added as the field `service.name`. Defaults and filters come from [`init`](crate::init). A
+/// record that exceeds a datagram is shortened, and gets the field `metlog.truncated`.
 ///
 /// A record that is made while another one is being logged on the same thread is dropped, and counted.
 ///
@@ -210,7 +218,8 @@ struct LoggingGuard;
 
 impl LoggingGuard {
     fn enter() -> Option<LoggingGuard> {
-        // A thread that is ending has no flag any more. Its records are dropped rather than risk endless recursion.
+        // A thread that is exiting can no longer access its thread-local flag. Its records are dropped, because
+        // recursion could not be detected.
         let was = LOGGING.try_with(|logging| logging.replace(true)).unwrap_or(true);
         // A guard must not even be created for a nested record, because dropping the guard clears the flag.
         if was { None } else { Some(LoggingGuard) }

@@ -1,4 +1,8 @@
-//! Which traces are sampled: decided once, at the root, and passed on.
+//! Decides which traces are *sampled*, which means that their spans are sent. The decision is made once, at a trace's
+//! root span, and is propagated to all other spans of the trace.
+//!
+//! As in OpenTelemetry, a trace is sampled if the low 56 bits of its random ID are at least a *threshold*. To sample 25
+//! % of traces, the threshold is three quarters of 2^56, or `0xc0000000000000`.
 use std::fmt::Write;
 
 /// How many low bits of a trace id are compared with the threshold, as OpenTelemetry specifies.
@@ -13,12 +17,13 @@ pub enum Sampling {
     All,
     /// No new trace is sampled. Traces that a caller has sampled are still continued.
     None,
-    /// A fraction from 0 to 1. It is recorded in `tracestate` (`ot=th:…`), so that span counts can be scaled up.
+    /// This fraction of new traces, from 0 to 1, is sampled. The fraction is recorded in `tracestate` (`ot=th:…`), so
+    /// that queries can scale span counts up.
     Share(f64),
 }
 
 impl Sampling {
-    /// Trace IDs whose low 56 bits are below this are rejected.
+    /// The threshold: a trace is sampled if the low 56 bits of its ID are at least this number.
     fn threshold(self) -> u64 {
         let all = 1_u64 << BITS;
         match self {
@@ -77,7 +82,8 @@ mod tests {
         assert_eq!(Sampling::Share(1.0).decide([0; 16]), (true, String::new()));
         let sampled = (0..10_000).filter(|_| Sampling::Share(0.1).decide(ids::trace_id()).0).count();
         let late = (0..10_000).filter(|_| Sampling::Share(0.1).decide_late(ids::random())).count();
-        // 10,000 draws of one in ten: beyond 9 standard deviations.
+        // Of 10,000 draws with a probability of 0.1, about 1,000 are sampled. The bounds are 9 standard deviations
+        // away.
         assert!((730..1_270).contains(&sampled) && (730..1_270).contains(&late), "{sampled} {late}");
         assert!(!Sampling::Share(f64::NAN).is_valid() && !Sampling::Share(1.5).is_valid());
     }

@@ -1,13 +1,16 @@
 //! A pointer to a shared value that can be replaced, and is read without a lock. For example, each call of `init` puts
 //! a new client into the global slot, while other threads may still be sending through the old one.
 //!
-//! A lock would not do: a forked child may inherit one that is held by a thread the child does not have. A replaced
-//! value is leaked on purpose: another thread may still be reading it, and after a fork it may be half written.
+//! The slot has no lock, because a forked child could inherit a lock that one of the parent's other threads holds, and
+//! that would never be released. A replaced value is leaked on purpose: another thread may still be reading the value,
+//! and after a fork the value may be half written.
 use std::marker::PhantomData;
 use std::ptr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
+/// An optional `Arc<T>` that can be read and replaced atomically.
+///
 /// Invariant: the pointer is null or came from [`Arc::into_raw`], and that reference count is never released while the
 /// slot is shared. `PhantomData` makes the slot `Send` and `Sync` only if `Arc<T>` is.
 #[derive(Debug)]
@@ -40,7 +43,8 @@ impl<T> Slot<T> {
             return true;
         }
         if !offered.is_null() {
-            // SAFETY: the slot did not take `offered`, so this is the only pointer to what `into_raw` gave above.
+            // SAFETY: `offered` came from `Arc::into_raw` above, and the slot did not store it, so its reference count
+            // is released exactly once.
             #[allow(unsafe_code)]
             drop(unsafe { Arc::from_raw(offered) });
         }

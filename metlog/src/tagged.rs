@@ -1,4 +1,4 @@
-//! statsd calls with tags, for the process-wide client or for a client of one's own.
+//! statsd calls with tags, for the process-wide client or for a particular `Client`.
 use crate::emitter::Emitter;
 use crate::outcome::Outcome;
 use crate::statsd::{Number, Statsd, Tags};
@@ -20,7 +20,8 @@ use std::time::Duration;
 /// ```
 ///
 /// In keys and values, `|`, `,`, `#` and control characters become `_`; in keys, so do `:` and `=`. There is no
-/// `gauge_delta`, because a listener takes a signed number with tags for the gauge's new value, as DogStatsD does.
+/// `gauge_delta`, because in a line with tags, a listener reads a signed number as the gauge's new value, as DogStatsD
+/// does.
 #[derive(Debug, Clone)]
 #[must_use = "tags send nothing by themselves: call `incr`, `gauge`, `timing` or another method"]
 pub struct Tagged<'a> {

@@ -19,7 +19,8 @@ pub use metlog_model::{carbon, ddl, fleet, hot, merge_status, object_path, rows,
 pub use metlog_model::{status, table, time, trace_index, trace_summary, warehouse_status, window, wire};
 pub use metlog_runtime::{budget, error, openapi};
 
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of Arrow that this crate's API uses. The version follows DataFusion's, so programs should import Arrow
+/// through this re-export.
 pub use arrow;
 
 /// The former name of the module `table`.

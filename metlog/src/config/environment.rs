@@ -17,13 +17,19 @@ impl Config {
         Config::default().with_env()
     }
 
-    /// This configuration, changed by the variables that are set: `METLOG_HOST`, `METLOG_DESTINATION` (several with
-    /// commas between), `METLOG_STATSD` (`true` or `false`), `METLOG_STATSD_DESTINATION`, `METLOG_STATSD_PREFIX`,
-    /// `METLOG_STATSD_DATAGRAM_BYTES`, `METLOG_LOGGER`, `METLOG_HOSTNAME`, `METLOG_SEVERITY`, `METLOG_TYPE`,
-    /// `METLOG_SERVICE_VERSION`, `METLOG_DATAGRAM_BYTES`, `METLOG_QUEUE_BYTES`, `METLOG_FLUSH_TIMEOUT_MS`, `METLOG_EXIT_TIMEOUT_MS`,
-    /// `METLOG_KEY_ID`, `METLOG_KEY` (`hex:` and digits, or the text
-    /// itself), `METLOG_DISABLED_TIMERS` (commas), `METLOG_SAMPLING` (0 to 1); and of the filters `METLOG_SEVERITY_MAX`,
-    /// `METLOG_TYPE_BLACKLIST`, `METLOG_TYPE_WHITELIST` (commas) and `METLOG_TYPE_SEVERITY_MAX` (`login=4,sync=3`).
+    /// Overrides this configuration with the environment variables that are set.
+    ///
+    /// - Destinations: `METLOG_HOST` and `METLOG_DESTINATION` (a comma-separated list).
+    /// - statsd: `METLOG_STATSD` (`true` or `false`), `METLOG_STATSD_DESTINATION`, `METLOG_STATSD_PREFIX`,
+    ///   `METLOG_STATSD_DATAGRAM_BYTES` and `METLOG_DISABLED_TIMERS` (a comma-separated list).
+    /// - Defaults of messages: `METLOG_LOGGER`, `METLOG_HOSTNAME`, `METLOG_SEVERITY`, `METLOG_TYPE` and
+    ///   `METLOG_SERVICE_VERSION`.
+    /// - Sizes and timeouts: `METLOG_DATAGRAM_BYTES`, `METLOG_QUEUE_BYTES`, `METLOG_FLUSH_TIMEOUT_MS` and
+    ///   `METLOG_EXIT_TIMEOUT_MS`.
+    /// - Signing: `METLOG_KEY_ID` and `METLOG_KEY` (the secret as text, or `hex:` followed by hexadecimal digits).
+    /// - Tracing: `METLOG_SAMPLING` (from 0 to 1).
+    /// - Filters: `METLOG_SEVERITY_MAX`, `METLOG_TYPE_BLACKLIST` and `METLOG_TYPE_WHITELIST` (comma-separated lists),
+    ///   and `METLOG_TYPE_SEVERITY_MAX` (such as `login=4,sync=3`).
     ///
     /// # Errors
     /// [`ConfigError::Environment`] names the variable whose value is invalid.
@@ -42,7 +48,7 @@ impl Config {
         }
     }
 
-    /// [`Config::with_env`], with the environment as an argument.
+    /// Like [`Config::with_env`], but looks each variable up with `get`, so that tests need not change the environment.
     pub(super) fn with_variables(
         mut self,
         get: impl Fn(&'static str) -> Option<String>,

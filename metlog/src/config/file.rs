@@ -23,7 +23,7 @@ use std::time::Duration;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
-/// A value with its place in the text.
+/// A TOML value, with its byte range in the text.
 type Value<'t> = Spanned<DeValue<'t>>;
 /// A key, and the function that puts the key's value into a `T`.
 type Setting<T> = (&'static str, fn(&mut T, &Value<'_>) -> Result<(), Mistake>);
@@ -81,7 +81,7 @@ impl Config {
     }
 }
 
-/// Other sections belong to the service, and are ignored.
+/// Parses the `[metlog]` section of a TOML text. Other sections belong to the service, and are ignored.
 fn read(text: &str, path: Option<&Path>) -> Result<Config, ConfigError> {
     let refused = |message| ConfigError::Toml { path: path.map(Into::into), message };
     let document = DeTable::parse(text).map_err(|error| refused(error.to_string()))?;
@@ -114,7 +114,7 @@ fn boolean(value: &Value<'_>) -> Result<bool, Mistake> {
     value.get_ref().as_bool().ok_or_else(|| Mistake::wrong_type(value, "a boolean"))
 }
 
-/// `None` if the value is no integer, or has more than 128 bits.
+/// The value as an integer; `None` if the value has another type, or needs more than 128 bits.
 fn integer(value: &Value<'_>) -> Option<i128> {
     let integer = value.get_ref().as_integer()?;
     i128::from_str_radix(integer.as_str(), integer.radix()).ok()
@@ -205,7 +205,7 @@ impl Mistake {
         Mistake::new(value, format!("invalid type: {found}, expected {expected}"))
     }
 
-    /// The message, below the line of `text` in which the mistake begins.
+    /// Formats the error as shown at the top of this file: the position, the line of `text` at fault, and the message.
     fn describe(&self, text: &str) -> String {
         let (before, rest) = text.split_at(text.floor_char_boundary(self.span.start));
         let line_number = before.matches('\n').count() + 1;

@@ -1,6 +1,7 @@
 //! The configuration of a client: built in code, read from the service's own TOML file, or from the environment.
 //!
-//! [`Config`] is the input; `Settings` is the result of [`Config::validate`]: complete and parsed.
+//! [`Config`] holds the options as the application gave them. Validating a `Config` gives `Settings`, in which every
+//! option is parsed and every default is filled in.
 mod environment;
 mod error;
 mod file;
@@ -31,8 +32,8 @@ pub const QUEUE_DATAGRAMS_MIN: usize = 4;
 pub const TYPE_DEFAULT: &str = "metlog";
 /// Bytes of a datagram that header and signature must leave for messages.
 const BODY_BYTES_MIN: usize = 128;
-/// A header's size without its names: magic, version, flags and header length; sender, sequence, opened_at and dropped;
-/// pid; the lengths of three names.
+/// The size of a datagram's header without its names. The four terms are: the magic, version, flags and header length;
+/// the `sender`, `sequence`, `opened_at` and `dropped`; the pid; and the length bytes of three names.
 const HEADER_BYTES_FIXED: usize = 7 + 4 * 8 + 4 + 3;
 
 /// Client configuration. Validated by [`init`](crate::init) or [`Client::new`](crate::Client::new).
@@ -102,8 +103,8 @@ impl Config {
         self
     }
 
-    /// Adds a destination for messages, but not for statsd values; each datagram goes to all of them. The first call
-    /// replaces the default, port 5565 of [`Config::host`].
+    /// Adds a destination for messages; statsd values are not affected. Each datagram goes to every destination. The
+    /// first call replaces the default destination, which is port 5565 of [`Config::host`].
     pub fn destination(mut self, destination: impl Into<Destination>) -> Config {
         self.destinations.get_or_insert_default().push(destination.into());
         self
@@ -145,8 +146,8 @@ impl Config {
         self
     }
 
-    /// The service's version, which each message and span then carries as `service.version`. A new one is a deploy.
-    /// Default: none.
+    /// The service's version, which each message and span then carries as `service.version`. The server treats a change
+    /// of version as a deploy. Default: none.
     pub fn service_version(mut self, version: impl Into<String>) -> Config {
         self.service_version = version.into();
         self
@@ -173,14 +174,15 @@ impl Config {
     /// Largest datagram of messages, in bytes: 512 is safe across the internet, 8,932 in a jumbo frame, 65,507
     /// on loopback. A message that does not fit is dropped and counted.
     ///
-    /// If this is not set, messages are batched into datagrams of 1,432 bytes, and a longer message gets its own of up
-    /// to 65,507, which the network may fragment.
+    /// If this is not set, messages are batched into datagrams of 1,432 bytes, and a longer message gets a datagram of
+    /// its own of up to 65,507 bytes, which the network may fragment.
     pub fn datagram_bytes(mut self, bytes: usize) -> Config {
         self.datagram_bytes = Some(bytes);
         self
     }
 
-    /// Queue capacity in bytes, allocated up front. If statsd is on, it gets a quarter. Default 1 MiB.
+    /// The queue's capacity in bytes, which is allocated up front. If statsd is on, statsd lines get a quarter of the
+    /// capacity. Default 1 MiB.
     pub fn queue_bytes(mut self, bytes: usize) -> Config {
         self.queue_bytes = bytes;
         self
@@ -271,7 +273,7 @@ impl Config {
         self.queue_bytes - if self.statsd { self.queue_bytes / 4 } else { 0 }
     }
 
-    /// The destination at this port of the option `host`.
+    /// The destination with this port on the host that the option `host` names, by default 127.0.0.1.
     fn on_host(&self, port: u16) -> Result<Destination, ConfigError> {
         let host = Some(self.host.trim()).filter(|host| !host.is_empty()).unwrap_or("127.0.0.1");
         Destination::from_host(host, port).ok_or_else(|| {
@@ -280,14 +282,15 @@ impl Config {
         })
     }
 
-    /// True if messages go to another host, while statsd values stay here only because no option moves them.
+    /// True if `destinations` sends messages to another host, while statsd values still go to this host by default. The
+    /// user probably meant to redirect both.
     fn leaves_statsd_behind(&self) -> bool {
         let is_default = self.statsd && self.statsd_destination.is_none() && self.host.trim().is_empty();
         is_default && self.destinations.iter().flatten().any(Destination::is_remote)
     }
 
-    /// Warns on stderr, once per process, if messages go to another host while statsd values stay here. A logger is no
-    /// use for that, because it may lead back to this client.
+    /// Warns on stderr, once per process, if messages go to another host while statsd values go to this host. The
+    /// warning does not use a logging crate, because the application may have routed its logs into this client.
     pub(crate) fn warn_if_statsd_is_left_behind(&self) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
         if self.leaves_statsd_behind() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
@@ -401,7 +404,7 @@ pub(crate) struct Settings {
     pub datagram_bytes: usize,
     /// The limit for a message that exceeds `datagram_bytes`; `None` if such a message is dropped.
     pub long_datagram_bytes: Option<usize>,
-    /// How many datagrams of messages there is memory for.
+    /// How many datagrams of messages fit in the queue.
     pub message_datagrams: usize,
     pub flush_timeout: Duration,
     pub exit_timeout: Duration,
@@ -409,7 +412,7 @@ pub(crate) struct Settings {
     pub all_timers_disabled: bool,
     pub disabled_timers: HashSet<String>,
     pub filters: Filters,
-    /// Which traces that begin here are sampled.
+    /// How the traces that start in this process are sampled.
     pub sampling: Sampling,
 }
 
@@ -427,7 +430,7 @@ pub(crate) struct StatsdSettings {
     /// What every name begins with: empty, or ending in a dot.
     pub prefix: String,
     pub datagram_bytes: usize,
-    /// How many datagrams of lines there is memory for.
+    /// How many datagrams of statsd lines fit in the queue.
     pub datagrams: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Collects the fields of an event, and of the spans that it is in.
+//! Collects the fields of a `tracing` event, and of the spans that enclose the event.
 use super::open::Open;
 use crate::message::Value;
 use std::borrow::Cow;
@@ -14,8 +14,8 @@ use tracing_core::span::{Attributes, Id, Record};
 const SOURCES_MAX: usize = 16;
 
 thread_local! {
-    /// The spans that this thread is in, innermost last. The subscriber's own current span may be one that a filter hides
-    /// from the layer.
+    /// The spans that this thread has entered, innermost last. The layer keeps its own stack, because the subscriber's
+    /// current span may be one that a filter hides from the layer.
     static ENTERED: RefCell<Vec<Entered>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -25,7 +25,7 @@ struct Entered {
     id: Id,
 }
 
-/// A span's fields, and the span around it.
+/// A `tracing` span's recorded fields, and a link to its parent span's.
 #[derive(Debug)]
 pub(super) struct Scope {
     found: Mutex<RecordedFields>,
@@ -51,7 +51,8 @@ impl Scopes {
 
     pub(super) fn record(&self, id: &Id, values: &Record<'_>) {
         let Some(scope) = self.get(id) else { return };
-        // A value may log while it is formatted, so nothing is locked meanwhile.
+        // The values are formatted before the lock is taken, because a value's `Debug` may itself log, and would
+        // deadlock.
         let mut new = RecordedFields::default();
         values.record(&mut new);
         let mut found = scope.found();
@@ -65,7 +66,7 @@ impl Scopes {
             ENTERED.try_with(|entered| entered.borrow_mut().push(Entered { layer: self.address(), id: id.clone() }));
     }
 
-    /// Spans need not be left in the order in which they were entered.
+    /// Removes a span from this thread's stack. The span need not be on top, because spans may be exited in any order.
     pub(super) fn exit(&self, id: &Id) {
         let _ = ENTERED.try_with(|entered| {
             let mut entered = entered.borrow_mut();
@@ -75,7 +76,8 @@ impl Scopes {
         });
     }
 
-    /// An event's fields, followed by those of its spans. If two fields have the same name, the inner one is kept.
+    /// An event's fields, followed by the fields of its enclosing spans. If two fields have the same name, the inner
+    /// one is kept. A span's `otel.…` fields are left out.
     pub(super) fn fields_of(&self, event: &Event<'_>) -> RecordedFields {
         let mut found = RecordedFields::default();
         event.record(&mut found);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing_core::span::Id;
 
-/// Shards reduce lock contention.
+/// The map is split into this many shards, each with its own lock, to reduce contention between threads.
 const SHARDS: usize = 16;
 
 /// A value for each open span.

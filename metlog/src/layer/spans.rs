@@ -11,7 +11,7 @@ use tracing_core::span::{Attributes, Id};
 pub(super) type Spans = Open<Span>;
 
 impl Spans {
-    /// Runs `call` with the span if that is open. No shard is locked meanwhile.
+    /// Runs `call` with the span, if the span is open. The map's lock is released before `call` runs.
     pub(super) fn with(&self, id: &Id, call: impl FnOnce(&Span)) {
         if let Some(span) = self.get(id) {
             call(&span);
@@ -39,7 +39,8 @@ impl Spans {
     }
 }
 
-/// Turns fields into attributes.
+/// A visitor that turns `tracing` fields into attributes of a span. The `otel.…` fields set the span's name, kind and
+/// status instead.
 pub(super) struct Described<'s>(pub(super) &'s Span);
 
 impl Described<'_> {
@@ -105,8 +106,8 @@ mod tests {
     use crate::{Client, Config, Destination, Layer, SpanKind, Status};
     use tracing_subscriber::layer::SubscriberExt;
 
-    /// Guarantees: spans nest as they do in `tracing`, across threads and through the client's own spans; messages of events
-    /// carry the ids of the span they are in.
+    /// Spans nest as they do in `tracing`, also with the client's own spans in between. An event's message carries the
+    /// ids of the span that encloses the event.
     #[test]
     fn spans_become_spans() {
         let (destination, captured) = Destination::capture();

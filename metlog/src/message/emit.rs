@@ -13,7 +13,8 @@ impl Emitter {
         self.emit(None, draft, || tokens.iter().map(S::as_ref), std::iter::empty)
     }
 
-    /// Filters and queues a message. Without a `timestamp`, the message gets the current time.
+    /// Filters and queues a message. Without a `timestamp`, the message gets the current time. `tokens` and `fields`
+    /// are functions that return iterators, because a message is encoded again if the current datagram is full.
     #[inline]
     pub fn emit<'t, T, F>(
         &self,

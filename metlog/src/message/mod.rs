@@ -13,7 +13,7 @@ use metlog_wire::Severity;
 use metlog_wire::v1::Draft;
 use std::time::SystemTime;
 
-/// More fields than this allocate.
+/// How many fields a builder holds on the stack. Further fields go on the heap.
 const FIELDS_INLINE: usize = 8;
 
 /// Builds one message; unset properties take the configured defaults. It allocates only for more than eight fields,

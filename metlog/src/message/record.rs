@@ -1,8 +1,10 @@
-//! Sends the records of `log` and `tracing`, shortened if they exceed a datagram.
+//! Sends the log records of the `log` and `tracing` crates, and shortens a record that exceeds a datagram.
 //!
-//! Take a record with the fields `items[0]` to `items[9999]`, a long `stack` and `user`. First, fields are chosen until
-//! they fill half the datagram: `items[0]`, `stack`, `user`, then `items[1]` and so on. Then the longest values, the
-//! payload included, are cut to one common length, at which everything fits.
+//! Shortening has two steps. Take a record with the fields `items[0]` to `items[9999]`, a long `stack`, and `user`:
+//!
+//! 1. Fields are selected until they fill half of the datagram. Top-level keys take turns, so the order is `items[0]`,
+//! `stack`, `user`, `items[1]`, `items[2]` and so on.
+//! 2. The longest values, including the payload, are all cut to the greatest length at which everything fits.
 use super::{Fields, MessageBuilder};
 use crate::emitter::VERSION;
 use metlog_wire::limits::NAME_BYTES_MAX;
@@ -12,13 +14,14 @@ use std::collections::HashMap;
 const SERVICE: &str = "service.name";
 /// The field that marks a shortened record.
 const TRUNCATED: &str = "metlog.truncated";
-/// Fields that are never cut or left out, because part of a name or ID would identify something else.
+/// The fields that are always kept whole, because a truncated name or ID would identify something else.
 const WHOLE: [&str; 4] = [SERVICE, VERSION, "trace_id", "span_id"];
 /// Room kept in a datagram for the timestamp, trace IDs and lengths.
 const RESERVED_BYTES: usize = 96;
 /// The most bytes that a string's length takes on the wire.
 const LENGTH_BYTES: usize = 3;
-/// A field is left out rather than cut to fewer bytes than this.
+/// When fields are selected, each is assumed to need up to this many bytes of its value. A field for which there is not
+/// that much room is left out, instead of being cut to a useless stub.
 const VALUE_BYTES_MIN: usize = 256;
 const ELLIPSIS: &str = "…";
 
@@ -83,7 +86,8 @@ fn field_size((name, value): Field<'_>) -> usize {
     size(name) + size(value)
 }
 
-/// The fields that fit if their values are cut. Top-level keys take turns, so a long list displaces no others.
+/// Selects the fields that fit in `room` bytes once their values are cut, and keeps their order. Top-level keys take
+/// turns, so that the items of one long list do not displace all other fields.
 fn select(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
     let value_bytes = VALUE_BYTES_MIN.min(room / 4);
     let mut seen: HashMap<&str, usize> = HashMap::new();
@@ -107,7 +111,8 @@ fn select(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
     kept.into_iter().map(|at| fields[at]).collect()
 }
 
-/// The largest size to which the longest values can be cut so that all fit.
+/// The greatest size to which values must be cut so that all of them fit in `room` bytes; `usize::MAX` if none needs
+/// cutting. For the sizes 10, 100 and 200 and a room of 110, the result is 50.
 fn limit(mut sizes: Vec<usize>, mut room: usize) -> usize {
     sizes.sort_unstable();
     for (at, size) in sizes.iter().enumerate() {

@@ -14,17 +14,20 @@ use std::time::Instant;
 
 /// How far to extrapolate before reading the system clock again.
 const REACH_NANOS: u64 = 1_000_000;
-/// A reading that takes this fraction of the reach (2 µs) was interrupted, and is not used as a base.
+/// A reading of the system clock that takes longer than `REACH_NANOS` divided by this number (2 µs) was interrupted.
+/// Its tick count is then inexact, so the reading is not used for extrapolation.
 const INTERRUPTED_SHARE: u64 = 500;
-/// The shortest calibration interval, which makes the cost of a reading negligible.
+/// The shortest interval over which a tick's length is measured. Over 10 ms, the time that the readings themselves take
+/// is negligible.
 const MEASURED_NANOS: u64 = 10_000_000;
-/// Plausible tick lengths, from an eighth of a nanosecond to 64 ns. Others result from a suspend during calibration.
+/// The plausible values of `Rate::length`, from an eighth of a nanosecond to 64 ns per tick. Other values result if the
+/// machine is suspended during a measurement.
 const LENGTHS: std::ops::Range<u64> = 1 << 29..1 << 38;
 /// The file that names Linux's clock source.
 const CLOCK_SOURCE: &str = "/sys/devices/system/clocksource/clocksource0/current_clocksource";
 
-/// Whether Linux trusts the TSC. Checked once per process, so all clocks agree. Not a `OnceLock`, which a forked child
-/// might inherit half initialized.
+/// Whether Linux uses the TSC as its clock source: `UNKNOWN`, `NO` or `YES`. This is checked once per process, so that
+/// all clients agree. A `OnceLock` is avoided, because a forked child might inherit one that is half initialized.
 static COUNTS: AtomicU8 = AtomicU8::new(UNKNOWN);
 const UNKNOWN: u8 = 0;
 const NO: u8 = 1;
@@ -61,7 +64,7 @@ pub(super) struct Clock {
 }
 
 impl Default for Clock {
-    /// Starts far from any real tick count, which forces a first reading.
+    /// Sets `read_at` far from any real tick count, so that the first timestamp reads the system clock.
     fn default() -> Self {
         Clock { read_at: 1 << 63, read_nanos: 0, rate: Rate::default() }
     }
@@ -85,8 +88,8 @@ impl Rate {
 }
 
 impl Clock {
-    /// Converts a tick count to Unix microseconds. The count may precede the last reading, because callers take it
-    /// before locking.
+    /// Converts a tick count to µs since 1970. The count may be from before the last reading of the system clock,
+    /// because callers read the TSC before they take the queue's lock.
     #[inline]
     pub fn micros(&mut self, ticks: u64) -> i64 {
         let ahead = ticks.wrapping_sub(self.read_at).cast_signed();
@@ -122,7 +125,7 @@ pub(super) struct Measure {
 }
 
 impl Measure {
-    /// Checks the clock source on first use.
+    /// Starts a measurement. The first call in a process also checks whether Linux's clock source is the TSC.
     pub fn new() -> Measure {
         if COUNTS.load(Ordering::Relaxed) == UNKNOWN {
             let counts = cfg!(all(target_arch = "x86_64", target_os = "linux"))
@@ -148,7 +151,8 @@ impl Measure {
         (best.1, best.2)
     }
 
-    /// The length of a tick since the previous measurement; `None` if that is too recent, or the result is implausible.
+    /// The length of a tick, measured since the previous measurement; `None` if too little time has passed, or the
+    /// result is implausible.
     pub fn rate(&mut self) -> Option<Rate> {
         let (now, ticks) = Measure::sample();
         let nanos = u64::try_from(now.duration_since(self.from.0).as_nanos()).ok()?;

@@ -1,4 +1,7 @@
-//! Finds the calling process's pipe, creating a new one after a fork.
+//! Finds the calling process's *pipe*, which is a client's queue together with its sender thread.
+//!
+//! A forked child inherits the parent's queue but not the sender thread. So the child's first call starts a new pipe.
+//! Each pipe records the *fork generation* in which it was made (see `fork.rs`), which shows whether it is inherited.
 use super::{Pipe, fork};
 use crate::config::Settings;
 use crate::slot::Slot;
@@ -26,7 +29,8 @@ impl Pipes {
         self.started().unwrap_or_else(|| self.renew())
     }
 
-    /// Starts a forked child's own pipe. The parent's pipe is not touched: its mutex may be locked for ever.
+    /// Starts a forked child's own pipe. The inherited pipe is not touched, because a thread of the parent may have
+    /// held its mutex during the fork, and the child would then wait for ever.
     #[cold]
     fn renew(&self) -> &Pipe {
         loop {

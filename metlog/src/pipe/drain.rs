@@ -1,4 +1,16 @@
-//! The sender thread: takes full datagrams out of a pipe, numbers them and sends them.
+//! The sender thread, which takes datagrams out of the queue (the *pipe*), numbers them and sends them.
+//!
+//! The thread works in rounds, called *ticks*. Messages and statsd lines each have their own *lane*, a pool of
+//! datagrams that callers fill (see `lane.rs`). In each tick, the thread does this for both lanes:
+//!
+//! ```text
+//! 1. locked     swap the half-filled datagram for an empty spare, and count the full ones
+//! 2. locked     take up to 16 full datagrams, and return those of the previous batch to the pool
+//! 3. unlocked   number and send the batch; go back to step 2 until the counted datagrams are sent
+//! 4. unlocked   number and send the half-filled datagram, which becomes the next spare
+//! ```
+//!
+//! Then the thread sends a heartbeat if one is due, and sleeps for 1 to 20 ms: the more traffic, the shorter.
 use super::clock::{Clock, Measure};
 use super::heartbeat::{CLOSING_PAUSES, Schedule};
 use super::lane::{Datagram, Lane, Lines, restore_pool};
@@ -12,14 +24,14 @@ use metlog_wire::v1::Encoder;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Datagrams taken out under one lock.
+/// How many datagrams are taken out of a lane each time the lock is held.
 const BATCH_DATAGRAMS: usize = 16;
 /// Ticks without traffic after which the thread sleeps until it is woken.
 const QUIET_TICKS: u32 = 5;
-/// The sender thread times its next round for when this fraction of the pool will be full. That spares callers from
-/// waking it, which on an idle CPU costs as much as a thousand messages.
+/// The sender thread schedules its next tick for when it expects this fraction of the pool to be full. Callers then
+/// rarely have to wake the thread, which on an idle CPU costs as much as sending a thousand messages.
 const SHARE_AIMED: f64 = 0.125;
-/// The shortest interval between rounds.
+/// The shortest interval between ticks.
 const TICK_MIN: Duration = Duration::from_millis(1);
 
 /// A kind of datagram, messages or statsd lines: its lane, its counter in [`Stats`], and how it is sent.
@@ -87,7 +99,8 @@ pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
     (state, Sender { messages: message_drain, statsd: statsd_drain, heartbeats: Schedule::default() })
 }
 
-/// Extrapolates when [`SHARE_AIMED`] will be reached, given that `share` filled in `elapsed`.
+/// How long to sleep until the pool is [`SHARE_AIMED`] full, given that the fraction `share` of the pool filled in the
+/// time `elapsed`.
 fn next_pause(share: f64, elapsed: Duration) -> Duration {
     if share > 0.0 { elapsed.min(8 * TICK).mul_f64(SHARE_AIMED / share).clamp(TICK_MIN, TICK) } else { TICK }
 }
@@ -98,15 +111,15 @@ enum Tick {
         share: f64,
     },
     Nothing,
-    /// The pipe was closing and is empty.
+    /// The pipe is closing, and this tick has sent everything that was left.
     Last,
 }
 
 impl Sender {
-    /// Starts the sender thread, or marks the pipe as failed.
+    /// Starts the sender thread. If no thread can be started, the pipe is marked as failed.
     pub fn spawn(mut self, pipe: Arc<Pipe>) {
         let ends = Ends(pipe);
-        // If the thread cannot start, the closure is dropped, and with it `ends`.
+        // If the thread cannot start, the closure is dropped. That drops `ends`, which marks the pipe as failed.
         drop(std::thread::Builder::new().name("metlog-sender".into()).spawn(move || self.run(&ends)));
     }
 
@@ -132,7 +145,8 @@ impl Sender {
         }
     }
 
-    /// Sends everything queued so far. Later items wait for the next tick, so that this one terminates.
+    /// Sends everything that is queued now. Items that arrive meanwhile wait for the next tick, so that a tick always
+    /// ends.
     fn tick(&mut self, pipe: &Pipe, measure: &mut Measure) -> Tick {
         let mut state = pipe.lock();
         let flush = state.control.flush_wanted;
@@ -216,7 +230,8 @@ impl Waiting {
 
 /// One kind of datagram, as the sender thread sees it.
 struct Drain<D> {
-    /// An empty datagram to swap for the one that is being written, which can thus be taken even if the pool is full.
+    /// An empty datagram that is swapped for the one that callers are filling. The sender thread can then take that
+    /// datagram even if the pool has no free one.
     spare: D,
     batch: Vec<D>,
     gate: Gate,
@@ -231,7 +246,8 @@ struct Gate {
     announced_dropped: u64,
     /// Refused sends that have not yet been added to the pipe's [`Stats`].
     send_errors: u64,
-    /// Values in refused statsd datagrams, which have no sequence number to reveal the loss.
+    /// How many statsd values were in datagrams that a socket refused. Those datagrams have no sequence number that
+    /// would show the loss to the listener, so the values are added to the count of dropped items.
     dropped: u64,
 }
 
@@ -283,7 +299,8 @@ impl<D: Traffic> Drain<D> {
         }
     }
 
-    /// Sends an empty datagram if the latest drop count has not been reported.
+    /// Sends an empty datagram if the count of dropped items has changed since the last datagram, whose header reported
+    /// it.
     fn announce_dropped(&mut self, pipe: &Pipe) {
         let dropped = pipe.lock().control.stats.dropped;
         if dropped != self.gate.announced_dropped {
@@ -306,7 +323,7 @@ impl<D: Traffic> Drain<D> {
 }
 
 impl Drain<Encoder> {
-    /// True once a datagram has been sent to a socket, where it may have been lost.
+    /// True if heartbeats are needed, which is once a datagram has been sent to a socket, where it may have been lost.
     fn has_heartbeats(&self) -> bool {
         self.gate.sequence > 0 && self.gate.outlets.iter().any(Outlet::is_network)
     }
@@ -322,8 +339,10 @@ impl Drain<Encoder> {
 }
 
 impl Pipe {
-    /// Sleeps for one tick, at most until the next heartbeat. If `quiet`, waits for traffic first, so that a burst
-    /// shares a datagram.
+    /// Sleeps for `pause`, but no longer than until the next heartbeat is due or a caller reports urgency.
+    ///
+    /// If `quiet`, the thread first sleeps until a caller queues something. It then still sleeps for `pause`, so that a
+    /// burst of messages shares one datagram.
     fn rest(&self, quiet: bool, pause: Duration, heartbeat_in: Option<Duration>) {
         let mut state = self.lock();
         if quiet && state.is_idle() {
@@ -364,7 +383,7 @@ impl State {
     }
 }
 
-/// Tells the pipe that its sender thread has ended, however it ended.
+/// A guard that marks the pipe as closed or failed when the sender thread ends, even by a panic.
 struct Ends(Arc<Pipe>);
 
 impl Drop for Ends {

@@ -1,7 +1,8 @@
 //! Fork detection.
 //!
 //! A forked child has none of its parent's threads, and may have inherited a mutex that one of them holds.
-//! So each fork increments the child's generation. A pipe made in generation 0 is left alone in generation 1.
+//! So each fork increments a counter in the child, the *generation*. State that was made in generation 0, such as a
+//! client's queue, is recognised as inherited in generation 1, and is replaced instead of used.
 use std::sync::atomic::{AtomicU64, Ordering};
 
 static GENERATION: AtomicU64 = AtomicU64::new(0);
@@ -25,8 +26,8 @@ pub(crate) fn watch() {
     if WATCHING.swap(true, Ordering::Relaxed) {
         return;
     }
-    // SAFETY: `in_child` is a plain function that lives as long as the program, and does only what is safe in
-    // a child of a process with threads.
+    // SAFETY: `in_child` is a plain function that lives as long as the program. It only does an atomic addition, which
+    // is safe in the forked child of a multi-threaded process.
     #[allow(unsafe_code)]
     let status = unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
     if status != 0 {
@@ -34,6 +35,6 @@ pub(crate) fn watch() {
     }
 }
 
-/// Other platforms cannot fork.
+/// Does nothing, because other platforms cannot fork.
 #[cfg(not(unix))]
 pub(crate) fn watch() {}

@@ -1,7 +1,8 @@
-//! The heartbeat schedule. Time is passed in.
+//! Decides when the client sends heartbeats. This file never reads the clock; callers pass the time in.
 //!
-//! Only a later datagram reveals a lost one, so an idle client repeats its datagram count at growing intervals: 0.1,
-//! 1.1, 6.1 and 36.1 s after its last message, and then every 30 s. A flush adds heartbeats after 0, 5 and 20 ms.
+//! The listener notices a lost datagram only when a later one arrives. So an idle client sends *heartbeats*, which
+//! repeat how many datagrams it has sent: 0.1, 1.1, 6.1 and 36.1 s after its last message, and then every 30 s. A flush
+//! adds heartbeats after 0, 5 and 20 ms.
 use std::time::{Duration, Instant};
 
 /// The pause before each heartbeat. The entries before [`AFTER_TRAFFIC`] are used only after a flush.
@@ -16,8 +17,8 @@ const PAUSES: [Duration; 7] = [
 ];
 const AFTER_FLUSH: usize = 0;
 const AFTER_TRAFFIC: usize = 3;
-/// A closing client sends a heartbeat after each of these pauses. They are spread out because the kernel drops
-/// datagrams in bursts.
+/// A closing client sends a heartbeat after each of these pauses. The heartbeats are spread out in time, because the
+/// kernel drops datagrams in bursts.
 pub(super) const CLOSING_PAUSES: &[Duration] = PAUSES.split_at(AFTER_TRAFFIC).0;
 
 /// The heartbeats of one client.

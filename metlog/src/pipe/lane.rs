@@ -1,9 +1,12 @@
-//! A pool of datagrams of one kind. Each goes round from `free` to `current`, where callers fill it, to `full`, where
-//! it waits for the sender thread, and back to `free`.
+//! A *lane*: a pool of datagrams of one kind, either messages or statsd lines. Each datagram cycles through the lane:
 //!
-//! The pool is allocated at the start, so memory is bounded and ordinary calls do not allocate. A message too long for
-//! a pooled datagram gets its own, and displaces pooled ones until it has been sent: one of 5,000 bytes displaces four
-//! of 1,432.
+//! ```text
+//! free  ->  current (callers fill it)  ->  full (it waits for the sender thread)  ->  free
+//! ```
+//!
+//! The pool is allocated at the start, so memory is bounded and ordinary calls do not allocate. A message that is too
+//! long for a pooled datagram gets a datagram of its own. To keep memory bounded, that datagram *displaces* free ones
+//! of the same total size, which are deallocated until it has been sent: 5,000 bytes displace four datagrams of 1,432.
 use crate::outcome::Outcome;
 use metlog_wire::v1::{DoesNotFit, Encoder};
 use std::collections::VecDeque;
@@ -19,7 +22,8 @@ pub(crate) trait Datagram: Clone {
     fn clear(&mut self);
     /// Returns the bytes to send, with the sequence number and drop count filled in if the format has them.
     fn seal(&mut self, sequence: u64, dropped: u64) -> &[u8];
-    /// How many values would be lost unnoticed if the datagram were not sent, for lack of a sequence number.
+    /// How many values must be counted as dropped if sending this datagram fails. This is 0 for a format with sequence
+    /// numbers, in which the listener sees the loss by itself.
     fn unnumbered(&self) -> u64;
     /// Starts loading the datagram's buffer into the cache.
     fn prefetch(&self) {}
@@ -50,14 +54,16 @@ impl Datagram for Encoder {
         0
     }
 
-    /// Unlocking waits for a message's stores, which stall while the sender thread's core still shares the cache lines.
+    /// Prefetches the buffer for writing. The sender thread's core last read these cache lines, so writing a message to
+    /// them would stall, and unlocking the queue's mutex has to wait for those writes.
     #[cfg(target_arch = "x86_64")]
     #[inline]
     fn prefetch(&self) {
         // 24 cache lines cover a datagram of the default size; in larger ones the hardware prefetcher takes over.
         for line in self.unused().chunks(64).take(24) {
-            // SAFETY: a prefetch is only a hint: it changes no memory, register or flag. Processors since 2006 that lack
-            // `prefetchw` run it as a no-op. The intrinsic would emit a read prefetch without a target feature.
+            // SAFETY: a prefetch is only a hint, and changes no memory, register or flag. Processors since 2006 that
+            // lack `prefetchw` run it as a no-op. Assembly is used because the intrinsic would emit a read prefetch,
+            // unless a target feature is enabled.
             #[allow(unsafe_code, reason = "every test that fills a datagram runs this")]
             unsafe {
                 std::arch::asm!("prefetchw [{}]", in(reg) line.as_ptr(), options(nostack, preserves_flags, readonly));
@@ -124,7 +130,7 @@ impl Datagram for Lines {
     }
 }
 
-/// One datagram that is being written, those that wait, and those that are free.
+/// A pool of datagrams: the one that callers are filling, the full ones that wait to be sent, and the free ones.
 #[derive(Debug)]
 pub(crate) struct Lane<D> {
     pub current: D,
@@ -143,10 +149,12 @@ impl<D: Datagram> Lane<D> {
         (Lane { current: make(), full: VecDeque::with_capacity(waiting), free, long: None }, make())
     }
 
-    /// Writes into the current datagram, or into the next if that is full. Also returns whether the sender should hurry.
+    /// Calls `write` to add an item to the current datagram, or to the next one if the current one is full. Returns the
+    /// outcome, and whether the sender thread should be woken early.
     ///
-    /// `write` is also told whether its datagram is of the largest size. The attempts form a loop so that `write` has a
-    /// single call site and is inlined. The loop ends because an empty datagram either takes the item or says `never`.
+    /// The second argument of `write` is true if no larger datagram is available. The attempts form a loop, so that
+    /// `write` has a single call site and is inlined. The loop ends because an empty datagram either takes the item or
+    /// reports that the item will `never` fit.
     #[inline]
     pub fn push(&mut self, mut write: impl FnMut(&mut D, bool) -> Result<(), DoesNotFit>) -> (Outcome, bool) {
         let mut urgent = false;
@@ -157,7 +165,7 @@ impl<D: Datagram> Lane<D> {
                 long => (&mut self.current, long.is_none()),
             };
             match write(datagram, is_largest) {
-                // A few long messages fill the queue, so the sender thread must not wait for its tick.
+                // A few long messages would fill the queue, so the sender thread is woken at once.
                 Ok(()) if is_long => return (self.queue_long(), true),
                 Ok(()) => return (Outcome::Queued, urgent),
                 Err(DoesNotFit { never: true }) if is_largest => return (Outcome::Oversize, urgent),
@@ -168,7 +176,8 @@ impl<D: Datagram> Lane<D> {
         }
     }
 
-    /// Queues the message in the scratch space behind the earlier ones, in place of pooled datagrams.
+    /// Queues the long message in `self.long` as a datagram of its own, after all earlier messages. Removes free
+    /// datagrams of the same total size from the pool, or drops the message if there are too few.
     #[cold]
     fn queue_long(&mut self) -> Outcome {
         let Some(scratch) = &mut self.long else { return Outcome::Oversize };
@@ -196,7 +205,7 @@ impl<D: Datagram> Lane<D> {
         true
     }
 
-    /// True if more than half of the pool is full: the sender thread should not wait for its tick.
+    /// True if more than half of the pool is full, so that the sender thread should be woken before its next round.
     pub fn is_urgent(&self) -> bool {
         self.full.len() > self.free.len()
     }
@@ -212,7 +221,8 @@ impl<D: Datagram> Lane<D> {
     }
 }
 
-/// Replaces the long datagrams in `sent` by the pooled ones that they displaced, which are copies of `pooled`.
+/// Restores the pool's size after sending. Each long datagram in `sent` is replaced by as many empty copies of `pooled`
+/// as the long datagram displaced.
 pub(super) fn restore_pool<D: Datagram>(sent: &mut Vec<D>, pooled: &D) {
     let size = pooled.buffer_bytes();
     let displaced: usize = sent.iter().map(|datagram| datagram.buffer_bytes().div_ceil(size)).sum();

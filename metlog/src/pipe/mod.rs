@@ -1,11 +1,11 @@
-//! The queue between one process's callers and its sender thread.
+//! The *pipe*: the queue between one process's callers and its sender thread.
 //!
 //! For example, `send` locks the mutex, encodes its message into the current datagram of a preallocated pool, and
 //! unlocks. Within a [`TICK`], the sender thread takes that datagram out, sends it, and returns it to the pool.
 //!
 //! A caller makes no system call, except to wake the sender thread: when the thread is asleep, when half of the pool is
-//! full, and after a long message. The sender thread comes sooner the more traffic there is, and sleeps while there is
-//! none. It never holds the mutex while it sends.
+//! full, and after a long message. The sender thread polls more often the more traffic there is, and sleeps while there
+//! is none. The thread never holds the mutex while it sends.
 mod clock;
 mod current;
 mod drain;
@@ -28,7 +28,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The sender thread's polling interval under traffic: well within the promised 100 ms.
+/// The longest time between the sender thread's rounds while there is traffic. This is well within the 100 ms after
+/// which a queued message must have been sent.
 const TICK: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
@@ -45,9 +46,9 @@ enum Life {
 #[derive(Debug)]
 struct Control {
     life: Life,
-    /// The sender thread is waiting indefinitely; whoever clears this must wake it.
+    /// True while the sender thread sleeps until there is traffic. A caller that clears this flag must wake the thread.
     asleep: bool,
-    /// The sender thread should not wait for its tick.
+    /// True if the sender thread should start its next round at once.
     urgent: bool,
     flush_wanted: u64,
     flush_done: u64,
@@ -100,10 +101,11 @@ impl Control {
     }
 }
 
-/// In a span that fits no datagram, its name and status message are cut to this many bytes.
+/// If a span is too large for any datagram, its name and status message are cut to this many bytes.
 const CLIPPED_BYTES: usize = 256;
 
-/// Makes a span smaller, so that its trace has no hole. Returns false if nothing is left to cut.
+/// Makes an oversized span one step smaller: cuts a long text, or else drops the events, the links or the attributes.
+/// Sending a smaller span is better than leaving a hole in its trace. Returns false if nothing is left to cut.
 fn shrink(span: &mut SpanDraft<'_>) -> bool {
     for text in [&mut span.status_message, &mut span.name] {
         if text.len() > CLIPPED_BYTES {
@@ -181,7 +183,8 @@ impl Pipe {
         self.push_frame(|encoder, now, _| encoder.push_probe(now, probe))
     }
 
-    /// Queues the frame that `push` writes, given the current time in µs and whether there is no larger datagram.
+    /// Queues the frame that `push` writes. `push` gets the datagram's encoder, the current time in µs, and true if no
+    /// larger datagram is available.
     #[inline]
     fn push_frame(&self, mut push: impl FnMut(&mut Encoder, i64, bool) -> Result<(), DoesNotFit>) -> Outcome {
         let ticks = clock::ticks(); // the time of the call, however long locking takes
@@ -198,7 +201,8 @@ impl Pipe {
         self.push_statsd_with(|lines| lines.push(parts))
     }
 
-    /// Like [`Pipe::push_statsd`]. `write` runs under the queue's lock, and again if the datagram is full.
+    /// Like [`Pipe::push_statsd`], but `write` produces the lines. `write` runs under the queue's lock, and runs a
+    /// second time if the current datagram is full.
     #[inline]
     pub fn push_statsd_with(&self, write: impl Fn(&mut Lines) -> Result<(), DoesNotFit>) -> Outcome {
         let mut guard = self.lock();
@@ -236,7 +240,7 @@ impl Pipe {
         self.filtered.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a value that statsd cannot represent.
+    /// Counts an item as dropped before it reached the queue, such as a number that statsd cannot represent.
     pub fn count_dropped(&self) -> Outcome {
         self.lock().control.drop_one(Outcome::Dropped)
     }
@@ -268,8 +272,8 @@ impl Pipe {
         self.wait(state, limit, |control| control.life == Life::Closing).control.life == Life::Closed
     }
 
-    /// Waits up to `limit` while `waiting` holds. `wait_timeout_while` would not do: it returns at the first wake-up
-    /// once the mutex is poisoned.
+    /// Waits up to `limit` while `waiting` returns true. `Condvar::wait_timeout_while` is not used, because it returns
+    /// at the first wake-up once the mutex is poisoned.
     fn wait<'s>(
         &'s self,
         mut state: MutexGuard<'s, State>,
@@ -293,8 +297,8 @@ impl Pipe {
         self.wake.notify_one();
     }
 
-    /// Ignores poisoning. A caller's panic, say in its `AsRef`, leaves no half message, because the encoder commits a
-    /// message only after writing all of it.
+    /// Locks the state, ignoring poisoning. A caller may panic under the lock, for example in its `AsRef`. That leaves
+    /// no partial message, because the encoder commits a message only after writing all of it.
     #[inline]
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)

@@ -7,9 +7,9 @@ use metlog_wire::v1::Encoder;
 use std::collections::HashMap;
 use std::net::{SocketAddr, UdpSocket};
 
-/// Beyond this many former addresses, all are forgotten.
+/// The most former addresses that are remembered. At this limit, all of them are forgotten.
 const ADDRESSES_MAX: usize = 256;
-/// How often a notice is sent, since it may be lost.
+/// How many copies of a notice are sent, because a datagram may be lost.
 const REPEATS: usize = 3;
 
 /// The addresses that one destination has had.
@@ -27,7 +27,7 @@ impl Moves {
         Moves { encoder, sequence: 0, left_at: HashMap::new() }
     }
 
-    /// Sends the notice, if the `new` socket leads to another address than the `old` one.
+    /// If the `new` socket has a different peer than the `old` one, tells the new peer which datagrams went elsewhere.
     pub fn announce(&mut self, old: &UdpSocket, new: &UdpSocket) {
         let (Ok(from), Ok(to)) = (old.peer_addr(), new.peer_addr()) else { return };
         if from == to || self.sequence == 0 {

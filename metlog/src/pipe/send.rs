@@ -15,14 +15,16 @@ use std::time::{Duration, Instant};
 const REOPEN_UDP_AFTER: Duration = Duration::from_secs(5);
 /// How often a name is looked up while sending succeeds: a host that has gone away returns no errors.
 const LOOK_UP_AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// After an error, how long until the path is opened again: a listener that restarts makes a new socket.
+/// After an error on a Unix socket, how long until its path is opened again. A listener that restarts creates a new
+/// socket at the same path.
 const REOPEN_UNIX_AFTER: Duration = Duration::from_millis(100);
-/// How long a name may take to be looked up while datagrams wait; afterwards they are refused until it is known.
+/// How long the sender thread waits for a DNS lookup. If the lookup takes longer, sends fail until the answer arrives.
 const LOOK_UP_WAIT: Duration = Duration::from_millis(50);
-/// How long datagrams wait for the first lookup of a name. This exceeds [`LOOK_UP_WAIT`], because what a process sends
-/// at its start, and all that a short-lived process sends, is worth a wait.
+/// How long the sender thread waits for a destination's first DNS lookup. This is longer than [`LOOK_UP_WAIT`], so that
+/// a process's start-up messages, and everything that a short-lived process sends, are not lost to a slow resolver.
 const FIRST_LOOK_UP_WAIT: Duration = Duration::from_secs(1);
-/// How long to wait for room in a full socket. After one such wait, there is none until the socket takes a datagram.
+/// How long to wait for room in a full socket. If the wait is in vain, later sends do not wait at all until the socket
+/// accepts a datagram again.
 const CONGESTION_WAIT: Duration = Duration::from_millis(20);
 
 #[cfg(unix)]
@@ -67,7 +69,8 @@ impl Outlet {
         }
     }
 
-    /// An outlet for numbered datagrams.
+    /// An outlet for datagrams with sequence numbers, which notifies the new listener when the destination's address
+    /// changes.
     pub fn with_moves(destination: Destination, moves: Moves) -> Outlet {
         Outlet { moves: Some(moves), ..Outlet::new(destination) }
     }
@@ -113,8 +116,9 @@ impl Outlet {
         self.follow_name(LOOK_UP_AGAIN_AFTER);
         let mut sent = self.try_send(bytes);
         if matches!(&sent, Err(error) if error.kind() == ErrorKind::ConnectionRefused) {
-            // On UDP, `ConnectionRefused` is about an earlier datagram, and this one was not tried. On a Unix socket,
-            // the listener may have come back under the same path.
+            // On UDP, `ConnectionRefused` reports the failure of an earlier datagram, and the current one was not sent.
+            // On a Unix socket, the listener may have restarted at the same path. In both cases a second attempt may
+            // work.
             self.close_if_due();
             sent = self.try_send(bytes);
         }
@@ -188,8 +192,10 @@ impl Outlet {
         }
     }
 
-    /// Resolves a connected hostname again in the background once the last lookup is `age` old, and reconnects when the
-    /// answer arrives. If the lookup fails, the old address stays. Returns false for any other kind of destination.
+    /// Keeps the socket of a hostname up to date with DNS. Starts a background lookup once the last one is `age` old,
+    /// and reconnects when the answer arrives. If the lookup fails, the old address stays.
+    ///
+    /// Returns false, and does nothing, unless the destination is a hostname with an open UDP socket.
     fn follow_name(&mut self, age: Duration) -> bool {
         let (Target::Udp { host, port }, Some(Socket::Udp(socket)), true) =
             (&self.destination.0, &self.socket, self.looked_up)
@@ -221,7 +227,8 @@ impl Outlet {
         self.opened_at.is_none_or(|opened_at| opened_at.elapsed() >= after)
     }
 
-    /// A socket that is old enough is reopened next time: its name or path may resolve elsewhere by now.
+    /// Handles a failed send, after which the destination may have moved. A hostname is looked up again. Any other
+    /// socket is closed, so that the next send reopens it. Neither happens while the socket is still new.
     fn close_if_due(&mut self) {
         if !self.follow_name(REOPEN_UDP_AFTER) && self.is_due() {
             self.socket = None;
@@ -229,7 +236,8 @@ impl Outlet {
     }
 }
 
-/// A Unix socket whose receiver is full fails with `WouldBlock`, and a full network device queue with `ENOBUFS`.
+/// True if a send failed for lack of room: `WouldBlock` from a Unix socket whose receiver is full, or `ENOBUFS` from a
+/// network device whose queue is full.
 fn is_full(error: &io::Error) -> bool {
     error.kind() == ErrorKind::WouldBlock || error.raw_os_error() == Some(ENOBUFS)
 }
@@ -244,7 +252,8 @@ impl Socket {
     }
 }
 
-/// macOS and the BSDs reject a datagram larger than the send buffer, which is at most 9,216 bytes by default.
+/// Enlarges a small send buffer. macOS and the BSDs reject a datagram that is larger than the send buffer, which there
+/// is at most 9,216 bytes by default.
 fn allow_long_datagrams(socket: &SockRef<'_>) {
     let needed = 2 * DATAGRAM_BYTES_MAX;
     if socket.send_buffer_size().is_ok_and(|bytes| bytes < needed) {
@@ -363,7 +372,8 @@ mod tests {
         let listener = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let mut outlet = Outlet::new(address.into());
-        // Connected elsewhere, it refuses datagrams as if it were closed, but nobody can take its port.
+        // While the listener's socket is connected to another peer, it refuses datagrams as if it were closed, but no
+        // other process can take its port.
         listener.connect("127.0.0.1:1").unwrap();
         for _ in 0..5 {
             outlet.send_messages(b"lost");

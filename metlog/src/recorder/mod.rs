@@ -1,4 +1,5 @@
-//! The recorder of the `metrics` crate (cargo feature `metrics`): its counters, gauges and histograms as statsd values.
+//! A recorder for the `metrics` crate, which sends that crate's counters, gauges and histograms as statsd values (cargo
+//! feature `metrics`).
 mod series;
 mod table;
 
@@ -10,14 +11,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use table::Table;
 
-/// How many counters, gauges and histograms (each) a [`Recorder`] caches. Further series are still sent, but each macro
-/// call allocates, and calls that need the earlier value are dropped and counted: `absolute` on a counter, and
-/// `increment` and `decrement` on a gauge with labels.
+/// How many series a [`Recorder`] caches, separately for counters, gauges and histograms.
+///
+/// Further series are still sent, but each macro call then allocates. Calls that need the series' previous value are
+/// dropped and counted: `absolute` on a counter, and `increment` and `decrement` on a gauge with labels.
 pub const RECORDER_SERIES_MAX: usize = 8_192;
 
-/// Recorder for the `metrics` crate: each use of `counter!`, `gauge!` or `histogram!` becomes a statsd value at once, through
-/// the same queue, and with the same outcomes and counts, as [`count`](crate::count), [`gauge`](crate::gauge) and
-/// [`timing`](crate::timing). Labels become DogStatsD tags. With `statsd = false` nothing is sent.
+/// A recorder for the `metrics` crate. Each use of `counter!`, `gauge!` or `histogram!` is queued at once as a statsd
+/// value, just as by [`count`](crate::count), [`gauge`](crate::gauge) and [`timing`](crate::timing). Labels become
+/// DogStatsD tags. With `statsd = false` nothing is sent.
 ///
 /// | call | statsd |
 /// |---|---|
@@ -29,10 +31,11 @@ pub const RECORDER_SERIES_MAX: usize = 8_192;
 /// | `histogram!("t", "kind" => "x").record(0.25)` | `t:250\|ms\|#kind:x`: **seconds** become milliseconds |
 ///
 /// # Units of histograms
-/// statsd timers are in milliseconds, and `metrics` records a `Duration` as seconds, so an undescribed histogram is
-/// multiplied by 1,000; [`Recorder::undescribed`] changes that. A histogram described with a time unit is converted
-/// from it. With any other unit (`describe_histogram!("size", Unit::Bytes, "…")`) it is sent unchanged as `|h`. The
-/// description may come before or after the first use.
+/// statsd timers are in milliseconds, but `metrics` records a `Duration` as seconds. So if no unit was declared with
+/// `describe_histogram!`, a histogram's values are multiplied by 1,000; [`Recorder::undescribed`] changes that. A
+/// histogram described with a time unit is converted from that unit. With any other unit
+/// (`describe_histogram!("size", Unit::Bytes, "…")`) it is sent unchanged as `|h`. The description may come before or
+/// after the first use.
 ///
 /// # Cost
 /// After a series' first use, neither the macros nor their handles allocate, and only the queue's mutex is locked.
@@ -57,7 +60,8 @@ pub struct Recorder {
     counters: Table<Series<Counter>>,
     gauges: Table<Series<Gauge>>,
     histograms: Table<Series<Histogram>>,
-    /// The unit of each histogram, by name. Its series share the entry, so a description may come at any time.
+    /// The unit of each histogram, by name. All series with that name share the entry, so a unit that is described
+    /// later applies to existing series too.
     scales: Table<Described>,
 }
 
@@ -102,7 +106,7 @@ impl Recorder {
         }
     }
 
-    /// Sets the unit of undescribed histograms. Default: [`Unit::Seconds`].
+    /// Sets the unit of histograms that were not given one with `describe_histogram!`. Default: [`Unit::Seconds`].
     pub fn undescribed(mut self, unit: Unit) -> Recorder {
         self.undescribed = Scale::from_unit(unit);
         self
@@ -120,7 +124,8 @@ impl Recorder {
     }
 }
 
-/// Returns the cached handle for a key, or calls `make`, telling it whether the result will be cached.
+/// Returns the cached handle for a key, or creates a handle with `make`. The argument of `make` is true if the new
+/// handle will be cached, and false if the cache is full.
 fn handle<H: Clone>(cache: &Table<Series<H>>, key: &Key, make: impl Fn(bool) -> H) -> H {
     let kept = || Series { key: key.to_retained(), handle: make(true) };
     match cache.get_or_insert(key.get_hash(), |series| series.key == *key, kept) {

@@ -1,4 +1,5 @@
-//! The handles that `metrics` hands out: each call is one statsd value.
+//! The handles behind the `metrics` crate's `Counter`, `Gauge` and `Histogram`. Each call on a handle sends one statsd
+//! value.
 use crate::outcome::Outcome;
 use crate::statsd::{Form, Quantity, clean};
 use crate::trace::To;
@@ -38,7 +39,8 @@ impl Scale {
     }
 }
 
-/// The text around a value, without the configured prefix, which is the client's.
+/// The preformatted text before and after a series' values, and the client that sends them. The client adds its
+/// configured prefix to the name.
 #[derive(Debug)]
 pub(super) struct Line {
     to: To,
@@ -80,7 +82,7 @@ impl Line {
 #[derive(Debug)]
 pub(super) struct Count {
     line: Line,
-    /// The sum of all increments, with which an absolute value is compared.
+    /// The counter's running total. `absolute` sends the difference between its value and this total.
     total: AtomicU64,
     /// True if the recorder caches this counter, so that the next use of its name finds the same total.
     is_cached: bool,
@@ -137,8 +139,8 @@ impl GaugeFn for Level {
     }
 }
 
-/// A gauge with labels. DogStatsD has no changes of gauges, so `g:-1|g|#a:b` would set it to -1. Its value is
-/// therefore kept here, and sent whole.
+/// A gauge with labels. Labels become DogStatsD tags, and DogStatsD has no gauge deltas: `g:-1|g|#a:b` would set the
+/// gauge to -1. So the gauge's value is kept here, and each change sends the new absolute value.
 #[derive(Debug)]
 pub(super) struct LabelledLevel {
     line: Line,

@@ -1,6 +1,7 @@
 //! A lock-free, insert-only hash table.
 //!
-//! A lock would not do: a forked child may inherit one that is held by a thread the child does not have.
+//! The table has no lock, because a forked child could inherit a lock that one of the parent's other threads holds, and
+//! that would never be released.
 use crate::slot::Slot;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -25,7 +26,8 @@ impl<T> Table<T> {
         Table { places: (0..places.next_power_of_two()).map(|_| Slot::empty()).collect() }
     }
 
-    /// Returns the existing value, or inserts a new one. `Err` hands the new value back if there is no room.
+    /// Returns the value with this hash for which `is_it` returns true, or inserts the result of `make`. If there is no
+    /// room, returns the new value as `Err`.
     pub fn get_or_insert(&self, hash: u64, is_it: impl Fn(&T) -> bool, make: impl Fn() -> T) -> Result<&T, T> {
         let mask = self.places.len() - 1;
         let mut made: Option<Arc<T>> = None;

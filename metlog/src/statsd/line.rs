@@ -1,12 +1,14 @@
-//! Formats a statsd line on the stack, as a cadence `Metric`. Delimiters in names, tags and set members become `_`, so
-//! that no text can end its section or its line: the name `a|b` with the tag `k` = `x,y` gives `a_b:1|c|#k:x_y`.
+//! Formats a statsd line on the stack, as a `Metric` of the statsd crate `cadence`.
+//!
+//! Delimiters in names, tags and set members become `_`, so that an application's text cannot end its section or its
+//! line. The name `a|b` with the tag `k` = `x,y` gives `a_b:1|c|#k:x_y`.
 use crate::text::InlineText;
 use cadence::Metric;
 use std::fmt::{self, Display, Write};
 
-/// Longer lines than this allocate.
+/// A line of up to this many bytes is formatted on the stack, and a longer one on the heap.
 const LINE_BYTES_INLINE: usize = 256;
-/// Longer tag sections than this allocate.
+/// A tag section of up to this many bytes is formatted on the stack, and a longer one on the heap.
 const TAGS_BYTES_INLINE: usize = 128;
 
 /// The tag section of a line, as DogStatsD writes it: empty, or `|#key:value,key:value`.
@@ -45,7 +47,8 @@ impl Metric for Line {
 }
 
 impl Line {
-    /// `<prefix><name>:<value>|<kind>`, and `|@<rate>` below 1. `prefix` is empty or ends in a dot.
+    /// Appends the line `<prefix><name>:<value>|<kind>`, followed by `|@<rate>` if the rate is below 1. `prefix` is
+    /// empty or ends in a dot.
     pub fn add(&mut self, prefix: &str, name: &str, value: &dyn Display, kind: &str, rate: f64) {
         self.add_name(prefix, name);
         self.write(format_args!("{value}"));
@@ -56,7 +59,7 @@ impl Line {
         }
     }
 
-    /// `<prefix><name>:<member>|s`.
+    /// Appends the line `<prefix><name>:<member>|s`, which adds a member to a set.
     pub fn add_member(&mut self, prefix: &str, name: &str, member: &dyn Display) {
         self.add_name(prefix, name);
         push_displayed(&mut self.text, member, ends_name);

@@ -1,8 +1,9 @@
-//! statsd values: cadence's client over our queue, so that no call makes a system call.
+//! Sends statsd values. The client of the statsd crate `cadence` writes them to this library's queue instead of a
+//! socket, so that no call makes a system call.
 //!
 //! cadence allocates a `String` for each line, and has no signed gauge deltas, negative gauges, fractional timers or
-//! sets of strings. So this client formats its own lines on the stack, and passes them through cadence's `Metric`
-//! trait. cadence's own calls reach the same sink.
+//! sets of strings. So this library formats its own lines on the stack, and passes them through cadence's `Metric`
+//! trait. An application may also call cadence directly, which writes to the same queue.
 mod line;
 mod number;
 pub(crate) mod sample;
@@ -71,7 +72,7 @@ fn outcome_of(error: &cadence::MetricError) -> Outcome {
 }
 
 impl Statsd {
-    /// `prefix` is empty or ends in a dot.
+    /// Creates the statsd side of a client. `prefix` is empty or ends in a dot.
     pub fn new(prefix: &str, pipes: Arc<Pipes>) -> Statsd {
         let cadence = StatsdClient::from_sink(prefix, QueueSink { pipes: pipes.clone() });
         Statsd { cadence, prefix: prefix.to_owned(), pipes }
@@ -107,8 +108,8 @@ impl Statsd {
         self.send_line(name, &Quantity::Float(number::milliseconds(elapsed)), "ms", rate, tags)
     }
 
-    /// A sign makes a value a delta for every statsd since etsy's, so a negative gauge is set to 0 first; both
-    /// lines are in one datagram, or neither is.
+    /// Sets a gauge. In etsy's statsd and its successors, a value with a sign changes the gauge instead of setting it.
+    /// So -5 is sent as two lines, `g:0|g` and `g:-5|g`, which always share a datagram.
     pub fn gauge(&self, name: &str, value: Quantity, rate: f64, tags: &str) -> Outcome {
         if !number::is_finite(&value) {
             return self.pipes.current().count_dropped();

@@ -11,7 +11,7 @@ mod sealed {
     }
 }
 
-/// A number of a statsd call: any integer or float of up to 64 bits. A float that is not finite is dropped.
+/// A number that a statsd call accepts: any integer or float of up to 64 bits. NaN and infinite values are dropped.
 pub trait Number: sealed::Sealed {
     /// The number as cadence's value type.
     fn value(self) -> MetricValue;
@@ -86,7 +86,7 @@ pub(super) fn is_finite(value: &Quantity) -> bool {
     !matches!(value, Quantity::Float(value) if !value.is_finite())
 }
 
-/// True if the number is written with a minus; so is the float `-0.0`.
+/// True if the number is written with a minus sign, which includes the float `-0.0`.
 pub(super) fn is_negative(value: &Quantity) -> bool {
     match value {
         Quantity::Signed(value) => *value < 0,

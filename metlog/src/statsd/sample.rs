@@ -1,4 +1,5 @@
-//! Samples statsd calls: each is decided by itself, without a system call or a lock.
+//! Decides whether a statsd call with a sample rate is sent. Each call is decided independently, by a thread-local
+//! random number generator, without a system call or a lock.
 use crate::pipe::generation;
 use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
@@ -9,15 +10,16 @@ pub(crate) fn takes(rate: f64) -> bool {
     rate >= 1.0 || (rate > 0.0 && uniform() < rate)
 }
 
-/// A number from 0 (included) to 1 (excluded), by xorshift64*: good enough to sample with.
+/// A random number from 0 up to but excluding 1, from the generator xorshift64*, which is good enough for sampling.
 fn uniform() -> f64 {
     thread_local!(static STATE: Cell<(u64, u64)> = const { Cell::new((0, 0)) });
-    // A thread that is ending has no thread-local state, so each of its calls is seeded again.
+    // A thread that is exiting can no longer access its thread-local state, so each of its calls uses a fresh hash.
     let bits = STATE.try_with(next_bits).unwrap_or_else(|_| RandomState::new().hash_one(0));
     (bits >> 11) as f64 / (1u64 << 53) as f64
 }
 
-/// Advances the generator. `state` holds the fork generation in which it was seeded, and its 64 bits.
+/// Advances the generator, and returns 64 random bits. `state` holds the count of forks at the time of seeding, and the
+/// generator's own state.
 fn next_bits(state: &Cell<(u64, u64)>) -> u64 {
     let (seeded_in, mut x) = state.get();
     // Without a new seed, all forked children of a process would make the same decisions.

@@ -1,5 +1,5 @@
-//! Sends values for the `metrics` recorder, whose series format their name and tags once. Those strings are copied only
-//! into the datagram.
+//! Sends values for the `metrics` recorder. Each of the recorder's series formats its name and tags once, and this file
+//! copies those strings straight into the datagram.
 use super::Statsd;
 use super::number::{Quantity, is_finite, is_negative};
 use crate::outcome::Outcome;
@@ -42,8 +42,8 @@ impl Statsd {
         self.with_parts(form, head, value, tags, |parts| pipe.push_statsd(parts))
     }
 
-    /// Sets a gauge that several threads change. Its finite value is read under the queue's lock, so that an older
-    /// value never follows a newer one.
+    /// Sets a gauge that several threads change. `read` must return a finite value. It is called under the queue's
+    /// lock, so that an older value is never queued after a newer one.
     pub fn send_latest(&self, head: &str, read: impl Fn() -> f64, tags: &str) -> Outcome {
         self.pipes.current().push_statsd_with(|lines| {
             self.with_parts(Form::Gauge, head, Quantity::Float(read()), tags, |parts| lines.push(parts))

@@ -1,4 +1,4 @@
-//! The response body, whose end ends the request.
+//! A wrapper around a response body, which ends the request's span and sends its metrics when the body ends.
 use super::exception::Exception;
 use super::exchange::{Exchange, within};
 use http_body::{Frame, SizeHint};
@@ -12,7 +12,8 @@ pin_project! {
     #[derive(Debug)]
     pub struct Body<B> {
         exchange: Option<Exchange>,
-        // The bytes still to come, if known. A server that has sent them all need not poll the body again.
+        // The bytes still to come, if the length is known. They are counted because a server that has sent all bytes
+        // need not poll the body again, so the body's end might never be seen.
         left: Option<u64>,
         #[pin]
         inner: B,
@@ -20,7 +21,8 @@ pin_project! {
 }
 
 impl<B: http_body::Body> Body<B> {
-    /// `length` is the response's `Content-Length`, if it has one.
+    /// Wraps a response's body. `length` is the response's `Content-Length`, if it has one. An empty body ends the
+    /// request at once.
     pub(super) fn new(inner: B, exchange: Option<Exchange>, length: Option<u64>) -> Body<B> {
         let left = length.or_else(|| inner.size_hint().exact());
         let mut exchange = exchange;

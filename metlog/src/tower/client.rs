@@ -1,4 +1,4 @@
-//! The client layer.
+//! The `tower` layer for HTTP clients, which traces outgoing requests.
 use super::exchange::{Exchange, is_grpc, words};
 use super::headers;
 use super::server::describe_grpc;
@@ -8,8 +8,9 @@ use crate::client::Client;
 use crate::trace::{Format, Span, To};
 use http::{Request, Uri};
 
-/// Traces outgoing requests. Each becomes a child of the current span, lasts until its response body ends, and carries
-/// the trace headers. Statuses of 400 and above are errors. Before [`init`](crate::init), requests pass unchanged.
+/// Traces outgoing requests. Each request gets the trace headers, and a span that is a child of the current span and
+/// lasts until the response's body ends. Statuses of 400 and above are errors. Before [`init`](crate::init), requests
+/// pass unchanged.
 ///
 /// ```
 /// use tower::ServiceBuilder;

@@ -1,7 +1,9 @@
-//! Follows one request and its response, and ends the span and sends the metrics exactly once.
+//! Follows an *exchange*, which is one request and its response. The exchange ends its span and sends its metrics
+//! exactly once, however the request ends.
 //!
-//! An exchange passes from the [`ResponseFuture`] to the response's [`Body`]. A download that is sent to its end counts
-//! with its status, say 200. If the client disconnects halfway, the body is dropped, and the request counts as 499.
+//! The [`ResponseFuture`] owns the exchange until the response's head is ready, and then hands it to the response's
+//! [`Body`]. A response that is sent to its end is counted with its status, such as 200. If the client disconnects
+//! halfway, the body is dropped, and the request is counted with the status 499.
 use super::body::Body;
 use super::exception::Exception;
 use crate::Status;
@@ -20,15 +22,17 @@ use std::time::{Duration, Instant};
 const GONE: u16 = 499;
 /// The status recorded when the service fails.
 const FAILED: u16 = 500;
-/// gRPC's status for an unknown method. Such a method's name is whatever a client made up.
+/// gRPC's status for an unknown method. The name of such a method is arbitrary text from a client, so it must not
+/// become a span's name.
 const GRPC_UNIMPLEMENTED: u16 = 12;
 /// The gRPC statuses that are the server's fault: unknown, deadline exceeded, unimplemented, internal, unavailable,
 /// data loss.
 const GRPC_FAULTS: [u16; 6] = [2, 4, GRPC_UNIMPLEMENTED, 13, 14, 15];
-/// Longer names than this allocate.
+/// A metric name of up to this many bytes is formatted on the stack, and a longer one on the heap.
 const NAME_BYTES_INLINE: usize = 96;
 
-/// A method's span name and counter name. Non-standard methods share one, to bound the number of names.
+/// An HTTP method's name in spans and in counters. All non-standard methods get the same names, so that clients cannot
+/// create arbitrarily many.
 pub(super) fn words(method: &Method) -> (&'static str, &'static str) {
     match method.as_str() {
         "GET" => ("GET", "get"),
@@ -59,8 +63,11 @@ pub(super) struct Counted {
 }
 
 impl Counted {
-    /// The logger, under which the metrics are sent a second time. `None` if a prefix already tells this service's
-    /// metrics apart, or if the logger has characters that statsd would change in a name.
+    /// The service's name, which is the client's logger. Each metric is sent a second time with this name in front,
+    /// such as `shop.http.request`, so that one service's requests can be queried.
+    ///
+    /// Returns `None` if a configured prefix already identifies the service, or if the logger is empty or has
+    /// characters that statsd would change in a name.
     fn service<'e>(&self, emitter: &'e Emitter) -> Option<&'e str> {
         let logger = emitter.settings.logger.as_str();
         let statsd = emitter.settings.statsd.as_ref()?;
@@ -165,7 +172,8 @@ impl Exchange {
         }
     }
 
-    /// Sends the request's timer and counters under their shared names, and again under the service's, if it has any.
+    /// Sends the request's timer and counters under the names that all services share, and again with the service's
+    /// name in front; see `Counted::service`.
     fn send_metrics(&self, emitter: &Emitter, counted: &Counted, status: u16, elapsed: Duration) {
         let Some(statsd) = &emitter.statsd else { return };
         let service = counted.service(emitter).map(|service| (service, "."));
@@ -191,7 +199,8 @@ impl Exchange {
         if status >= 500 || (!is_server && status >= 400) {
             self.span.status_unless_set(Status::Error, &format!("HTTP {status}"));
         }
-        // Any client can send gRPC's content type, so the path names the span only if a gRPC service knew the method.
+        // Any client can send gRPC's content type with an arbitrary path. To bound the number of span names, the path
+        // stays the span's name only if a gRPC service recognised the method.
         let is_known = match self.grpc_status {
             Some(grpc) => grpc != GRPC_UNIMPLEMENTED,
             None => self.speaks_grpc,
@@ -207,10 +216,11 @@ impl Exchange {
     }
 }
 
-/// Runs `run` inside the request's span. A panic ends the request at once, since the drop may come much later.
+/// Runs `run` inside the request's span. A panic in `run` ends the request as failed at once, because the exchange may
+/// be dropped only much later.
 pub(super) fn within<R>(exchange: &mut Option<Exchange>, run: impl FnOnce() -> R) -> R {
     let entered = exchange.as_ref().map(|exchange| exchange.span.enter());
-    // The panic continues below, so nobody sees what it left half done.
+    // `AssertUnwindSafe` is sound here, because the panic is resumed below, so no code sees half-updated state.
     let outcome = catch_unwind(AssertUnwindSafe(run));
     drop(entered);
     outcome.unwrap_or_else(|payload| {

@@ -12,8 +12,8 @@ fn is_trace_header(name: &str) -> bool {
 /// A request's trace context, if any, and its baggage, which may come without a context.
 pub(super) fn extract(headers: &HeaderMap) -> (Option<Context>, Vec<trace::Item>) {
     let ours = headers.iter().filter(|(name, _)| is_trace_header(name.as_str()));
-    // A value that is not UTF-8 is passed on as empty rather than skipped: any second `traceparent` invalidates the
-    // first.
+    // A value that is not UTF-8 is treated as empty instead of being skipped. The header must still count, because a
+    // request with two `traceparent` headers has no valid context.
     trace::extract(ours.map(|(name, value)| (name.as_str(), std::str::from_utf8(value.as_bytes()).unwrap_or_default())))
 }
 
@@ -43,7 +43,8 @@ pub(super) fn write(context: &Context, headers: &mut HeaderMap, formats: &[Forma
             headers.remove("tracestate");
         }
         context.inject(*format, |name, value| {
-            // A baggage key may not be a valid header name.
+            // A header that is invalid is skipped. Jaeger's format puts baggage keys into header names, where they may
+            // be invalid.
             if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) {
                 headers.insert(name, value);
             }

@@ -3,22 +3,28 @@
 //! [`Layer`] times, counts and traces a server's requests. [`ClientLayer`] traces outgoing requests and propagates
 //! their context. For clients that take no layers, use [`inject`].
 //!
-//! | statsd | |
-//! |---|---|
-//! | `http.request` | a timer: until the response's body has ended |
-//! | `http.response.get.200` | a counter, by method and status; methods that HTTP does not define are `other`, a response that was not sent to its end is 499, a service that failed or panicked 500 |
-//! | `http.grpc.0` | a counter, by the status of gRPC |
-//! | `<logger>.http.…` | copies of these that belong to the service, unless the layer or the client has a prefix |
+//! A server sends these statsd metrics:
 //!
-//! | span | |
-//! |---|---|
-//! | name | `GET /users/{id}` with the route's template, `GET` without one; `pkg.Service/Method` for gRPC |
-//! | attributes | `http.request.method`, `http.route`, `url.path`, `http.response.status_code`, `user_agent.original`; for gRPC `rpc.system`, `rpc.service`, `rpc.method`, `rpc.grpc.status_code` |
-//! | error | a status from 500 on, with its [`Exception`]; a service or body that failed, a panic; of gRPC the statuses that are the server's fault |
+//! - `http.request` times each request until the response's body has ended.
+//! - `http.response.get.200` and similar names count responses by method and status. A method that HTTP does not define
+//!   is `other`. A response that was not sent to its end counts as 499, and a service that failed or panicked before
+//!   responding as 500.
+//! - `http.grpc.0` and similar names count gRPC calls by their status.
+//! - `<logger>.http.…` are copies of these metrics for the one service. They are not sent if the layer or the client
+//!   has a prefix of its own.
+//!
+//! A server's span is filled in as follows:
+//!
+//! - The name is `GET /users/{id}` if the route's template is known, and otherwise `GET`. A gRPC call is named
+//!   `pkg.Service/Method`.
+//! - The attributes are `http.request.method`, `http.route`, `url.path`, `http.response.status_code` and
+//!   `user_agent.original`. A gRPC call also has `rpc.system`, `rpc.service`, `rpc.method` and `rpc.grpc.status_code`.
+//! - The span is an error if the status is 500 or more, if the service or the body fails or panics, or if the gRPC
+//!   status is the server's fault. A response can describe its error with an [`Exception`].
 //!
 //! A request ends with its response body, trailers included, or when the client disconnects. The service and the body
-//! run inside the span, so messages carry its IDs and new spans are its children. An unsampled request builds no name
-//! or attributes.
+//! run inside the span, so messages carry the span's IDs and new spans are its children. For a request that is not
+//! sampled, no name or attributes are built.
 //!
 //! ```
 //! use axum::{Router, extract::MatchedPath, routing::get};

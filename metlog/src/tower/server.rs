@@ -1,4 +1,4 @@
-//! The server layer.
+//! The `tower` layer for HTTP servers, which times, counts and traces incoming requests.
 use super::exchange::{Counted, Exchange, is_grpc, words};
 use super::headers;
 use super::service::traced_service;
@@ -62,8 +62,9 @@ impl Layer {
         self
     }
 
-    /// Sets the function that finds a sampled request's route template, which names its span. It must return a template
-    /// such as `/users/{id}`, never a concrete path, to keep the number of names bounded. Default: none.
+    /// Sets the function that finds a sampled request's route template, after which the request's span is named. The
+    /// function must return a template such as `/users/{id}`, never a concrete path, so that the number of span names
+    /// stays bounded. Default: none.
     pub fn route<F>(mut self, route: F) -> Layer
     where
         F: for<'r> Fn(&Head<'r>) -> Option<Cow<'r, str>> + Send + Sync + 'static,
@@ -108,7 +109,7 @@ impl Layer {
     }
 }
 
-/// Bounds a value that the caller chooses, so that it cannot crowd the other attributes out of the datagram.
+/// Truncates a value that the HTTP client chooses, so that it cannot crowd the other attributes out of the datagram.
 fn clip(text: &str) -> &str {
     &text[..text.floor_char_boundary(400)]
 }

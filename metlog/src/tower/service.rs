@@ -1,6 +1,8 @@
 //! The `Layer` and `Service` implementations that the server and client layers share.
 
-/// Defines `$service`, which runs each request inside the exchange that `$layer::begin` starts for it.
+/// Defines the `tower` service `$service`, which `$layer` wraps around an inner service. For each request,
+/// `$layer::begin` starts an `Exchange` that tracks the request, and the inner service runs inside that exchange's
+/// span.
 macro_rules! traced_service {
     ($(#[$doc:meta])* $service:ident, $layer:ident) => {
         $(#[$doc])*

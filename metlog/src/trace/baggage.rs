@@ -1,4 +1,6 @@
-//! W3C `baggage`, and the percent encoding that it shares with Jaeger's headers.
+//! Parses and writes the W3C `baggage` header, whose key-value pairs travel with a trace from service to service:
+//! `baggage: user=ann,region=eu;ttl=60` has two *members*, of which the second has a *property*. Jaeger's headers use
+//! the same percent encoding.
 use crate::text::hex;
 
 /// The most members that are propagated.
@@ -54,7 +56,7 @@ pub(super) fn add(key: &str, value: &str, items: &mut Vec<Item>) {
     push(Item { key: key.to_owned(), value: value.to_owned(), properties: String::new() }, items);
 }
 
-/// Adds an item while there is room; a key that is there already keeps its first value.
+/// Adds an item if it is within the limits. If the key is already present, the first value is kept.
 fn push(item: Item, items: &mut Vec<Item>) {
     let bytes: usize = items.iter().map(Item::bytes).sum();
     let fits = items.len() < ITEMS_MAX && bytes + item.bytes() <= BYTES_MAX;

@@ -11,7 +11,7 @@ pub struct Context {
     pub(super) span_id: [u8; 8],
     /// Whether the trace is sampled; `None` if nobody has decided yet.
     pub(super) sampled: Option<bool>,
-    /// The lower bits of the trace id are random.
+    /// W3C's `random` flag: true if the low 56 bits of the trace id are random.
     pub(super) random: bool,
     pub(super) debug: bool,
     pub(super) trace_state: String,

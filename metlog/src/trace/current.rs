@@ -1,4 +1,5 @@
-//! A thread's current span: the innermost one entered.
+//! Tracks each thread's *current span*, which is the innermost span that the thread has entered. New spans become
+//! children of the current span, and messages carry its IDs.
 use super::context::{Context, hex_of};
 use super::span::Active;
 use std::cell::RefCell;
@@ -28,7 +29,7 @@ pub(super) fn active() -> Option<Arc<Active>> {
     if !is_in_use() {
         return None;
     }
-    // A thread that ends, or a destructor that runs meanwhile, is in no span.
+    // While the thread is exiting, or the stack is already borrowed, there is no current span.
     ENTERED.try_with(|entered| entered.try_borrow().ok()?.last().cloned()).ok()?
 }
 

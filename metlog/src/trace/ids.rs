@@ -4,11 +4,13 @@ use crate::pipe::generation;
 use std::cell::Cell;
 
 thread_local! {
-    /// The generator's state, and the fork generation in which it was seeded.
+    /// The generator's state, and the count of forks at the time of seeding. A forked child sees a different count, and
+    /// seeds again.
     static STATE: Cell<Option<([u64; 2], u64)>> = const { Cell::new(None) };
 }
 
-/// 64 random bits, not zero: xoroshiro128+ with a seed of its own for each thread of each process. Not secret.
+/// Returns 64 random bits that are not all zero. The generator is xoroshiro128+, with a separate seed for each thread
+/// of each process. The bits are not cryptographically secure.
 pub(crate) fn random() -> u64 {
     let seeded = STATE.with(Cell::get).filter(|(_, forks)| *forks == generation());
     let ([a, b], forks) = seeded.unwrap_or_else(|| {

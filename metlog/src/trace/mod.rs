@@ -1,7 +1,8 @@
 //! Distributed tracing: spans, sampling and propagation.
 //!
 //! A trace's root span makes the sampling decision, which propagates with the IDs in a [`Context`]. A span is sent when
-//! it ends, shares the queue and datagrams of messages, and counts as a message in [`Stats`](crate::Stats).
+//! it ends. Spans use the same queue and datagrams as messages, and each counts as a message in
+//! [`Stats`](crate::Stats).
 mod baggage;
 mod context;
 mod current;
@@ -22,7 +23,7 @@ pub(crate) use current::{ids_of_current, is_in_use};
 pub(crate) use propagation::extract;
 pub(crate) use span::To;
 
-/// The most attributes, events and links (each) of a span. Further ones are dropped and counted.
+/// The limit on a span's attributes, on its events, and on its links. Further ones are dropped and counted.
 pub const SPAN_PARTS_MAX: u32 = 128;
 
 #[cfg(test)]

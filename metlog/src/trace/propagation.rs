@@ -1,4 +1,5 @@
-//! Extracts and injects W3C, Jaeger and B3 headers. Input is untrusted.
+//! Reads a trace context from a request's headers, and writes one to headers, in the formats of W3C, Jaeger and Zipkin
+//! (B3). Incoming headers are untrusted, so their number and size are limited.
 use super::baggage::{self, Item};
 use super::context::{Context, id};
 use super::w3c;
@@ -132,7 +133,7 @@ fn jaeger(headers: &[(&str, &str)]) -> Option<Context> {
     Some(remote(id(trace)?, id(span)?, Some(flags & 1 != 0 || is_debug), is_debug))
 }
 
-/// A B3 trace id has exactly 16 or 32 digits.
+/// Parses a B3 trace id, which has exactly 16 or 32 digits.
 fn b3_trace_id(text: &str) -> Option<[u8; 16]> {
     matches!(text.len(), 16 | 32).then(|| id(text))?
 }

@@ -1,4 +1,5 @@
-//! Open spans, which are sent when dropped.
+//! Spans in progress. A span collects attributes, events and links while its operation runs, and is sent when it is
+//! dropped.
 use super::baggage::Item;
 use super::context::Context;
 use super::{SPAN_PARTS_MAX, current, ids};
@@ -18,7 +19,7 @@ use std::time::Instant;
 const HAS_IS_REMOTE: u32 = 0x100;
 const IS_REMOTE: u32 = 0x200;
 
-/// A span's shared state.
+/// A span's state, which the `Span` shares with the stack of each thread that has entered the span.
 #[derive(Debug)]
 pub(super) struct Active {
     pub(super) context: Context,
@@ -65,8 +66,8 @@ impl To {
     }
 }
 
-/// One timed operation, which ends when dropped. It may move between threads and be held across `await`. It is the
-/// current span only while entered.
+/// One timed operation, which ends when the span is dropped. A span may move between threads and be held across
+/// `await`. A span is the thread's current span only while it is entered.
 ///
 /// An unsampled span only carries IDs, and is not sent.
 #[derive(Debug)]
@@ -81,7 +82,7 @@ impl Span {
         Span::start_with(to, parent, Vec::new(), name)
     }
 
-    /// Starts a span like [`Span::start`]. A root carries this baggage, and a child its parent's.
+    /// Starts a span like [`Span::start`]. A root span gets `baggage`, and a child gets its parent's baggage instead.
     pub(crate) fn start_with(to: To, parent: Option<&Context>, baggage: Vec<Item>, name: &str) -> Span {
         let sampling = to.with(|emitter| emitter.settings.sampling);
         let context = match parent {

@@ -3,8 +3,8 @@ use super::context::{Context, id};
 
 /// A `tracestate` with more members than this is invalid.
 const MEMBERS_MAX: usize = 32;
-/// The longest `tracestate` that is passed on. Members over [`MEMBER_BYTES_LONG`] are left out first, then the last
-/// ones.
+/// The longest `tracestate` that is passed on. A longer one is shortened by removing members: first those of more than
+/// [`MEMBER_BYTES_LONG`] bytes, and then others from the end.
 const STATE_BYTES_MAX: usize = 4_096;
 const MEMBER_BYTES_LONG: usize = 128;
 /// `tracestate` headers that are longer than this in total are ignored.
@@ -14,7 +14,7 @@ const PARENT_BYTES: usize = 55;
 const SAMPLED: u8 = 1;
 const RANDOM: u8 = 2;
 
-/// The context of a `traceparent`; `None` if it is invalid, and a new trace must begin.
+/// Parses a `traceparent` header; `None` if the header is invalid, in which case a new trace must begin.
 pub(super) fn parent(header: &str) -> Option<Context> {
     let header = header.trim_matches([' ', '\t']);
     let is_lower = |text: &str| text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
@@ -60,7 +60,7 @@ pub(super) fn state<'h>(headers: impl Iterator<Item = &'h str>) -> String {
             if !is_key(key) || !is_value(value) {
                 return String::new();
             }
-            // A key that is there already keeps its first value.
+            // If a key is repeated, its first value is kept.
             if members.iter().any(|known| known.split('=').next() == Some(key)) {
                 continue;
             }

@@ -1,12 +1,15 @@
-//! The output of decoding (rows, counts, values for the open window, and examples of refused input), and the
-//! [`InOrder`] interface to the state that decoding updates.
+//! The output of decoding, and the [`InOrder`] interface to the listener's state that decoding updates.
+//!
+//! The output is rows, counts, examples of refused input, and metric values for the *open window*, which is the
+//! interval whose values the listener is aggregating now. A journal *record* is a batch of datagrams that were written
+//! to the journal together.
 use crate::sample::{Sample, Value};
 use metlog_model::sent::TimerTypes;
 use metlog_model::table::Builders;
 use metlog_model::window::MetricKind;
 use metlog_wire::v1::{Header, Heartbeat};
 
-/// Maximum number of rejected input samples kept between drains.
+/// How many examples of refused input are kept until the listener takes them.
 pub const REJECTS_MAX: usize = 8;
 /// Maximum bytes kept of each rejected input.
 pub const REJECT_BYTES_MAX: usize = 256;
@@ -45,7 +48,7 @@ pub struct Total {
     pub start: u64,
     /// When the total was observed, ns since 1970 UTC.
     pub time: u64,
-    /// How many of the leading `numbers` can only grow, except at a reset.
+    /// How many entries at the start of `numbers` never decrease, unless the series is reset.
     pub growing: usize,
     /// The cumulative numbers, such as a count and a sum; NaN for a number that the sender did not give.
     pub numbers: Vec<f64>,
@@ -60,8 +63,8 @@ pub struct Total {
 pub struct SeriesId<'a> {
     /// The whole identity.
     pub bytes: &'a [u8],
-    /// The shorter identity under which [`super::Revision::First`] stored the series' total. A state file may still use
-    /// this identity.
+    /// The shorter identity that [`super::Revision::First`] used for the same series. The listener's saved state may
+    /// still hold the series' total under this identity.
     pub first_revision: &'a [u8],
 }
 
@@ -103,7 +106,7 @@ pub trait InOrder {
         self.add(sample)
     }
 
-    /// Like [`InOrder::increase`], by the rules of [`super::Revision::First`].
+    /// Like [`InOrder::increase`], but follows the older decoding rules of [`super::Revision::First`].
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
@@ -113,8 +116,9 @@ pub trait InOrder {
         Ok(Delta { since: total.start, by: total, is_whole: true })
     }
 
-    /// Records the total of one writer of a cumulative series, and returns the increase since that writer's previous
-    /// total. Writers are distinguished by their start times.
+    /// Records the latest total from one writer of a cumulative series, and returns the increase since that writer's
+    /// previous total. A *writer* is one process that reports the series; writers are distinguished by their start
+    /// times.
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
@@ -122,8 +126,8 @@ pub trait InOrder {
         self.grown(series.bytes, total, received_at)
     }
 
-    /// Like [`InOrder::increase`], by the rules of [`super::Revision::Third`]. Also returns true if the new total is
-    /// exactly the total of the writer's previous row plus the increase.
+    /// Like [`InOrder::increase`], but follows the rules of [`super::Revision::Third`]. The returned flag is true if
+    /// adding the increase to the total of the writer's previous row gives exactly the new total.
     ///
     /// # Errors
     /// The same as for [`InOrder::increase`].
@@ -131,8 +135,8 @@ pub trait InOrder {
         Ok((self.increase(series, total, received_at)?, false))
     }
 
-    /// Checks a value that bypasses the open window against the window's limits on names and tags. Returns the host
-    /// name for the value's row.
+    /// Checks the name and tags of a value that becomes a row directly, without being aggregated. The limits are the
+    /// same as for aggregated values. Returns the host name for the value's row.
     ///
     /// # Errors
     /// The refusal reason.
@@ -140,7 +144,7 @@ pub trait InOrder {
         Ok("")
     }
 
-    /// Records a datagram of values and its line count.
+    /// Records that a datagram of metric values arrived with this many lines.
     fn packet(&mut self, lines: u64);
 
     /// Records that a line or a value was refused.
@@ -177,7 +181,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Counts an accepted row or value.
+    /// Counts one accepted message (a *fact*), which became a row or a value of the window.
     #[inline(always)]
     pub fn fact(&mut self) {
         self.received += 1;
@@ -240,8 +244,8 @@ pub struct Decoded {
     pub rows: Builders,
     /// The numbers of accepted and refused messages.
     pub counts: Counts,
-    /// Metric values from [`Format::decode`](crate::Format::decode), which runs out of order. [`Decoded::settle`] adds
-    /// these values to the window.
+    /// The metric values that [`Format::decode`](crate::Format::decode) found. That phase runs in any order, so the
+    /// values wait here until [`Decoded::settle`] adds them to the window in journal order.
     pub samples: Vec<OwnedSample>,
     /// Up to [`REJECTS_MAX`] samples of refused input.
     pub rejects: Vec<Reject>,

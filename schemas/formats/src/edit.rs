@@ -1,7 +1,7 @@
-//! Extracts messages and spans from datagrams, and writes changed ones back, for the listener's rules.
+//! Lets the listener's rules edit datagrams: extracts a datagram's messages and spans, and writes changed ones back.
 //!
-//! A datagram with a sequence number is kept even if no row is left, because the datagram would otherwise count as
-//! lost.
+//! A datagram with a sequence number is kept even if the rules remove all of its rows. Otherwise the listener would see
+//! a gap in the sender's sequence, and count the datagram as lost.
 use crate::metlog_json::{MetlogJson, objects};
 use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_message};
 use crate::otlp::{self, Signal};
@@ -37,7 +37,7 @@ pub enum Kind {
     Values,
 }
 
-/// The kind of a datagram with this code.
+/// The kind of a datagram. `code` is the code of the datagram's journal record, which names the format.
 pub fn kind(code: u8, datagram: &[u8]) -> Kind {
     const OTLP_LOGS: u8 = Signal::Logs.code();
     const OTLP_TRACES: u8 = Signal::Traces.code();
@@ -53,7 +53,8 @@ pub fn kind(code: u8, datagram: &[u8]) -> Kind {
     }
 }
 
-/// Converts a datagram into datagrams of other kinds that give the same rows.
+/// Converts a Jaeger, Zipkin or Scribe datagram into formats that can be edited and that give the same rows. Redaction
+/// does exactly that conversion, so this function redacts without any rules.
 pub fn convert(code: u8, datagram: &[u8]) -> Redacted {
     struct NoRules;
     impl Redactor for NoRules {

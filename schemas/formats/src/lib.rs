@@ -1,7 +1,8 @@
 //! The input formats: one folder per format, and one registry that all other code uses.
 //!
-//! A journal record's code determines which formats its datagrams may have. The first such format that recognises a
-//! datagram decodes it, in three phases:
+//! The listener writes input to its journal in *records*, each a batch of datagrams with a one-byte *code*. A whole
+//! request, such as an OTLP export, counts as one datagram. The code says which formats the datagrams may have. The
+//! first of those formats that recognises a datagram decodes the datagram, in three phases:
 //!
 //! ```text
 //! enter             in journal order   updates order-dependent state, such as senders' sequence numbers
@@ -51,7 +52,8 @@ pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// The first journal record code for new formats. Lower codes belong to the journal or predate the registry.
+/// The lowest journal record code that a new format may use. Lower codes are reserved for the journal's own records and
+/// for the oldest formats.
 pub const CODE_FIRST_NEW: u8 = 16;
 
 /// How datagrams of a format arrive.
@@ -99,8 +101,8 @@ pub trait Format {
     /// True if a datagram is a whole request of any length, with its structure already validated; false if it is a
     /// socket datagram.
     const IS_WHOLE: bool = false;
-    /// True if intake must put an [`Arrival`] in front of each message. Stream connections of such a format are split
-    /// into single messages as in RFC 6587, by [`syslog::Framer`].
+    /// True if the listener must put an [`Arrival`] in front of each message when it receives the message. Stream
+    /// connections of such a format are split into single messages as in RFC 6587, by [`syslog::Framer`].
     const NEEDS_ARRIVAL: bool = false;
     /// The sockets that the format arrives on. If formats share a code, only one of them lists the sockets.
     const SOCKETS: &'static [Socket];
@@ -140,7 +142,7 @@ macro_rules! formats {
         pub struct Scratch {
             /// Decoding options.
             pub options: Options,
-            /// The rules to decode by.
+            /// The version of the decoding rules that applies to the record.
             pub revision: Revision,
             /// The constant fields that the listener adds to all rows of the record.
             pub constants: Vec<(String, String)>,
@@ -148,7 +150,7 @@ macro_rules! formats {
         }
 
         impl Scratch {
-            /// Starts a record, restarting the entry indices.
+            /// Resets every format's scratch space for a new journal record, whose datagrams are indexed from 0 again.
             pub fn begin(&mut self) {
                 $($(#[$attribute])* self.$module.begin();)*
             }
@@ -318,7 +320,7 @@ pub enum Revision {
 }
 
 impl From<u32> for Revision {
-    /// A newer program's journal is read by the newest rules known.
+    /// Reads a revision's number. A number from a newer program maps to the newest revision that this program knows.
     fn from(number: u32) -> Revision {
         match number {
             ..=1 => Revision::First,

@@ -1,7 +1,7 @@
 //! One statsd value, as any format hands it to the aggregator.
 use metlog_model::window::MetricKind;
 
-/// What was measured.
+/// The value of a sample.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Value<'a> {
     /// A finite number.
@@ -12,21 +12,24 @@ pub enum Value<'a> {
     Member(&'a [u8]),
 }
 
-/// One value. `name` and `tags` are raw bytes: the name may still contain Graphite (`;a=b`), InfluxDB (`,a=b`),
-/// librato (`#a=b`) or SignalFx (`[a=b]`) tags, and `tags` is the text after `|#`, or empty. Kind, name and tags form the raw identity of a
-/// series; `statsd::canonical` gives the real one.
+/// One metric value, borrowed from the input.
+///
+/// `name` and `tags` are raw bytes, as they were sent. The name may still contain tags in the syntax of Graphite
+/// (`;a=b`), InfluxDB (`,a=b`), librato (`#a=b`) or SignalFx (`[a=b]`). One series can therefore have several
+/// spellings; `statsd::canonical` converts them all to the same name and tags.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Sample<'a> {
-    /// Never empty.
+    /// The metric's name as it was sent, which is never empty.
     pub name: &'a [u8],
-    /// Not checked.
+    /// The text after `|#` in a statsd line, or empty. The text has not been validated.
     pub tags: &'a [u8],
     /// The metric kind.
     pub kind: MetricKind,
     /// The value.
     pub value: Value<'a>,
-    /// Above 0 and finite; nearly always at most 1. Ignored for gauges and sets.
+    /// The sample rate, which is finite, above 0, and nearly always at most 1. Gauges and sets ignore the rate.
     pub rate: f64,
-    /// True if its line has DogStatsD-only sections: `|#tags`, `|T…`, `|c:…`, `|e:…`, `|card:…`.
+    /// True if the value's line has a section that only DogStatsD defines: `|#tags`, `|T…`, `|c:…`, `|e:…` or
+    /// `|card:…`.
     pub is_dogstatsd: bool,
 }

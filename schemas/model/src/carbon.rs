@@ -1,12 +1,19 @@
-//! Carbon metric names: maps a window's series to the paths of its points, for the sink that writes them and the read
-//! side that serves them from the `metrics` table. Names follow etsy's statsd (`backends/graphite.js`).
+//! Graphite's names for metrics. A series yields several statistics per window, and each statistic has a dotted path:
+//!
+//! ```text
+//! counter logins   stats.counters.logins.rate, stats.counters.logins.count
+//! timer db         stats.timers.db.mean, stats.timers.db.upper, ...
+//! ```
+//!
+//! The sink that writes to carbon, Graphite's storage daemon, and the Graphite API that reads the `metrics` table both
+//! use this file. The names follow etsy's statsd (`backends/graphite.js`).
 use crate::window::MetricKind;
 
 /// How names are built.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Naming {
-    /// Prefix of every name, followed by a dot; `{hostname}` in it is the window's host, with dots replaced by `_`.
-    /// Empty: none.
+    /// The prefix of every name; empty for none. A dot is added after the prefix. `{hostname}` stands for the
+    /// listener's host name, with its dots replaced by `_`.
     pub prefix: String,
     /// Uses statsd's original counter names, `stats.K` and `stats_counts.K`, instead of `stats.counters.K.rate` and
     /// `.count`.
@@ -30,7 +37,7 @@ pub enum Number {
     Lower,
     /// Sum of the samples.
     Sum,
-    /// Sum of their squares.
+    /// Sum of the squares of the samples.
     SumSquares,
     /// Mean.
     Mean,
@@ -41,11 +48,11 @@ pub enum Number {
 /// The path of one of a series' statistics: `prefix namespace name suffix tags`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Statistic {
-    /// `stats.timers.`
+    /// The part of the path before the series' name, such as `stats.timers.`.
     pub namespace: &'static str,
-    /// `.mean`
+    /// The part of the path after the series' name, such as `.mean`.
     pub suffix: &'static str,
-    /// Which number.
+    /// The statistic whose value is stored under this path.
     pub number: Number,
 }
 
@@ -122,8 +129,9 @@ pub fn tags<'t>(tags: impl IntoIterator<Item = (&'t str, &'t str)>) -> String {
     path
 }
 
-/// Cleans a name as statsd does: a run of whitespace becomes `_`, a slash becomes `-`, and control characters and
-/// other ASCII but letters, digits and `_ - . ; =` are removed. Unlike there, the rest of Unicode stays.
+/// Cleans text for a Graphite path, as etsy's statsd does. A run of whitespace becomes `_`, and `/` becomes `-`.
+/// Control characters are removed, and so are ASCII characters other than letters, digits and `_ - . ; =`. Unlike in
+/// etsy's statsd, characters beyond ASCII are kept.
 pub fn clean(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
     let mut in_space = false;
@@ -159,8 +167,9 @@ pub fn number(value: f64) -> String {
     }
 }
 
-/// Builds a key as etsy's server does: whitespace becomes `_`, `/` becomes `-`, and control characters and other ASCII
-/// outside `a-z A-Z 0-9 _ - . ; =` are removed. Unlike there, the rest of Unicode stays, so that such names do not merge.
+/// Sanitises a metric's name on arrival. This is the same as `clean`, except that whitespace is defined exactly as in
+/// JavaScript, the language of etsy's statsd. Characters beyond ASCII are kept, so that names in other scripts do not
+/// all become the same name.
 pub fn sanitise(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
     let mut after_space = false;

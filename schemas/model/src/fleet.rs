@@ -9,10 +9,11 @@ use arrow::error::ArrowError;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The directory of the listeners' announcements: beside the tables, where no other engine looks.
+/// The directory in the warehouse where each listener stores its *announcement*, a JSON file that tells its peers about
+/// it. The directory is beside the tables, where other query engines do not look.
 #[doc(hidden)]
 pub const ANNOUNCEMENTS: &str = "listeners";
-/// Rows may arrive at a listener this many µs late without a new announcement.
+/// How late a row may arrive at a listener, in µs, without the listener having to store a new announcement.
 #[doc(hidden)]
 pub const LATENESS_MICROS: i64 = 5 * 60 * SECOND;
 
@@ -22,10 +23,11 @@ pub fn announcement_key(listener: &str) -> String {
     format!("{ANNOUNCEMENTS}/{listener}.json")
 }
 
-/// Reads one count of a ledger.
+/// A function that reads one count from a ledger, which holds a listener's counts of received, stored and lost
+/// messages.
 pub type Count = fn(&Ledger) -> u64;
 
-/// The first of the [`counts`].
+/// The entries of [`counts`] that are fields of the ledger, which is all except `filtered`.
 pub const COUNTS: [(&str, Count); 9] = [
     ("received", |ledger| ledger.received),
     ("stored", |ledger| ledger.stored),
@@ -76,7 +78,7 @@ pub enum State {
 }
 
 impl State {
-    /// Its name in JSON and SQL.
+    /// The state's name in JSON and SQL.
     pub const fn name(self) -> &'static str {
         match self {
             State::Up => "up",
@@ -109,7 +111,8 @@ pub struct ListenerRow {
 }
 
 impl ListenerRow {
-    /// What an operator should know about the listener, if anything. Contains text from the warehouse.
+    /// A warning about the listener for an operator, if one is needed. The warning includes text that was read from the
+    /// warehouse.
     pub fn warning(&self) -> Option<String> {
         let name = &self.name;
         let held = self.report.ledger.held;
@@ -138,7 +141,7 @@ pub struct FleetStatus {
 }
 
 impl FleetStatus {
-    /// Sorts and sums the listeners.
+    /// Sorts the listeners by name, and adds up their ledgers.
     pub fn new(mut listeners: Vec<ListenerRow>, error: Option<String>) -> FleetStatus {
         listeners.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         let mut total = Ledger::default();
@@ -146,12 +149,12 @@ impl FleetStatus {
         FleetStatus { listeners, total, error }
     }
 
-    /// What needs attention.
+    /// The warnings for an operator: why the list may be incomplete, and each listener's own warning.
     pub fn warnings(&self) -> Vec<String> {
         self.error.iter().cloned().chain(self.listeners.iter().filter_map(ListenerRow::warning)).collect()
     }
 
-    /// The table `listeners`.
+    /// The listeners as a batch of the SQL table `listeners`.
     ///
     /// # Errors
     /// If Arrow refuses the columns, which would be a bug.

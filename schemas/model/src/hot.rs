@@ -1,4 +1,5 @@
-//! Hot rows: the rows that a listener has accepted but not yet stored. The write side passes them to the read side.
+//! *Hot rows* are the rows that a listener has accepted but not yet stored in the warehouse. The listener hands them to
+//! queries through the types in this file, so that a query sees the newest data.
 use crate::table::TableMap;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -11,8 +12,9 @@ use std::sync::Arc;
 pub struct HotRows {
     /// The listener that holds these rows.
     pub listener: Arc<str>,
-    /// The snapshot has all rows of this segment and later ones. The store may have some of those rows too, so a reader
-    /// must skip this listener's objects from this segment on.
+    /// The number of the first journal segment in the snapshot, which has all rows of that segment and later ones. The
+    /// warehouse may already have some of those rows, so a reader must skip this listener's objects from this segment
+    /// on.
     pub first_segment: u64,
     /// Rows in memory.
     pub batches: TableMap<Vec<RecordBatch>>,
@@ -39,7 +41,7 @@ pub trait ColdSegment: Send + Sync {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 }
 
-/// Decodes the bytes of a [`ColdSegment`] into rows, given its description: blocking and CPU-bound.
+/// Decodes the bytes of a [`ColdSegment`] into rows, given the segment's description. The call blocks and is CPU-bound.
 pub type Decoder = Arc<dyn Fn(&str, &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> + Send + Sync>;
 
 impl fmt::Debug for HotRows {

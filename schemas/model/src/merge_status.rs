@@ -2,6 +2,8 @@
 //! `metlog status` show it.
 //!
 //! An *original* is an object that a listener wrote, as opposed to a merged object.
+//!
+//! A *compactor* is the task that merges many small originals into fewer large objects.
 use crate::time::SECOND;
 use crate::warehouse_status::WarehouseStatus;
 use serde::{Deserialize, Serialize};

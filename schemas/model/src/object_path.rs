@@ -9,12 +9,13 @@ use crate::time::{Hour, days_from_civil};
 /// Maximum length of a listener name.
 pub const LISTENER_BYTES_MAX: usize = 64;
 
-/// The listener name of merged objects.
+/// The name that stands in place of a listener's name in the keys of merged objects.
 #[doc(hidden)]
 pub const MERGED: &str = "metlog.merged";
 
-/// The listener names of guard objects, which mark that merged objects are replacing their inputs. One name sorts first
-/// and the other last, so a listing that overlaps a replacement sees at least one guard.
+/// The names that stand in place of a listener's name in the keys of *guards*. A guard is an object that exists while
+/// merged objects are replacing their inputs. One name sorts first and the other last, so a listing that runs during a
+/// replacement sees at least one guard.
 #[doc(hidden)]
 pub const GUARDS: [&str; 2] = ["0.metlog.guard", "zzzz.metlog.guard"];
 
@@ -95,8 +96,8 @@ pub fn is_listener_name(name: &str) -> bool {
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'.')
 }
 
-/// The listener name for objects of recovered rows. Such rows were set aside earlier, and cannot use the usual keys of
-/// their segment.
+/// The listener name in the keys of objects with recovered rows. Such rows could not be stored at first and were set
+/// aside, so the usual keys of their journal segment are not available to them.
 #[doc(hidden)]
 pub fn recovered_name(listener: &str) -> String {
     format!("{}{RECOVERED}", &listener[..listener.floor_char_boundary(LISTENER_BYTES_MAX - RECOVERED.len())])

@@ -100,7 +100,7 @@ impl Packed {
         if !bytes.is_ascii() {
             return StringArray::try_new(offsets, bytes, nulls);
         }
-        // SAFETY: the parts are those of a valid binary array, and any slice of ASCII is UTF-8.
+        // SAFETY: the offsets and bytes come from a valid binary array, and any slice of ASCII is valid UTF-8.
         Ok(unsafe { StringArray::new_unchecked(offsets, bytes, nulls) })
     }
 

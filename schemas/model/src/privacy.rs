@@ -1,10 +1,10 @@
-//! The interface between formats and privacy rules: a format passes in its messages and tags, and writes out what
-//! remains.
+//! The interface between input formats and privacy rules. Privacy rules mask or remove sensitive data before the input
+//! is written to the journal. A format passes its messages and tags to a `Redactor`, and encodes what remains.
 use crate::wire::Message;
 
 /// The refusal reason for a message that a rule drops.
 pub const DROPPED: &str = "privacy";
-/// The refusal reason for a message that may hide data covered by a rule where no rule can inspect it.
+/// The refusal reason for a message that the rules cannot fully inspect, and that may therefore hide sensitive data.
 pub const UNREADABLE: &str = "privacy_unreadable";
 /// The minimum length at which a redacted value is also searched for in other text. A shorter value may occur there by
 /// chance, so a match would not prove that the text has a copy.
@@ -37,7 +37,7 @@ pub trait Redactor {
 pub struct Redacted {
     /// The datagram to journal, if anything remains.
     pub datagram: Option<Vec<u8>>,
-    /// Data to journal in a different format than it arrived in, with that format's code.
+    /// Datagrams that redaction converted to another format, each with that format's journal record code.
     pub moved: Vec<(u8, Vec<u8>)>,
     /// Each refusal reason, with the number of messages refused for that reason.
     pub rejected: Vec<(&'static str, u64)>,

@@ -1,5 +1,7 @@
-//! Rows of `messages`, built column by column straight from the input bytes: the fast path never materialises a
-//! message. A row is started, filled in any order, and committed or rolled back.
+//! Builds rows of `messages` column by column, straight from the input bytes, so that no `Message` is allocated.
+//!
+//! A caller starts a row with `MessageRows::begin`, fills it in any order, and commits it. The values go into the
+//! columns at once. If a row is never committed, its values are removed when the next row begins.
 use crate::column::timestamp_type;
 use crate::packed::{KeySet, Packed, filled, list, map};
 use crate::streams::{StreamColumn, StreamId, with_type_of};
@@ -45,7 +47,7 @@ pub struct MessageRows {
     values: Packed,
     fields_end: Vec<i32>,
     streams: StreamColumn,
-    /// A row was begun and not committed, so the columns may hold parts of it.
+    /// True if a row was begun and not committed, so that the columns may hold parts of that row.
     has_open_row: bool,
     /// Set while the rows come from a journal record; see [`Order`].
     order: Option<Order>,
@@ -184,7 +186,8 @@ impl MessageRows {
         row.commit(received_at);
     }
 
-    /// Drains the committed rows into one batch, which is [compact](crate::streams) if rows share fields.
+    /// Drains the committed rows into one batch. If rows share fields, the batch is [compact](crate::streams): it holds
+    /// each set of shared fields only once.
     pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
         let [r#type, logger, hostname, payload, env_version] = &mut self.texts;
@@ -247,8 +250,9 @@ impl Row<'_> {
         self.rows.tokens.push(token);
     }
 
-    /// Adds a field. A duplicate key gets the first free name from `key#2` to `key#9`, then an unused number from 10
-    /// up. Nothing is lost, and a key repeated a thousand times needs no search each time.
+    /// Adds a field. If the row already has the key, the field is stored as `key#2`, `key#3` and so on, so no value is
+    /// lost. From `#10` on, the suffix comes from a counter of the row, so that a key that is repeated a thousand times
+    /// does not need a long search each time.
     pub fn field(&mut self, key: &str, value: &str) {
         if !self.insert_key(key) {
             self.insert_duplicate(key);
@@ -256,7 +260,7 @@ impl Row<'_> {
         self.rows.values.push(value);
     }
 
-    /// Adds the fields of a stream when the row is committed, after all others.
+    /// Gives the row a *stream*, a set of fields that many rows share. The stream's fields come after the row's own.
     #[doc(hidden)]
     #[inline]
     pub fn share(&mut self, stream: StreamId) {

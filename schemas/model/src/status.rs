@@ -1,6 +1,17 @@
-//! A listener's status, as the server sends it and the web UI and the commands read it.
+//! A listener's status, as the server sends it and as the web UI and the commands read it.
 //!
-//! The field names are a stable API. A missing field reads as its default, so that an older server can be watched.
+//! The central type is the *ledger*, which accounts for every message that the listener has received:
+//!
+//! ```text
+//! received = rejected + filtered + dropped + stored + set_aside + held
+//! ```
+//!
+//! The field names are a stable API. A missing field reads as its default, so that an older server's status can be
+//! read.
+//!
+//! `SinkRow` describes one output of the listener, `JournalRow` the journal in which messages wait on disk, and
+//! `SenderRow` one process that sends to the listener. A *segment* is one file of the journal, and is *sealed* once
+//! nothing more is written to it.
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::error::ArrowError;
 use serde::{Deserialize, Serialize};
@@ -48,7 +59,8 @@ pub struct Ledger {
     pub dropped_by_kernel: u64,
 }
 
-/// Before a rule's name, the key under which the messages that it drops are counted among the reasons.
+/// The prefix of the keys in `rejected_by_reason` that count the messages filtered out by a rule. The rule's name
+/// follows the prefix.
 pub const FILTERED: &str = "filtered:";
 
 /// A ledger in JSON, where what rules have dropped has fields of its own.
@@ -111,12 +123,14 @@ impl From<LedgerDocument> for Ledger {
 }
 
 impl Ledger {
-    /// True if each message is in exactly one column.
+    /// True if every received message is counted exactly once: as rejected, filtered, dropped, stored, set aside or
+    /// held.
     pub fn is_balanced(&self) -> bool {
         self.received == self.rejected + self.filtered() + self.dropped + self.stored + self.set_aside + self.held
     }
 
-    /// Dropped by a rule, as its operator wants: neither lost nor rejected.
+    /// The messages that the operator's rules have dropped on purpose. These messages count as neither lost nor
+    /// rejected.
     pub fn filtered(&self) -> u64 {
         self.filtered_by_rule().fold(0, |sum, (_, count)| sum.saturating_add(count))
     }
@@ -126,7 +140,7 @@ impl Ledger {
         self.rejected_by_reason.iter().filter_map(|(key, count)| Some((key.strip_prefix(FILTERED)?, *count)))
     }
 
-    /// `rejected`, by reason.
+    /// The counts of `rejected` by reason, without the messages that rules have filtered out.
     pub fn rejections(&self) -> impl Iterator<Item = (&str, u64)> {
         let reasons = self.rejected_by_reason.iter().filter(|(key, _)| !key.starts_with(FILTERED));
         reasons.map(|(reason, count)| (reason.as_str(), *count))
@@ -156,7 +170,8 @@ impl Ledger {
         self.rejected
     }
 
-    /// Everything that was accepted or sent and is not where it should be.
+    /// The counts of data that was sent or accepted but will not reach the store. In order: `dropped_by_kernel`,
+    /// `lost`, `dropped`, `dropped_by_clients` and `set_aside`.
     pub fn losses(&self) -> [u64; 5] {
         [self.dropped_by_kernel, self.lost, self.dropped, self.dropped_by_clients, self.set_aside]
     }
@@ -227,7 +242,7 @@ pub struct SenderRow {
 }
 
 impl SenderRow {
-    /// The table `senders`.
+    /// The senders as a batch of the SQL table `senders`.
     ///
     /// # Errors
     /// If Arrow refuses the columns, which would be a bug.

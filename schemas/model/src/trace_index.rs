@@ -1,15 +1,16 @@
 //! The trace index: finds the `spans` objects that hold a trace, without needing a time.
 //!
-//! It is stored as Parquet next to the tables, in `trace_index/<listener>-<level>-<first>-<last>.parquet`, with one row
-//! per trace and object, sorted by trace. A segment's spans produce one level 0 object, built from its rows alone and
-//! named after its number. A listener merges [`MERGED_AT_ONCE`] objects of one level into a next-level object that
-//! covers the same segments, and only then deletes them. So there are few objects however many segments exist, and a
-//! trace can always be found. Readers that see both use [`current`].
+//! The index is stored as Parquet next to the tables, in `trace_index/<listener>-<level>-<first>-<last>.parquet`, with
+//! one row per trace and object, sorted by trace. The spans of each journal segment produce one index object of level
+//! 0, which is named after the segment's number. A listener merges [`MERGED_AT_ONCE`] objects of one level into a
+//! next-level object that covers the same segments, and only then deletes the inputs. So there are few objects however
+//! many segments exist, and a trace can always be found. A reader whose listing has both the inputs and the result uses
+//! [`current`] to skip the inputs.
 //!
 //! In a fleet, a compactor merges the listeners' objects into *shards*. Their names begin with `metlog.shard`, and they
 //! have a fourth column, `listener`.
 //!
-//! It is not a SQL table, because other engines would see rows twice during a merge.
+//! The index is not a SQL table, because other engines would see rows twice during a merge.
 use crate::object_path::is_listener_name;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use std::sync::{Arc, LazyLock};
@@ -18,7 +19,7 @@ use std::sync::{Arc, LazyLock};
 pub const FOLDER: &str = "trace_index";
 /// How many objects of one level are merged into one of the next.
 pub const MERGED_AT_ONCE: usize = 16;
-/// Objects that total more bytes than this are not merged: at that size, a few are as good as one.
+/// Objects that total more bytes than this are not merged, because merging such large objects saves readers little.
 pub const MERGED_BYTES_MAX: u64 = 64 << 20;
 /// The placeholder hour for spans in the unknown partition.
 pub const UNKNOWN_HOUR: i64 = -1;
@@ -105,7 +106,8 @@ pub fn to_merge(objects: &[(IndexPath, u64)]) -> Option<(Vec<IndexPath>, IndexPa
             let inputs: Vec<IndexPath> = group.iter().map(|(path, _)| path.clone()).collect();
             let (Some(first), Some(last)) = (inputs.first(), inputs.last()) else { continue };
             let merged = IndexPath { level: level + 1, last: last.last, ..first.clone() };
-            // A higher-level object in between would appear to be covered, and be skipped.
+            // The group is not merged if an object of a higher level overlaps its range of segments. One of the two
+            // objects could then appear to be covered by the other, and readers would skip it.
             let between =
                 |path: &IndexPath| path.level > level && merged.first <= path.last && path.first <= merged.last;
             if bytes <= MERGED_BYTES_MAX && !objects.iter().any(|(path, _)| between(path)) {

@@ -6,7 +6,7 @@ use crate::time::SECOND;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// From this many originals that also have a copy, a warning recommends `warehouse.replace_after`.
+/// Once this many originals are kept beside their copies, a warning recommends the setting `warehouse.replace_after`.
 const COPIED_ORIGINALS_MAX: u64 = 100_000;
 
 /// The warehouse as the last pass of a compactor found it.

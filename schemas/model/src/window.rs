@@ -1,11 +1,11 @@
-//! A closed window: a few seconds of aggregated statsd values, ready for any sink.
+//! A closed *window*: the statsd values of one flush interval, aggregated per series and ready for any sink.
 //!
 //! Field names follow etsy's statsd; `table` defines how a window becomes rows of `metrics`.
 use std::sync::Arc;
 
 /// The names of the counters in which a listener records what clients lost: datagrams that never arrived, and messages
-/// and values that were never sent. The tag `logger` identifies the clients. The names have no dot, so that no service
-/// owns them by prefix.
+/// and values that were never sent. The tag `logger` identifies the clients. The names have no dot, because the text
+/// before a dot would be taken as the service that owns the metric.
 pub const LOSS_COUNTERS: [&str; 2] = ["metlog_lost_datagrams", "metlog_dropped_by_clients"];
 
 /// The type of a statsd metric, which determines how its values are aggregated.

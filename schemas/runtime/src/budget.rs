@@ -2,7 +2,7 @@
 //!
 //! Memory for work that can still be refused is **reserved** before use, for as long as the [`Reservation`] lives.
 //! Memory for data that is already accepted is **measured** or **charged**, which cannot fail but leaves less to
-//! reserve. Each use that a client can drive up is limited to a [share](Budget::share), so that no use starves the
+//! reserve. Each use that clients can increase is limited to a [share](Budget::share), so that no use starves the
 //! others.
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,11 +16,11 @@ pub enum Use {
     Requests,
     /// Rows of the segment being written.
     Rows,
-    /// Rows waiting for the store.
+    /// Rows of sealed journal segments that are waiting to be stored.
     Waiting,
     /// Series, and values of the open window.
     Series,
-    /// Datagram senders.
+    /// The listener's record of each process that sends datagrams.
     Senders,
     /// Rows that live readers have not consumed yet.
     Live,
@@ -44,7 +44,7 @@ impl Use {
         Use::Sinks,
     ];
 
-    /// The use's name in metrics.
+    /// The label for this use in the listener's own metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Use::Intake => "intake",
@@ -90,13 +90,15 @@ impl Budget {
         Budget(Arc::new(Inner { bytes_max, used, refused, reserving }))
     }
 
-    /// Reserves bytes until the reservation is dropped. If too few are left, counts a refusal and returns `None`.
+    /// Reserves bytes for the use `of`, until the reservation is dropped. If too few bytes are left, counts a refusal
+    /// and returns `None`.
     pub fn reserve(&self, of: Use, bytes: u64) -> Option<Reservation> {
         let mut reservation = Reservation { budget: self.clone(), of, bytes: 0 };
         reservation.grow(bytes).then_some(reservation)
     }
 
-    /// Takes bytes even if that exceeds the budget. This is for work that frees memory when it ends.
+    /// Reserves bytes even if that exceeds the budget. This is for work that must not be refused, because finishing the
+    /// work frees memory.
     pub fn charge(&self, of: Use, bytes: u64) -> Reservation {
         self.0.used[of as usize].fetch_add(bytes, Ordering::Relaxed);
         Reservation { budget: self.clone(), of, bytes }
@@ -164,7 +166,8 @@ impl Reservation {
         self.bytes
     }
 
-    /// Grows the reservation to `bytes`. If too few are left, leaves it unchanged, counts a refusal and returns false.
+    /// Grows the reservation to `bytes` in total. If too few bytes are left, leaves the reservation unchanged, counts a
+    /// refusal and returns false.
     pub fn grow(&mut self, bytes: u64) -> bool {
         let more = bytes.saturating_sub(self.bytes);
         let inner = &self.budget.0;

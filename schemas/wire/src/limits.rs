@@ -1,4 +1,4 @@
-//! The sizes that must agree everywhere, each with its unit in its name.
+//! The size limits and ports on which clients and listeners must agree. Each size has its unit in its name.
 
 /// Largest batch a client sends unless configured otherwise: one Ethernet frame.
 pub const DATAGRAM_BYTES_DEFAULT: usize = 1_432;

@@ -1,10 +1,10 @@
-//! Validating, comparing, copying and searching short strings, a word at a time and inlined.
+//! Fast, inlined functions that validate, compare, copy and search short strings, eight bytes (one *word*) at a time.
 //!
 //! Names, keys and tokens have a few bytes each, so the call into `from_utf8` or libc costs more than the work. A
 //! string of 4 to 32 bytes is handled as two pieces that may overlap: `logins` is `logi` and `gins`.
 //!
-//! Comparing reads nothing from an empty slice: glibc's AVX-512 `memcmp` does a masked load from its dangling pointer,
-//! which is slow on some processors.
+//! `equal` also avoids a slow case of `==`: for an empty slice, glibc's AVX-512 `memcmp` does a masked load from the
+//! slice's dangling pointer, which is slow on some processors.
 use std::mem::MaybeUninit;
 use std::str::Utf8Error;
 
@@ -18,7 +18,7 @@ pub fn utf8(bytes: &[u8]) -> Result<&str, Utf8Error> {
     if fold(bytes, bytes, |word, _| word) & u64::from_ne_bytes([0x80; 8]) != 0 {
         return std::str::from_utf8(bytes);
     }
-    // SAFETY: `fold` covers every byte and none has its high bit set, so they are ASCII, which is valid UTF-8.
+    // SAFETY: `fold` covers every byte, and no byte has its high bit set. So the bytes are ASCII, which is valid UTF-8.
     Ok(unsafe { std::str::from_utf8_unchecked(bytes) })
 }
 
@@ -35,10 +35,11 @@ pub fn equal(a: &[u8], b: &[u8]) -> bool {
     reason = "a `Vec` cannot safely be grown by overlapping writes; see `agrees_with_the_standard_library`"
 )]
 pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
-    /// Copies all of `N` to `2 * N` bytes, as two pieces that may overlap.
+    /// Copies a slice of between `N` and `2 * N` bytes, as its first `N` and its last `N` bytes, which may overlap.
     #[inline(always)]
     fn copy<const N: usize>(to: &mut [MaybeUninit<u8>], bytes: &[u8]) {
-        // The pieces are read by value, or the compiler merges the copies of all sizes into one call of `memcpy`.
+        // The pieces are read into arrays first. Otherwise the compiler would merge the copies of all sizes into one
+        // call of `memcpy`.
         let piece = |at: usize| std::array::from_fn::<_, N, _>(|nth| bytes[at..][..N][nth]);
         let last = bytes.len() - N;
         let head = piece(0);
@@ -74,8 +75,12 @@ pub fn repeat_tail<T: Copy>(items: &mut Vec<T>, start: usize, times: usize) {
     }
 }
 
-/// The position of the first byte that `matches` marks. `matches` gets eight bytes as a word, and combines the results
-/// of [`is_byte`] and [`is_below`] with `|`.
+/// The position of the first byte that `matches` selects. `matches` gets eight bytes as a little-endian word, and
+/// *marks* a byte by setting that byte's high bit in the result. Build it from [`is_byte`] and [`is_below`]:
+///
+/// ```text
+/// find(b"hits:1|c", |word| is_byte(word, b':') | is_byte(word, b'|'))   returns Some(4)
+/// ```
 #[inline(always)]
 pub fn find(bytes: &[u8], matches: impl Fn(u64) -> u64) -> Option<usize> {
     let (words, rest) = bytes.as_chunks();
@@ -88,19 +93,22 @@ pub fn find(bytes: &[u8], matches: impl Fn(u64) -> u64) -> Option<usize> {
     rest.iter().position(|byte| matches(u64::from(*byte)) & 0x80 != 0).map(|at| 8 * words.len() + at)
 }
 
-/// Marks the first byte of a word that equals `byte`, and maybe later ones.
+/// Sets the high bit of the first byte of `word` that equals `byte`. Later bytes may be marked falsely, so only the
+/// first mark is reliable.
 #[inline(always)]
 pub fn is_byte(word: u64, byte: u8) -> u64 {
     is_below(word ^ u64::from_ne_bytes([byte; 8]), 1)
 }
 
-/// Marks the first byte of a word that is less than `limit`, and maybe later ones. `limit` is at most 128.
+/// Sets the high bit of the first byte of `word` that is less than `limit`, which must be at most 128. Later bytes may
+/// be marked falsely, so only the first mark is reliable.
 #[inline(always)]
 pub fn is_below(word: u64, limit: u8) -> u64 {
     word.wrapping_sub(u64::from_ne_bytes([limit; 8])) & !word & u64::from_ne_bytes([0x80; 8])
 }
 
-/// The bitwise or of `combine` over words that together cover two slices of one length. The last word may overlap.
+/// Splits two slices of equal length into words, calls `combine` on each pair of corresponding words, and returns the
+/// bitwise OR of the results. The words cover every byte, and may overlap.
 #[inline(always)]
 fn fold(a: &[u8], b: &[u8], combine: impl Fn(u64, u64) -> u64) -> u64 {
     let long = |a: &[u8; 8], b: &[u8; 8]| combine(u64::from_ne_bytes(*a), u64::from_ne_bytes(*b));
@@ -119,7 +127,8 @@ fn fold(a: &[u8], b: &[u8], combine: impl Fn(u64, u64) -> u64) -> u64 {
     pieces.unwrap_or(u64::MAX)
 }
 
-/// Combines the first `N` bytes of both slices, and the last `N`; `None` if the slices are shorter than `N`.
+/// Calls `combine` on the first `N` bytes of both slices and on their last `N` bytes, and returns the bitwise OR;
+/// `None` if the slices are shorter than `N`.
 #[inline(always)]
 fn ends<const N: usize>(a: &[u8], b: &[u8], combine: impl Fn(&[u8; N], &[u8; N]) -> u64) -> Option<u64> {
     Some(combine(a.first_chunk()?, b.first_chunk()?) | combine(a.last_chunk()?, b.last_chunk()?))

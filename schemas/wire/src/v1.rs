@@ -2,8 +2,9 @@
 //!
 //! The reader borrows from the datagram and allocates nothing. Numbers are little-endian; a *varint* is
 //! unsigned LEB128 of at most ten bytes; a *text* is a varint length and that many bytes of UTF-8; a
-//! *name* is one length byte and that many bytes of UTF-8. A header or frame is read to its end before its strings are
-//! checked, so one that is both cut off and not UTF-8 is refused as cut off.
+//! *name* is one length byte and that many bytes of UTF-8. A datagram is a header followed by *frames*, each holding
+//! one message, span or mesh result. A header or frame is read to its end before its strings are checked, so input that
+//! is both truncated and not UTF-8 is refused as truncated.
 //!
 //! ```
 //! use metlog_wire::v1::{Datagram, Draft, Encoder};
@@ -84,7 +85,8 @@ impl Refusal {
 pub struct Header<'a> {
     /// Random identity of the sending process; a fork gets its own.
     pub sender: u64,
-    /// Counts this sender's datagrams from 0: a gap is a loss.
+    /// The datagram's number among this sender's datagrams, from 0. A gap in the numbers shows that datagrams were
+    /// lost.
     pub sequence: u64,
     /// When the datagram's first message was added, µs since 1970 UTC. Message times are relative to this time.
     pub opened_at: i64,
@@ -94,7 +96,7 @@ pub struct Header<'a> {
     pub pid: u32,
     /// The sending host.
     pub hostname: &'a str,
-    /// The logger of every message that names none.
+    /// The default logger, for messages that do not name their own.
     pub logger: &'a str,
     /// The id of the key that signed the datagram, if any.
     pub key_id: Option<&'a str>,
@@ -227,7 +229,7 @@ impl<'a> Datagram<'a> {
         Frames { header: self.header, rest: self.frames }
     }
 
-    /// Iterates over the messages as a message-only reader would, treating any other frame as an unknown version.
+    /// Iterates over the messages. A frame of any other kind, such as a span, gives `Refusal::UnknownVersion`.
     pub fn messages(&self) -> Messages<'a> {
         Messages { header: self.header, rest: self.frames }
     }
@@ -272,7 +274,8 @@ impl<'a> Iterator for Frames<'a> {
         Some(match body.first().map_or(0, |flags| flags & MESSAGE_UNKNOWN) {
             0 => read_message(body, &self.header).map(Frame::Message),
             ping::FRAME_PING => ping::read(body, &self.header),
-            // A frame with both bits set is a span from a later version, and is refused as such.
+            // The two high bits select the kind of frame. Having both set is reserved for a later version, and the span
+            // reader refuses such a frame as an unknown version.
             _ => span::read(body, &self.header).map(Frame::Span),
         })
     }
@@ -336,7 +339,7 @@ fn read_header<'a>(reader: &mut Reader<'a>, signed: bool) -> Result<Header<'a>, 
     })
 }
 
-/// Bytes after a frame's last value are ignored, since a later version may add values there.
+/// Parses a message's frame. Bytes after the last value are ignored, because a later version may add values there.
 #[inline(always)]
 fn read_message<'a>(body: &'a [u8], header: &Header<'a>) -> Result<MessageView<'a>, Refusal> {
     let mut reader = Reader::new(body);
@@ -393,7 +396,7 @@ fn mac_of(key: &[u8]) -> Hmac<Sha256> {
     Hmac::<Sha256>::new_from_slice(key).unwrap_or_else(|_| unreachable!("HMAC takes a key of any length"))
 }
 
-/// A key and the name a listener knows it by.
+/// A secret key for signing datagrams, and the name by which a listener looks the key up.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SigningKey {
     /// The key's name, of at most [`NAME_BYTES_MAX`](crate::limits::NAME_BYTES_MAX) bytes.

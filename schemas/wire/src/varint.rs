@@ -1,7 +1,7 @@
-//! Unsigned numbers of variable length, as the wire format, protobuf, Thrift, Parquet and Avro write them: seven bits
-//! to a byte, the lowest first, with the high bit set in every byte but the last.
+//! Varints: unsigned numbers of variable length, as the wire format, protobuf, Thrift, Parquet and Avro write them.
+//! Each byte holds seven bits, the lowest first, and every byte but the last has its high bit set. 300 is `ac 02`.
 
-/// The length of the largest number.
+/// The most bytes that a `u64` takes as a varint.
 pub const BYTES_MAX: usize = 10;
 
 /// Appends a number.

@@ -1,4 +1,5 @@
-//! Decodes a Thrift `Batch` straight into columns. Source: jaeger-idl, thrift/jaeger.thrift.
+//! Decodes Jaeger's Thrift `Batch` straight into the columns of `spans`. The numbers in the `match` arms are the field
+//! ids in jaeger-idl, thrift/jaeger.thrift.
 use super::tags::{self, DerivedColumns};
 use crate::thrift::{Error, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
@@ -6,7 +7,7 @@ use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
 use std::borrow::Cow;
 
 const NANOS_PER_MICRO: u64 = 1_000;
-/// The span flag shared with W3C trace flags: sampled.
+/// The bit of Jaeger's span flags that means "sampled". W3C's trace flags use the same bit.
 const FLAG_SAMPLED: i32 = 1;
 
 /// Readers positioned at a batch's process and at its spans, which may come in either order.
@@ -44,7 +45,8 @@ pub(super) fn count<'a, P: Protocol<'a>>(from: &mut P) -> Result<u64> {
     }
 }
 
-/// Decodes a batch. Readable spans become rows; everything after an error is refused, using the claimed span count.
+/// Decodes a batch into rows. After a Thrift error the rest of the batch is unreadable, so the remaining spans are
+/// counted as refused, using the span count that the batch claims.
 pub(super) fn decode<'a, P: Protocol<'a>>(mut from: P, at: Entry, out: &mut Decoded) {
     let bytes = from.rest();
     let found = parts(&mut from).and_then(|parts| {
@@ -200,7 +202,7 @@ pub(super) fn write_link(kind: Reference, trace: &[u8], span: &[u8], row: &mut S
     row.link(trace, span, "", 0, 0).link_attribute("opentracing.ref_type", Value::Str(word));
 }
 
-/// How one span relates to another.
+/// The kind of a reference from one span to another, as in OpenTracing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reference {
     ChildOf,

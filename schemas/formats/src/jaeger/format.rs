@@ -42,7 +42,7 @@ impl Format for Jaeger {
         count.unwrap_or(1).max(1)
     }
 
-    /// The format has no signatures, and none are required.
+    /// Accepts every datagram, because Jaeger's protocols have no signatures.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }
@@ -53,7 +53,8 @@ impl Format for Jaeger {
             Some(&PROTO) => None,
             _ => sender::stub::<Binary<'_>>(datagram),
         };
-        // The stub keeps the batch's sequence number in the journal, so that the batch does not count as lost.
+        // Redaction moves the spans to another format. The stub is a batch without spans that keeps the original
+        // batch's sequence number in the journal, so that the batch does not count as lost.
         Redacted { datagram: stub, ..crate::spans::redact::<Jaeger>(datagram, rules) }
     }
 
@@ -78,7 +79,7 @@ impl Format for Jaeger {
     }
 }
 
-/// The method that a datagram calls.
+/// The Thrift method that a datagram calls: `emitBatch` or `emitZipkinBatch`.
 enum Method {
     Batch,
     Zipkin,
@@ -92,7 +93,7 @@ fn argument<'a, P: Protocol<'a>>(from: &mut P, expected: FieldType) -> Result<()
     }
 }
 
-/// Reads the method, leaving the input at its argument. `Err(None)` means an unknown method.
+/// Reads a Thrift call's header, and leaves the input at the call's argument. `Err(None)` means an unknown method.
 fn call<'a, P: Protocol<'a>>(from: &mut P) -> Result<Method, Option<Error>> {
     let Call { name, .. } = from.call().map_err(Some)?;
     match name {

@@ -1,8 +1,8 @@
-//! Jaeger as its clients, agents and collectors send it: `emitBatch` in Thrift compact and binary, the old
-//! `emitZipkinBatch`, and `PostSpans` in protobuf. The first byte says which one it is.
+//! Decodes spans from Jaeger's clients, agents and collectors: `emitBatch` in Thrift's compact and binary protocols,
+//! the old `emitZipkinBatch`, and `PostSpans` in protobuf. A datagram's first byte identifies the encoding.
 //!
-//! Tags, logs and references keep their original order and types, so the Jaeger API shows them as Jaeger would; the
-//! `kind`, `status` and `sampling_probability` columns are derived from them.
+//! Tags, logs and references keep their original order and types, so that metlog's Jaeger API shows a span as Jaeger
+//! would. The columns `kind`, `status` and `sampling_probability` are derived from the tags.
 mod batch;
 mod format;
 mod proto;

@@ -1,4 +1,5 @@
-//! The Jaeger collector's protobuf `PostSpansRequest`. Source: jaeger-idl, proto/api_v2/{collector,model}.proto.
+//! Decodes the Jaeger collector's protobuf `PostSpansRequest` into rows of `spans`. The field numbers are those in
+//! jaeger-idl, proto/api_v2/{collector,model}.proto.
 use super::batch::{Reference, rows, write_flags, write_link};
 use super::tags::{self, DerivedColumns};
 use crate::otlp::proto::{Cursor, Malformed, Value as Field};
@@ -9,7 +10,7 @@ use std::borrow::Cow;
 const REASON: &str = "jaeger_bad_protobuf";
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// The messages in a field, up to the first error.
+/// Iterates over the values of the length-delimited field with this number, and stops at the first protobuf error.
 pub(super) fn each(message: &[u8], field: u32) -> impl Iterator<Item = &[u8]> {
     let mut cursor = Cursor::new(message);
     std::iter::from_fn(move || {
@@ -27,7 +28,8 @@ pub(super) fn count(request: &[u8]) -> u64 {
     each(request, 1).map(|batch| each(batch, 1).count() as u64).sum()
 }
 
-/// Each span becomes a row or is refused individually; invalid protobuf ends the batch.
+/// Decodes a request. Each span becomes a row or is refused individually; invalid protobuf between spans ends the
+/// batch.
 pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
     let mut cursor = Cursor::new(request);
     loop {

@@ -1,10 +1,11 @@
-//! Collector requests, validated as a whole before any part is accepted.
+//! Validates the structure of requests to Jaeger's collector, before any span of a request is accepted.
 use super::proto::each;
 use crate::otlp::proto::Cursor;
 use crate::thrift::write::{Writer, call, code};
 use crate::thrift::{Binary, Error, FieldType, Protocol, Result};
 
-/// Wraps a binary Thrift `Batch`, as collectors accept over HTTP, in a datagram envelope.
+/// Wraps a binary Thrift `Batch`, which collectors accept over HTTP, in an `emitBatch` call, so that the batch can be
+/// decoded like a datagram.
 ///
 /// # Errors
 /// If the bytes are not exactly one complete struct.

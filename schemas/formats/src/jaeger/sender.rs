@@ -1,7 +1,8 @@
-//! Reads a Jaeger client's own loss reports for the ledger: batch sequence numbers, and counts of dropped spans.
+//! Reads what a Jaeger client reports about its own losses: batch sequence numbers, and counts of dropped spans. The
+//! listener adds these to its ledger, the counts of what was received, stored and lost.
 //!
 //! Clients that number their batches have a `client-uuid` process tag. A batch with a repeated number affects the
-//! counts but is not refused, because forked processes share the tag and the spans of all of them must be stored.
+//! counts but is not refused, because forked processes share the tag, and every process's spans must be stored.
 use super::batch::each_tag;
 use crate::thrift::write::{Writer, call, code};
 use crate::thrift::{FieldType, Protocol, Result};
@@ -22,7 +23,7 @@ struct BatchFields<'a> {
 /// Reports a batch's sender and sequence number to `state`, if the batch has a number.
 pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], at: Entry, state: &mut impl InOrder) {
     let Ok(Some(found)) = find(P::new(datagram)) else { return };
-    // Batches are numbered from 1, datagrams from 0.
+    // Jaeger numbers batches from 1, but the listener expects sequence numbers from 0.
     let Some(sequence) = found.number.and_then(|number| u64::try_from(number).ok()?.checked_sub(1)) else { return };
     let header = Header {
         sender: identity(found.service, found.uuid),
@@ -104,7 +105,7 @@ fn find_in_process<'a, P: Protocol<'a>>(from: &mut P, found: &mut BatchFields<'a
     Ok(())
 }
 
-/// A sender's identity: the 64-bit FNV-1a hash of its names.
+/// A sender's identity: the 64-bit FNV-1a hash of its service name and client UUID.
 fn identity(service: &str, uuid: &str) -> u64 {
     let bytes = ["jaeger", service, uuid].into_iter().flat_map(|text| text.bytes().chain([0]));
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))

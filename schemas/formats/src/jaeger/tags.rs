@@ -1,4 +1,4 @@
-//! Converts tags to attributes and derives span columns from them.
+//! Converts Jaeger's tags to attributes, and derives span columns such as `kind` and `status` from the tags.
 use metlog_model::span::{SpanKind, SpanRow, Status, Value};
 
 /// The values of a span's columns that are derived from its tags, such as the kind and the status.
@@ -48,8 +48,9 @@ impl<'a> DerivedColumns<'a> {
         }
     }
 
-    /// Writes the derived columns. Error status comes from `error`, the status code, or else the HTTP status: 400 and
-    /// above, or 500 and above for server spans.
+    /// Writes the derived columns. The status comes from the first of these that applies: a true `error` tag, the tag
+    /// `otel.status_code`, or the HTTP status. An HTTP status is an error from 400 on, or from 500 on for a server
+    /// span.
     pub(super) fn write(&self, row: &mut SpanRow<'_>) {
         row.kind(self.kind);
         let http_fails = if self.kind == SpanKind::Server { 500 } else { 400 };

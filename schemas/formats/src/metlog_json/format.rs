@@ -19,7 +19,7 @@ impl Scratch {
     pub(crate) fn begin(&mut self) {}
 }
 
-/// The journal record code. It equals the wire format's, because the two formats share their sockets.
+/// The journal record code. The wire format has the same code, because the two formats share their sockets.
 pub(crate) const CODE: u8 = 2;
 
 impl Format for MetlogJson {
@@ -36,7 +36,7 @@ impl Format for MetlogJson {
         objects(datagram).count().max(1) as u64
     }
 
-    /// This format is unsigned.
+    /// Always fails, because Metlog JSON cannot carry a signature.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Err("unsigned")
     }
@@ -82,7 +82,8 @@ impl Format for MetlogJson {
     }
 }
 
-/// The fields of a statistic that become its tags, in statsd line syntax.
+/// The tags of a counter or timer message, in statsd's syntax `key:value,key:value`. `options.json_tags` names the
+/// fields that become tags.
 fn tags(row: &Row<'_>, options: &Options) -> String {
     let mut tags = String::new();
     for key in &options.json_tags {
@@ -96,7 +97,7 @@ fn tags(row: &Row<'_>, options: &Options) -> String {
         if !tags.is_empty() {
             tags.push(',');
         }
-        // These characters would end the tag in a line.
+        // In statsd's syntax, these characters would end the tag.
         let clean = |text: &str| text.replace([',', '|', '\n'], "_");
         tags.push_str(&clean(key));
         tags.push(':');

@@ -1,4 +1,4 @@
-//! The tokens of Metlog JSON, with the interface and the grammar of `jiter`.
+//! Splits Metlog JSON into tokens. The lexer has the same interface and grammar as the JSON parser `jiter`.
 //!
 //! A message is mostly short strings without escapes, for which a call into `jiter` costs more than the scan itself. So
 //! this lexer reads such strings, punctuation and plain integers, and delegates everything else to `jiter`.
@@ -78,7 +78,7 @@ impl<'t> Lexer<'t> {
         if self.eat(b'}')? { Ok(None) } else { self.key().map(Some) }
     }
 
-    /// The key after a member; `None` at the end of the object.
+    /// Moves to an object's next member, and returns that member's key; `None` at the end of the object.
     #[inline(always)]
     pub fn next_key(&mut self) -> Result<Option<&str>, Invalid> {
         if self.eat(b',')? { self.key().map(Some) } else { self.expect(b'}').map(|()| None) }
@@ -133,7 +133,7 @@ impl<'t> Lexer<'t> {
         Ok(())
     }
 
-    /// A number, as written.
+    /// Consumes a number, and returns the number's text as it was written.
     #[inline]
     pub fn known_number_bytes(&mut self, peek: Peek) -> Result<&'t [u8], Invalid> {
         let start = self.at;

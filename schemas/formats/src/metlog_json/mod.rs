@@ -58,7 +58,8 @@ pub const RECORD_CODE: u8 = format::CODE;
 
 /// How many levels of `fields` are flattened.
 pub const DEPTH_MAX: usize = 64;
-/// Maximum length in bytes of a key that is repeated for each nested value.
+/// The maximum length in bytes of a key under which nested values are flattened. The limit is needed because each
+/// nested value's key repeats the outer key.
 pub const PATH_BYTES_MAX: usize = 128;
 /// Maximum number of fields per message, excluding [`REST`].
 pub const FIELDS_MAX: usize = 10_000;

@@ -1,9 +1,9 @@
 //! Applies privacy rules to JSON that a message holds as text. With `email` masked, `{"user": {"email": "a@b.org"}}`
 //! becomes `{"user":{"email":"***"}}`.
 //!
-//! This covers values too deep or too long to become fields (see the parent module), payloads and tokens that are
-//! objects or arrays, and any string from a sender that is itself JSON. The output is compact, with no unnecessary
-//! escapes.
+//! Such JSON text occurs in values that are too deep or too long to become fields (see the parent module), in payloads
+//! and tokens that are objects or arrays, and in any string from a sender that is itself JSON. The output is compact,
+//! with no unnecessary escapes.
 use jiter::{Jiter, JiterError, Peek};
 use serde_json::Value;
 
@@ -17,10 +17,12 @@ pub const NESTED_PATH_BYTES_MAX: usize = 4_096;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unreadable;
 
-/// Decides what to redact from JSON text.
+/// The privacy rules as the JSON rewriter sees them: which values to redact, and what to put in their place.
 pub trait Taken {
-    /// True if a value must be redacted. `path` starts with the text's own key, `within` is the part of the path inside
-    /// the text, and `name` is the value's key in its object (empty for an array item).
+    /// True if a value must be redacted; such a value is called *covered*.
+    ///
+    /// Take the field `body` with the text `{"user": {"email": "…"}}`. For the email address, `path` is
+    /// `body.user.email`, `within` is `user.email`, and `name` is `email`. An array item has an empty `name`.
     fn covers(&self, path: &str, within: &str, name: &str) -> bool;
 
     /// The replacement for a covered value, or `None` to remove the value. `value` is a string's contents, or the raw
@@ -91,7 +93,7 @@ struct Rewriter<'t> {
 #[derive(Clone, Copy)]
 struct At {
     depth: usize,
-    /// The length in bytes of the root key within the path.
+    /// The length in bytes of the field's own key, with which every path starts.
     root: usize,
     /// True inside a redacted value, where no further matching is needed.
     is_redacted: bool,

@@ -1,4 +1,8 @@
 //! Parses one Metlog JSON message into a row, value by value.
+//!
+//! Nested values are *flattened* into fields: `{"user": {"id": 7}}` becomes `user.id = 7`. A *member* is an entry of
+//! the message's `fields`, or a top-level key that has no column. If flattening a member would exceed the limits in the
+//! parent module, the member is kept whole, as JSON text.
 use super::lexer::Lexer;
 use super::{DEPTH_MAX, FIELDS_MAX, PATH_BYTES_MAX, REST, Refusal, timestamp};
 use jiter::Peek;
@@ -12,12 +16,12 @@ pub(super) struct Reading<'t, 'b, 'r> {
     pub lexer: Lexer<'t>,
     /// The current field's key.
     pub path: &'b mut String,
-    /// The containers enclosing the current value: true for an object, false for an array.
+    /// A stack of the containers that `skip` is inside: true for an object, false for an array.
     pub open: &'b mut Vec<bool>,
     pub row: &'b mut Row<'r>,
     /// Members beyond [`FIELDS_MAX`], each as `"key":value,`.
     pub rest: &'b mut String,
-    /// Remaining bytes for keys and values flattened from nested members.
+    /// How many more bytes of keys and values the flattening of this message may produce.
     pub budget: usize,
     /// The limit on [`Row::field_bytes`] for the current member.
     pub bytes_max: usize,
@@ -230,8 +234,9 @@ impl Reading<'_, '_, '_> {
         }
     }
 
-    /// Adds a top-level member under the key in `path`, within the expansion limits. `is_fields_itself` is true if the
-    /// value is a `fields` that is not an object; the elements of such an array are the members.
+    /// Adds a member under the key in `path`: flattened if the limits allow, and otherwise as JSON text.
+    /// `is_fields_itself` is true if the value is the message's whole `fields`, which then is not an object. An empty
+    /// array yields no field in that case.
     fn member(&mut self, peek: Peek, is_fields_itself: bool) -> Result<(), Refusal> {
         let fields = self.row.field_count();
         let start = self.lexer.current_index();

@@ -4,7 +4,7 @@ use metlog_model::privacy::{Redacted, Redactor};
 use metlog_model::rows::{MessageRows, Row};
 use metlog_wire::Message;
 
-/// Applies the rules to each message of a datagram, and writes the remaining messages one per line.
+/// Applies the privacy rules to each message of a datagram, and writes the remaining messages one per line.
 pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut redacted = Redacted::default();
     let mut lines = Vec::new();
@@ -31,11 +31,11 @@ pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     redacted
 }
 
-/// Makes a counter or timer read the same values after rewriting as before.
+/// Ensures that a counter or timer still has the same name and rate after the message is rewritten.
 ///
-/// A statistic's `name` and `rate` come from the message's `fields` object. If a top-level key had the same name, the
-/// real field was stored as a duplicate, such as `name#2`. Rewriting puts both into `fields`, so the two values are
-/// swapped to give the real one the plain name.
+/// In `{"name": "a", "fields": {"name": "b"}}`, the metric's name is `b`, but the decoder stores `name = a` and
+/// `name#2 = b`. Rewriting puts both keys into `fields`, where `a` would become the metric's name. So the two values
+/// are swapped.
 fn own_fields_first(row: &Row<'_>, message: &mut Message) {
     if kind_of(row).is_none() {
         return;

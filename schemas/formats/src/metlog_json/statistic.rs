@@ -3,7 +3,7 @@ use super::Refusal;
 use metlog_model::rows::{Row, Text};
 use metlog_model::window::MetricKind;
 
-/// What aggregation needs from a message.
+/// The metric value that a `counter` or `timer` message carries.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Statistic {
     /// [`MetricKind::Counter`] or [`MetricKind::Timer`].

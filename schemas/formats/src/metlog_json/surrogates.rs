@@ -23,7 +23,7 @@ pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
                 escape + 6
             }
             (Some(_), _) => escape + 6,
-            // Skip two bytes: the whole escape, unless the second starts a multi-byte character.
+            // This escape is not `\uXXXX`. Skip the backslash and the next byte, which may be a second backslash.
             (None, _) => (escape + 2).min(text.len()),
         };
     }

@@ -2,9 +2,11 @@
 use super::Refusal;
 use metlog_model::time::{HOUR, MINUTE, SECOND, TIMESTAMP_END, TIMESTAMP_MIN, days_from_civil};
 
-/// `2012-07-18T21:13:25`, then up to nine fractional digits (truncated to µs), then optionally `Z` or an offset
-/// `+hh:mm`. Also accepts a space for `T`, lower-case `t` and `z`, and `+hhmm` for `+hh:mm`. No offset means UTC.
-/// Second 60 is the first second of the next minute.
+/// Parses a timestamp such as `2012-07-18T21:13:25.687+02:00`. The fraction is optional, may have up to nine digits,
+/// and is truncated to µs. The zone is `Z`, `+hh:mm` or `+hhmm`; without a zone, the time is UTC.
+///
+/// A space may replace `T`, and `t` and `z` may be in lower case. A leap second (`:60`) is read as the first second of
+/// the next minute.
 pub(crate) fn parse(text: &[u8]) -> Result<i64, Refusal> {
     let timestamp = parse_unchecked(text).ok_or(Refusal::BadTimestamp)?;
     match timestamp {

@@ -58,7 +58,8 @@ impl Format for OsloMetrics {
         1
     }
 
-    /// The format has no signatures; the socket's folder controls who may send.
+    /// Accepts every datagram, because the format has no signatures. The permissions of the socket's directory control
+    /// who may send.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }

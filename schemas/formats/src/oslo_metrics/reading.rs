@@ -82,7 +82,7 @@ impl Reading {
         self.tags.iter().fold(self.name(), |series, (key, value)| format!("{series};{key}={value}"))
     }
 
-    /// Name and tags as held by [`super::OwnedSample`].
+    /// The name with its tags, for the `name` of an [`super::OwnedSample`].
     pub fn into_series(self) -> String {
         self.series()
     }
@@ -107,7 +107,7 @@ fn tags(labels: BTreeMap<String, Value>) -> Result<Vec<(String, String)>, &'stat
             Value::Bool(_) | Value::Number(_) => value.to_string(),
             Value::Array(_) | Value::Object(_) => return Err("oslo_bad_label"),
         };
-        // These characters would end the tag in a name.
+        // These characters would end the tag in Graphite's syntax, `name;key=value`.
         tags.push((key.replace([';', '='], "_"), value.replace(';', "_")));
     }
     Ok(tags)

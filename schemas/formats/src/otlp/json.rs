@@ -1,11 +1,11 @@
-//! Transcodes OTLP JSON to the equivalent protobuf request, value by value, using the message table.
+//! Transcodes an OTLP request from JSON to protobuf, value by value, guided by the schemas in `messages.rs`.
 //!
 //! Parsing is as lenient as the specification requires: names in lowerCamelCase or as in the `.proto` files, 64-bit
 //! integers as strings or numbers, enums as numbers or names, ids in hexadecimal, other bytes in base64, `null` as
 //! absent, unknown names skipped.
 //!
-//! One odd value does not lose a request. Half a surrogate pair becomes U+FFFD, and an `intValue` or `asInt` that does
-//! not fit a 64-bit integer is kept as a string or a double.
+//! One unusual value must not cause the loss of a whole request. Half a surrogate pair becomes U+FFFD, and an
+//! `intValue` or `asInt` that does not fit a 64-bit integer is kept as a string or a double.
 //!
 //! Any other invalid value *spoils* only the span, log record, data point, metric, scope or resource around it. A
 //! spoilt part is deliberately written as invalid protobuf, so that the decoder rejects and counts the part's items.
@@ -72,7 +72,8 @@ struct Reader<'j> {
     offset: usize,
     json: Jiter<'j>,
     first_error: Option<Error>,
-    /// The number of invalid values that have not yet spoilt an enclosing item, metric, scope or resource.
+    /// The number of invalid values found inside the innermost item, metric, scope or resource that is being read. If
+    /// the number is above 0 when that part ends, the part is written as spoilt.
     spoilt: usize,
     valid_items: usize,
 }
@@ -153,7 +154,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Transcodes a nested message. An item, metric, scope or resource with an invalid value is written as spoilt.
+    /// Transcodes a nested message. If the message is an item (a span, log record or data point), a metric, a scope or
+    /// a resource, and contains an invalid value, the message is written as spoilt.
     fn nested(
         &mut self,
         field: &Field,

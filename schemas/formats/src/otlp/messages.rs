@@ -1,4 +1,5 @@
-//! The OTLP 1.x messages used in requests: the JSON names, numbers and types of their fields.
+//! The schemas of the protobuf messages in OTLP 1.x requests: each field's JSON name, number and type. The JSON
+//! transcoder and the privacy rules use these schemas to walk a request.
 
 /// The schema of a protobuf message.
 #[derive(Debug)]
@@ -23,7 +24,8 @@ pub struct Field {
 }
 
 impl Field {
-    /// True if each value of the field is an *item*: a span, a log record or a data point. The ledger counts items.
+    /// True if each value of the field is an *item*: a span, a log record or a data point. The listener counts each
+    /// item as one accepted or refused message.
     pub(super) fn is_item(&self) -> bool {
         matches!(self.name, "spans" | "logRecords" | "dataPoints")
     }

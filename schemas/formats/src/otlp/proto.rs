@@ -225,7 +225,8 @@ pub fn put_message<E>(
 ) -> Result<(), E> {
     put_varint(u64::from(field) << 3 | 2, to);
     let at = to.len();
-    // Most messages are short: reserve one length byte, and shift longer messages up.
+    // The length precedes the content, but is not known yet. Most messages are under 128 bytes, so one byte is reserved
+    // for the length, and the content is shifted if the length needs more.
     to.push(0);
     content(to)?;
     let length = to.len() - at - 1;

@@ -1,12 +1,25 @@
-//! Applies privacy rules to OTLP requests. A request is copied field by field, guided by the schemas in `messages`.
+//! Applies privacy rules to OTLP requests, by copying a request field by field and rewriting what the rules change.
 //!
-//! - Field rules apply to all attributes of spans, events, links, log records, scopes and resources, and to data point
-//!   tags. A resource's `service.name` and `host.name` do not count as fields.
-//! - Payload rules apply to span and event names, status messages, bodies, and the text of those fields, but not to
-//!   the tags of metrics.
-//! - A rule that names a type (a span name or a record's event name) applies only to the item's own data, because
-//!   resources and scopes are shared.
-//! - A protobuf field that is not in the schemas is omitted, because no rule could inspect it.
+//! The rules know nothing about OTLP. They work on metlog's `Message`: *field rules* mask or remove a field by its key,
+//! and *payload rules* replace patterns in free-form text. So this file presents each part of a request as a temporary
+//! `Message`, and writes the result back as protobuf. With a field rule that masks `email`:
+//!
+//! ```text
+//! span in the request   name: "mail to ann@example.org", attributes: {email: "ann@example.org"}
+//! what the rules see    type: the span's name, logger: the service's name, fields: {email: "ann@example.org"}
+//! span in the copy      name: "mail to ***", attributes: {email: "***"}
+//! ```
+//!
+//! - Field rules apply to the attributes of spans, events, links, log records, data points, scopes and resources. A
+//!   resource's `service.name` and `host.name` are exempt.
+//! - Payload rules apply to span names, event names, status messages, log bodies and attribute values. Payload rules do
+//!   not apply to requests with metrics.
+//! - A rule may be limited to one message type, which here is a span's name or a log record's event name. Such a rule
+//!   does not reach the resource or the scope, because spans or records of other types share those.
+//! - A protobuf field that is not in the schemas of `messages.rs` is left out, because no rule could inspect the field.
+//!
+//! An *item* is a span, a log record or a data point. An item that cannot be redacted is left out and counted as
+//! refused, and the rest of the request is kept.
 use super::messages::{
     ANY_VALUE, EVENT, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Schema, ProtoType, RESOURCE, RESOURCE_LOGS,
     RESOURCE_METRICS, RESOURCE_SPANS, SCOPE_LOGS, SCOPE_METRICS, SCOPE_SPANS, SPAN, STATUS,
@@ -24,7 +37,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// The type of a log record without an event name.
+/// The message type that the rules see for a log record without an event name.
 const LOG: &str = "log";
 /// The name under which field rules see a log record's body.
 const BODY: &str = "body";
@@ -35,8 +48,10 @@ type Reason = &'static str;
 /// A key and its value.
 type Attribute<'a> = (&'a str, metlog_model::span::Value<'a>);
 
-/// The original and the redacted text of each attribute or body, keyed by the address of its bytes in the request. The
-/// redacted text is `None` if the field rules remove the attribute.
+/// The results of redacting all attributes of one span or log record in advance: each attribute's original text, and
+/// its redacted text or `None` if the rules remove the attribute. A log record's body is included.
+///
+/// Attribute keys may repeat, so an attribute is identified by the address of its bytes in the request.
 type RedactedTexts = HashMap<*const u8, (String, Option<String>)>;
 
 /// Applies the rules to a request. Each item that the rules drop or cannot inspect is refused individually.
@@ -51,15 +66,17 @@ pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted 
     Redacted { datagram: has_items.then_some(bytes), moved: Vec::new(), rejected: writer.rejected }
 }
 
-/// What the rules need to know about the messages that enclose the current field.
+/// What is known about the protobuf messages that enclose the field being copied. `type` and `logger` go into the
+/// temporary `Message`, where they determine which rules apply.
 #[derive(Debug, Clone, Default)]
 struct Context {
     r#type: String,
     logger: String,
     is_resource: bool,
-    /// Within a log record or a span, the results of the field rules for all its attributes.
+    /// Inside a span or log record, the redacted values of all its attributes; `None` elsewhere.
     redacted: Option<Rc<RedactedTexts>>,
-    /// Within a span, the redacted attribute values that must also be replaced in free-form text.
+    /// Inside a span, the attribute values that the rules changed. Each occurrence of such a value in the span's name,
+    /// event names or status message is replaced too.
     copies: Rc<Copies>,
 }
 
@@ -76,7 +93,7 @@ fn is(message: &'static Schema, other: &'static Schema) -> bool {
 }
 
 impl Writer<'_> {
-    /// Writes a redacted message.
+    /// Appends a redacted copy of the fields of one protobuf message, whose layout is `schema`.
     fn message(
         &mut self,
         schema: &'static Schema,
@@ -101,8 +118,10 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes a redacted nested message. If the message is an item or a container of items and cannot be redacted, the
-    /// message is left out and its items are counted as rejected.
+    /// Appends a redacted copy of a nested protobuf message, which is the value of `field` in an `outer` message.
+    ///
+    /// If redaction fails for an item or a group of items, the nested message is left out, and its items are counted as
+    /// refused. A failure in any other message is returned, so that the enclosing item or group is refused.
     fn nested(
         &mut self,
         outer: &'static Schema,
@@ -135,7 +154,8 @@ impl Writer<'_> {
             self.message(schema, bytes, &own, to)
         });
         let Err(reason) = written else { return Ok(()) };
-        // A container of items is refused as a whole; a failure inside an item refuses that item.
+        // Redaction failed. Count the items that are lost with this message, or pass the error up if the message is
+        // neither an item nor a group of items.
         let items = if field.is_item() {
             1
         } else if is(schema, &METRIC) {
@@ -148,7 +168,7 @@ impl Writer<'_> {
             return Err(reason);
         };
         to.truncate(start);
-        // This refusal subsumes any nested ones.
+        // The whole message is refused, so forget the refusals inside it, which would otherwise be counted twice.
         self.rejected.truncate(refused);
         if items > 0 {
             self.rejected.push((reason, items));
@@ -169,7 +189,8 @@ impl Writer<'_> {
             return Ok(());
         }
         if self.signal == Signal::Metrics && !context.is_resource {
-            // Series that differ only in this tag would merge, mixing up their totals.
+            // The point is refused instead of masked. Series that differ only in this tag would get the same masked
+            // tag, and their cumulative totals would be mixed up.
             return Err(UNREADABLE);
         }
         put_message(number, to, |to| {
@@ -181,8 +202,9 @@ impl Writer<'_> {
         })
     }
 
-    /// The original and the redacted text of the attribute or body in `bytes`. The redacted text is `None` if the rules
-    /// remove the value.
+    /// Returns the original and the redacted text of the attribute or log body in `bytes`. The redacted text is `None`
+    /// if the rules remove the value. Inside a span or log record, the field rules have already run, so only the
+    /// payload rules are left to apply.
     fn texts<'c>(
         &self,
         bytes: &[u8],
@@ -198,7 +220,8 @@ impl Writer<'_> {
         Ok((text.into(), redacted))
     }
 
-    /// Redacts a field independently of any other field; `None` if the rules remove the field.
+    /// Redacts one attribute of a resource, scope or data point; `None` if the rules remove the attribute. Removing a
+    /// data point's attribute would merge series, so that is an error.
     fn field(&self, key: &str, text: &str, context: &Context) -> Result<Option<String>, Reason> {
         if self.signal == Signal::Metrics {
             let mut tags = vec![(key.to_owned(), text.to_owned())];
@@ -215,8 +238,8 @@ impl Writer<'_> {
         self.payload(&redacted, context).map(Some)
     }
 
-    /// Applies the rules to a log record's body and attributes together, because one value may be a copy of the log
-    /// line that the others were parsed from.
+    /// Redacts a log record's body (protobuf field 5) and attributes (field 6) in one step. The rules must see these
+    /// values together, because one value may be the log line from which the other values were parsed.
     fn record(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
         let mut fields = Vec::new();
         let mut cursor = Cursor::new(bytes);
@@ -230,8 +253,8 @@ impl Writer<'_> {
         self.together(&fields, context)
     }
 
-    /// Applies the rules to the attributes of a span, its events and its links together, because one attribute may be a
-    /// copy of the text that the others were parsed from.
+    /// Redacts in one step the attributes of a span (protobuf field 9), of its events (11) and of its links (13). The
+    /// rules must see these values together, because one value may be the text from which the others were parsed.
     fn span(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
         let mut fields = Vec::new();
         let mut add = |pair| value::attribute(pair).map(|field| fields.push((pair, field)));
@@ -241,8 +264,8 @@ impl Writer<'_> {
         self.together(&fields, context)
     }
 
-    /// Applies the rules to several fields as one message. Each field comes with its bytes in the request, whose
-    /// address becomes the key in the result.
+    /// Passes several attributes to the rules as the fields of one `Message`. Each attribute is paired with its bytes
+    /// in the request, whose address identifies the attribute in the result.
     fn together(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<RedactedTexts, Reason> {
         let texts = fields.iter().map(|(_, (key, value))| Ok(((*key).to_owned(), text_of(*value)?)));
         let message = Message { fields: texts.collect::<Result<_, Reason>>()?, ..context.message() };
@@ -250,7 +273,7 @@ impl Writer<'_> {
         Ok(fields.iter().map(|(bytes, _)| bytes.as_ptr()).zip(redacted).collect())
     }
 
-    /// Redacts free-form text.
+    /// Applies the payload rules to a text.
     fn payload(&self, text: &str, context: &Context) -> Result<String, Reason> {
         let mut message = Message { payload: text.to_owned(), ..context.message() };
         self.rules.message(&mut message)?;
@@ -283,13 +306,14 @@ fn text_of(value: metlog_model::span::Value<'_>) -> Result<String, Reason> {
     String::from_utf8(text).map_err(|_| UNREADABLE)
 }
 
-/// True for free-form text, as opposed to identifiers.
+/// True if the field holds free-form text: a span's name, an event's name or a status message.
 fn is_free_text(schema: &'static Schema, field: &Field) -> bool {
     let named = (is(schema, &SPAN) || is(schema, &EVENT)) && field.name == "name";
     named || (is(schema, &STATUS) && field.name == "message")
 }
 
-/// The context for the fields inside a message. A span or log record sets the type, and a resource sets the logger.
+/// Derives the context inside a nested message from the `outer` context. A span's name (protobuf field 5) or a log
+/// record's event name (field 12) becomes the type, and a resource's `service.name` becomes the logger.
 fn own_context(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Malformed> {
     let mut own = outer.clone();
     own.is_resource = is(schema, &RESOURCE);

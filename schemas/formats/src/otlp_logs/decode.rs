@@ -1,4 +1,7 @@
 //! Decodes the log records of an OTLP request into rows of `messages`.
+//!
+//! A request nests resources, scopes and log records. The attributes of a resource and scope apply to all of their
+//! records, so those attributes are parsed once and attached to each row as a *stream* of shared fields.
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each, value};
 use super::super::{Decoded, Entry, decoded, describe as described};
@@ -18,7 +21,7 @@ const TYPE: &str = "log";
 const SHARED_BYTES_MAX: usize = 64 << 20;
 const NANOS_PER_MICRO: u64 = 1_000;
 
-/// Adds the records of a request.
+/// Appends a row for each log record of a request, and counts the records that are refused.
 pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
     let mut shared_bytes = 0;
     let ended = each(request, 1, |resource_logs| {
@@ -49,7 +52,8 @@ impl Shared {
         self.logger.len() + self.hostname.len() + fields
     }
 
-    /// Adds the attributes in a field of a resource or scope, with `prefix` before their keys.
+    /// Adds the attributes of a resource or scope, which are in the protobuf field number `field` of `message`. Each
+    /// key gets the `prefix`, except that a resource's service name, host name and process ID fill columns.
     fn add(&mut self, prefix: &str, message: &[u8], field: u32) -> Result<(), Malformed> {
         each(message, field, |pair| {
             let (key, value) = value::attribute(pair)?;

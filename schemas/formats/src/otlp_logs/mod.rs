@@ -48,7 +48,8 @@ impl Format for OtlpLogs {
         count(Signal::Logs, request).unwrap_or(1)
     }
 
-    /// Requests arrive over unsigned connections; keys apply only to the Metlog addresses.
+    /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog
+    /// messages.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }

@@ -1,4 +1,12 @@
 //! Decodes the data points of an OTLP request into rows of `metrics`.
+//!
+//! A *cumulative* point reports the total since its series started, but a row stores the increase since the previous
+//! point. The listener's state (`InOrder`) remembers each series' last total:
+//!
+//! ```text
+//! totals in the points    10   14   15
+//! increases in the rows   10    4    1
+//! ```
 use super::super::decoded::in_range;
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each};
@@ -12,11 +20,13 @@ use serde_json::{Value as Json, json};
 
 /// The refusal reason for items with invalid protobuf or an invalid histogram.
 const MALFORMED: &str = "otlp_malformed";
-/// Per-request limit on the resource bytes copied into points, each of which gets a copy.
+/// The limit on the bytes of resource and scope tags in one request. These bytes are counted once per data point,
+/// because each point's row gets a copy.
 const SHARED_BYTES_MAX: usize = 64 << 20;
 const NANOS_PER_MICRO: u64 = 1_000;
 
-/// How a metric's points relate to earlier ones.
+/// OTLP's aggregation temporality: whether a point covers the time since the previous point (`Delta`), or since the
+/// series started (`Cumulative`). `Unsaid` means that the sender specified neither.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Temporality {
     Unsaid,
@@ -60,7 +70,7 @@ impl Metric<'_> {
     }
 }
 
-/// A callback for each point.
+/// Receives each data point's metric, resource and scope, and encoded bytes. May return a reason to refuse the point.
 type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared, &[u8]) -> Result<(), &'static str> + 't;
 
 /// Calls `point` for each data point, with the point's metric, resource and scope. Calls `refuse` for unreadable input,
@@ -140,7 +150,7 @@ fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
     Ok(Some((metric, data)))
 }
 
-/// Adds the points of a request.
+/// Appends a row for each data point of a request, and counts the points that are refused.
 pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut impl InOrder, out: &mut Decoded) {
     let mut shared_bytes = 0;
     let mut refused: Vec<(&'static str, u64, Vec<u8>)> = Vec::new();
@@ -195,13 +205,14 @@ fn time_of(point: &Point<'_>, at: Entry) -> u64 {
 /// The result of [`convert_total`].
 struct Converted {
     is_cumulative: bool,
-    /// False if the point's increase covers only the last part of the period that its `min` and `max` describe.
+    /// False if the point's total was replaced by a partial increase. The point's `min` and `max` describe the whole
+    /// time since the series started, so they then do not belong in the row.
     is_whole: bool,
     /// The sender's own numbers that the row must keep for PromQL.
     sent: Sent,
 }
 
-/// Replaces a cumulative point's total with its increase.
+/// Replaces a cumulative point's total with the increase since the series' previous point. Other points stay unchanged.
 fn convert_total(
     metric: &Metric<'_>,
     series: &Series,
@@ -217,7 +228,7 @@ fn convert_total(
         (_, temporality) => temporality == Temporality::Cumulative,
     };
     let start = if is_cumulative { keep::start_of(point) } else { 0.0 };
-    // A point without a number says nothing about the total.
+    // Only a cumulative point that has a total can be converted. A point without a number leaves the state unchanged.
     if !is_cumulative || !point.has_value || (revision != Revision::First && point.lacks_total(metric.kind)) {
         let sent = Sent { start, ..keep::unconverted(point, metric.is_level(), is_cumulative) };
         return Ok(Converted { is_cumulative, is_whole: true, sent });

@@ -1,7 +1,7 @@
 //! Chooses the extra data that a point's row keeps, so that PromQL can return the sender's own numbers.
 //!
-//! The row of a cumulative point stores the increase. A reader gets the total by adding increases to an earlier row's
-//! total, so only some rows need to store one:
+//! A cumulative point reports a total, but its row stores the increase since the previous point. A reader restores the
+//! total by adding increases to an earlier row's total, so only some rows need to store a total:
 //!
 //! ```text
 //! sent total   increase   also stored
@@ -26,7 +26,8 @@ pub(super) struct Keeper {
     text: String,
 }
 
-/// The extra data for a point whose numbers go into its row without conversion to an increase.
+/// The extra data for a point whose numbers go into its row without conversion to an increase. `is_level` is true if
+/// the point is a current value, like a gauge's.
 pub(super) fn unconverted(point: &Point<'_>, is_level: bool, is_cumulative: bool) -> Sent {
     match point.not_finite.filter(|_| is_level) {
         _ if !point.has_value => Sent { link: Link::End, ..Sent::default() },
@@ -63,7 +64,8 @@ fn downscaled(buckets: &Buckets, from: i32, to: i32) -> Buckets {
 }
 
 impl Keeper {
-    /// The buckets of a row's increase; empty if a reader can recover the same buckets from the row's sketch.
+    /// The histogram buckets that a row must store beside its sketch. The result is empty if a reader can recover the
+    /// same buckets from the sketch, which is true unless the buckets are narrower than the sketch's accuracy.
     pub(super) fn buckets(&mut self, point: &Point<'_>, kind: PointKind, sketch: Option<&[u8]>) -> Buckets {
         let layout = match kind {
             PointKind::Histogram => Layout::Bounds(&point.bounds),
@@ -74,8 +76,8 @@ impl Keeper {
         if found.as_ref() == Some(&buckets) { Buckets::new() } else { buckets }
     }
 
-    /// The numbers in a point's description, as text: a histogram's bounds, an exponential histogram's scale, or a
-    /// summary's ranks.
+    /// The numbers that all points of a series share, as text for the series' `Description`: a histogram's bounds, an
+    /// exponential histogram's scale, or a summary's ranks.
     pub(super) fn numbers(&mut self, point: &Point<'_>, kind: PointKind) -> &str {
         let scale = [f64::from(point.scale.min(SCALE_MAX))];
         let numbers: &[f64] = match kind {

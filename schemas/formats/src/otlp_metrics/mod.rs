@@ -7,10 +7,11 @@
 //! | histogram, exponential histogram | `timer` | `count`, `sum`, `min`, `max`, `samples`, and a sketch of the buckets |
 //! | summary | `timer` | `count`, `sum`, `samples`, and its quantiles as `median` and `percentiles` |
 //!
-//! `timestamp` and `window_start` are the point's time and start time; the increase of a cumulative series starts at
-//! the previous point's time. The previous total is journal-ordered state ([`InOrder::increase`]), so each increase is
-//! counted once, even across restarts. Tags are the point and resource attributes, plus `unit` and `otel.scope.*`.
-//! What PromQL needs beyond that is in `percentiles`: see [`metlog_model::sent`].
+//! `timestamp` and `window_start` are the point's time and start time. For a cumulative series, the row holds the
+//! increase since the previous point, and starts at that point's time. The listener updates the previous total in
+//! journal order ([`InOrder::increase`]), so each increase is counted once, even across restarts. The tags are the
+//! attributes of the point and of the resource, plus `unit` and `otel.scope.*`. The column `percentiles` also holds
+//! what PromQL needs to restore the sender's own numbers; see [`metlog_model::sent`].
 mod decode;
 mod keep;
 mod point;
@@ -48,7 +49,8 @@ impl Format for OtlpMetrics {
         count(Signal::Metrics, request).unwrap_or(1)
     }
 
-    /// Requests arrive over unsigned connections; keys apply only to the Metlog addresses.
+    /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog
+    /// messages.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }
@@ -57,7 +59,8 @@ impl Format for OtlpMetrics {
         otlp::redact(Signal::Metrics, request, rules)
     }
 
-    /// Does all the work, since the increase of a cumulative series depends on order.
+    /// Does all of the decoding in the ordered phase, because a cumulative point's increase depends on the previous
+    /// point.
     fn enter(request: &[u8], at: Entry, scratch: &mut super::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
         decode::enter(request, at, scratch.revision, state, out);
     }

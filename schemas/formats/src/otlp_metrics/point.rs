@@ -1,4 +1,5 @@
-//! Parses and validates OTLP data points, and converts histograms to sketches.
+//! Parses and validates OTLP data points, and converts histograms to sketches. A *sketch* is a DDSketch, the mergeable
+//! summary from which queries estimate a timer's percentiles.
 use super::super::decoded::{Buckets, Total};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field, zigzag};
 use sketches_ddsketch::{Config, DDSketch};
@@ -210,11 +211,12 @@ impl<'a> Point<'a> {
         Ok(())
     }
 
-    /// True if a cumulative point carries no total.
+    /// True if a cumulative point carries no total, and so must not be compared with the series' previous total.
     ///
-    /// In protobuf, a missing count reads as 0. A count of 0 without a sum is taken as a real total only in a baseline
-    /// (a point whose start is not before its time), or if the point has no start time. Any other reset would have a
-    /// new start time, and so a total of its own.
+    /// In protobuf, a missing count cannot be distinguished from a count of 0. A point with a count of 0 and no sum is
+    /// therefore taken to have no total, with two exceptions: the point has no start time, or its start time is not
+    /// before its own time, which marks the start of a series. No reset is missed that way, because a series that
+    /// resets also gets a new start time.
     pub fn lacks_total(&self, kind: PointKind) -> bool {
         match kind {
             PointKind::Gauge | PointKind::Sum => self.value.is_none(),
@@ -248,7 +250,8 @@ impl<'a> Point<'a> {
         }
     }
 
-    /// A sketch of the buckets, within `min` and `max`; `None` if there are none, or a value is too large to represent.
+    /// Builds a sketch from the histogram's buckets, with each value clamped to `min` and `max`. Returns `None` if
+    /// there are no buckets, or if a bucket has no finite value to represent it.
     pub fn sketch(&self, kind: PointKind) -> Option<Vec<u8>> {
         let mut sketch = DDSketch::new(Config::defaults());
         if self.zeros > 0 {

@@ -1,8 +1,8 @@
 //! The series that a data point belongs to: its tags, and its identity by OpenTelemetry's data model.
 //!
-//! The identity is a byte string under which the listener stores a cumulative series' last total. It is finer than the
-//! tags: points with `status=200` and with `status="200"` have the same tags, but belong to different series. Such
-//! differences, which no tag shows, are called *details* here.
+//! The identity is a byte string under which the listener stores a cumulative series' last total. The identity
+//! distinguishes more than the tags do: points with `status=200` and with `status="200"` have the same tags, but belong
+//! to different series. Such differences, which no tag shows, are called *details* here.
 use super::super::SeriesId;
 use super::super::otlp::proto::{Malformed, put_bytes};
 use super::super::otlp::{each, value};
@@ -46,7 +46,7 @@ pub(super) struct Shared {
     /// The details that distinguish series although no tag shows them: schema URLs, and each attribute's origin and
     /// type. Sorted.
     details: Vec<Vec<u8>>,
-    /// The size of the tags, of which each point gets a copy.
+    /// The size of the tags in bytes. Each point's row gets a copy of the tags.
     pub bytes: usize,
 }
 
@@ -168,7 +168,7 @@ impl Series {
         }
         number_and_sort(&mut tags);
 
-        // State files hold hashes of these bytes, so their layout is fixed.
+        // The listener's saved state holds hashes of these bytes, so the layout must not change.
         let mut identity = Vec::with_capacity(IDENTITY_BYTES_USUAL + 2 * shared.bytes);
         put_bytes(1, name.as_bytes(), &mut identity);
         put_bytes(2, &[kind as u8], &mut identity);

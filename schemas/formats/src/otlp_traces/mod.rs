@@ -35,7 +35,8 @@ impl Format for OtlpTraces {
         count(Signal::Traces, request).unwrap_or(1)
     }
 
-    /// Requests arrive over unsigned connections; keys apply only to the Metlog addresses.
+    /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog
+    /// messages.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }

@@ -91,7 +91,7 @@ impl Format for Scribe {
         counts.sum::<u64>().max(1)
     }
 
-    /// The format has no signatures, and none are required.
+    /// Accepts every request, because Scribe's protocol has no signatures.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }
@@ -126,7 +126,7 @@ fn decode_zipkin(message: &[u8], at: Entry, out: &mut Decoded) {
     }
 }
 
-/// An entry that is not a span becomes a message, without the trailing newline that log writers add.
+/// Appends an entry that is not a span as a message, without the trailing newline that log writers add.
 fn write_message(category: &[u8], message: &[u8], at: Entry, out: &mut Decoded) {
     let text = String::from_utf8_lossy(message.strip_suffix(b"\n").unwrap_or(message));
     let mut row = out.rows.of::<MessageRows>().begin();

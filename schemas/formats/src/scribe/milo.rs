@@ -1,5 +1,6 @@
-//! Milo spans, as its tracers send them to Scribe: frames with a magic number, a length and a Thrift span. Source:
-//! lenn0x/Milo-Tracing-Framework, if/milo.thrift.
+//! Decodes the spans of Milo, a tracing framework whose tracers send spans to Scribe. A Scribe message holds a series
+//! of *frames*, each with a magic number, a length and one Thrift span. Source: lenn0x/Milo-Tracing-Framework,
+//! if/milo.thrift.
 //!
 //! The two sides of a call share a span id and report separately, which gives two rows, of the kinds `client` and
 //! `server`. The rows are stored as they arrive, at any time and in any order, and are joined into one span when the
@@ -18,7 +19,7 @@ const MAGIC: [u8; 4] = [0x8b, 0xad, 0xf0, 0x0d];
 const HEAD_BYTES: usize = 8;
 const NANOS_PER_MICRO: u64 = 1_000;
 
-/// A message's frames, with their headers; any remainder that is not a frame comes last.
+/// Splits a Scribe message into frames, each with its header. Trailing bytes that are not a frame are the last item.
 pub fn frames(message: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = message;
     std::iter::from_fn(move || {
@@ -39,7 +40,7 @@ fn span_of(frame: &[u8]) -> Option<&[u8]> {
     rest.get(..u32::from_be_bytes(*length) as usize)
 }
 
-/// Each frame becomes a row or is refused individually; invalid framing ends the message.
+/// Decodes a Scribe message. Each frame becomes a row or is refused individually; invalid framing ends the message.
 pub(super) fn decode(message: &[u8], at: Entry, out: &mut Decoded) {
     if message.is_empty() {
         out.reject(at, "empty", 1, message);
@@ -65,7 +66,7 @@ struct Bounds {
 }
 
 impl Bounds {
-    /// The smallest bounds that cover both.
+    /// The smallest bounds that cover both `self` and `other`.
     fn with(self, other: Bounds) -> Bounds {
         Bounds { first: self.first.min(other.first), last: self.last.max(other.last) }
     }
@@ -79,7 +80,8 @@ struct Children {
     is_client_side: bool,
 }
 
-/// The time bounds of each span's children in a message.
+/// For each parent span, the earliest and latest time of its child calls in this message. These times stand in for the
+/// times of a root span, which has no events.
 fn calls_by_parent(message: &[u8]) -> HashMap<Children, Bounds> {
     let mut calls: HashMap<Children, Bounds> = HashMap::new();
     for span in frames(message).filter_map(|frame| read_span(Binary::new(span_of(frame)?)).ok()) {
@@ -210,8 +212,8 @@ impl Span<'_> {
         self.bounds_of(&CLIENT_EVENTS).or_else(|| self.bounds_of(&SERVER_EVENTS))
     }
 
-    /// The span's start and end. A span that is not a call covers its own events and its child calls, measured by its
-    /// own host's clock where possible.
+    /// The span's start and end. A span without client or server events, such as a root, covers its own events and its
+    /// child calls. The client sides of those calls are preferred, because their times come from the same host's clock.
     fn times(&self, calls: &HashMap<Children, Bounds>) -> Option<Bounds> {
         let children = |is_client_side| {
             calls.get(&Children { trace_id: self.trace_id, parent_id: self.id, is_client_side }).copied()

@@ -14,7 +14,7 @@ pub struct Spans;
 /// The format's journal record code.
 pub(super) const CODE: u8 = 43;
 
-/// The formats whose spans are converted to this one, as named in the `source` column.
+/// The formats whose spans are converted to this format during redaction, as named in the `source` column.
 const SOURCES: [&str; 3] = ["jaeger", "zipkin", "milo"];
 
 impl Format for Spans {

@@ -1,6 +1,8 @@
-//! The journal format for redacted Jaeger, Zipkin and Milo spans. Instead of rewriting the original bytes, redaction
-//! decodes the spans and writes them as OTLP, plus the data that OTLP has no field for. So one implementation redacts
-//! all these formats, and data that no rule covers is unchanged.
+//! The journal format for Jaeger, Zipkin and Milo spans after privacy rules have been applied.
+//!
+//! Redaction does not rewrite the original bytes. It decodes the spans, and writes them in this format: OTLP, plus
+//! *extras*, the format-specific data that OTLP has no field for. One implementation can then redact all three formats,
+//! and data that no rule covers is unchanged.
 //!
 //! This module also describes datagrams of those formats, for an operator.
 mod format;
@@ -70,7 +72,8 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
             Fate::Drop => return false,
             Fate::Replace(data) => data,
         };
-        // `zipkin.tags` says how many of the leading attributes are tags, which may no longer be true.
+        // The extra `zipkin.tags` says how many of the leading attributes are tags. The replacement may have different
+        // attributes, so that count is removed.
         span.extras.retain(|extra| extra.key != "zipkin.tags");
         span.traces = Some(data);
         true
@@ -78,7 +81,7 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
     Redacted { datagram: (!item.spans.is_empty()).then(|| item.encode_to_vec()), ..Redacted::default() }
 }
 
-/// Decodes a datagram in isolation.
+/// Decodes one datagram with fresh scratch space, without touching the listener's state.
 fn decoded<F: Format>(datagram: &[u8], received_at: i64) -> Decoded {
     let mut scratch = super::Scratch::default();
     let mut out = Decoded::default();

@@ -1,4 +1,7 @@
-//! Privacy rules for spans of any format, and for the messages that accompany them.
+//! Applies privacy rules to Jaeger, Zipkin and Scribe datagrams: to their spans, and to Scribe's plain messages.
+//!
+//! The datagram is decoded into rows, the rules are applied to each row, and the results are encoded for the journal. A
+//! span's *extras* are its format-specific data that OTLP has no field for, such as `zipkin.remote`.
 use super::{Extra, Item, Span, decoded, format};
 use crate::{Format, Redacted, Redactor, metlog_json};
 use arrow::array::{AsArray, RecordBatch};
@@ -23,7 +26,8 @@ const REPEATED: [(&str, &[&str]); 4] = [
 pub(crate) fn redact<F: Format>(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut out = decoded::<F>(datagram, 0);
     let mut redacted = Redacted { rejected: std::mem::take(&mut out.counts.rejected), ..Redacted::default() };
-    // Arrow refusing the columns would be a bug; anything that cannot be inspected is refused.
+    // Arrow would reject these columns only because of a bug. The rules could not inspect the data then, so the
+    // datagram is refused.
     let spans = out.rows.of::<SpanRows>().finish().and_then(|batch| Spans::new(&batch));
     let messages = out.rows.of::<MessageRows>().finish();
     let (Ok(spans), Ok(messages)) = (spans, messages) else {
@@ -96,7 +100,7 @@ fn values<'d>(data: &'d TracesData, key: &str) -> Vec<&'d KeyValue> {
     attributes(data).filter(|pair| pair.key == key).collect()
 }
 
-/// Converts a batch's rows to messages, with only the columns that these formats fill.
+/// Converts a batch of `messages` to owned messages. Only the columns that Scribe's decoder fills are read.
 fn messages_of(batch: &RecordBatch) -> Vec<metlog_wire::Message> {
     let text = |name: &str, row: usize| {
         let column = batch.column_by_name(name).and_then(|column| column.as_string_opt::<i32>());

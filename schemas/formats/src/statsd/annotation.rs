@@ -20,49 +20,49 @@ use std::collections::HashSet;
 /// An event or a service check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Annotation<'a> {
-    /// `_e{…}`
+    /// An event, from a line that starts with `_e{`.
     Event(Event<'a>),
-    /// `_sc|…`
+    /// A service check, from a line that starts with `_sc|`.
     Check(Check<'a>),
 }
 
 /// An event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Event<'a> {
-    /// Never empty.
+    /// The event's title, which is never empty.
     pub title: &'a str,
-    /// With `\n` still written as two characters.
+    /// The event's text, in which a line break is still escaped as the two characters `\n`.
     pub text: &'a str,
-    /// `d:`, in µs since 1970 UTC.
+    /// The event's time from the section `d:`, in µs since 1970 UTC.
     pub timestamp: Option<i64>,
-    /// `h:`
+    /// The host from the section `h:`; empty if not given, like the fields below.
     pub hostname: &'a str,
-    /// `k:`
+    /// The key for grouping related events, from the section `k:`.
     pub aggregation_key: &'a str,
-    /// `p:`
+    /// The priority from the section `p:`.
     pub priority: &'a str,
-    /// `s:`
+    /// The kind of source, from the section `s:`.
     pub source_type_name: &'a str,
-    /// `t:`
+    /// The alert type from the section `t:`, such as `error` or `warning`.
     pub alert_type: &'a str,
-    /// What follows `#`.
+    /// The unparsed tags from the section `#`.
     pub tags: &'a str,
 }
 
 /// A service check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Check<'a> {
-    /// Never empty.
+    /// The check's name, which is never empty.
     pub name: &'a str,
-    /// 0 ok, 1 warning, 2 critical, 3 unknown.
+    /// The check's result: 0 for ok, 1 for warning, 2 for critical and 3 for unknown.
     pub status: u8,
-    /// `d:`, in µs since 1970 UTC.
+    /// The check's time from the section `d:`, in µs since 1970 UTC.
     pub timestamp: Option<i64>,
-    /// `h:`
+    /// The host from the section `h:`; empty if not given.
     pub hostname: &'a str,
-    /// What follows `#`.
+    /// The unparsed tags from the section `#`.
     pub tags: &'a str,
-    /// `m:`, with `\n` and `m\:` still escaped.
+    /// The message from the section `m:`, with `\n` and `m\:` still escaped.
     pub message: &'a str,
 }
 
@@ -185,7 +185,8 @@ fn line_breaks(text: &str) -> Cow<'_, str> {
     if text.contains("\\n") { Cow::Owned(text.replace("\\n", "\n")) } else { Cow::Borrowed(text) }
 }
 
-/// Identical tags are merged, as for values; different values for one key are all kept (see [`Row::field`]).
+/// Adds each tag as the field `tag.<key>`. A tag that is repeated exactly is added once, as for metric values. If a key
+/// has different values, all are kept (see [`Row::field`]).
 fn write_tags(tags: &str, row: &mut Row<'_>) {
     let mut seen = HashSet::new();
     for (key, value) in tag_list(tags).filter(|tag| seen.insert(*tag)) {

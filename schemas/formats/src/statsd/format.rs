@@ -1,4 +1,8 @@
-//! statsd intake: values go into the open window, unless they have their own time; events and checks become messages.
+//! The `Format` implementation for statsd, which decides where each parsed line goes.
+//!
+//! - A value is added to the *open window*, the interval that the listener is aggregating now.
+//! - A counter or gauge with its own timestamp becomes a row of `metrics` directly.
+//! - An event or a service check becomes a row of `messages`.
 use super::{Annotation, GaugeDeltas, Lines, MetricKind, Reason, Sample, Value, canonical, parse, parse_in, redact};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, decoded, describe};
 use metlog_model::rows::MessageRows;
@@ -8,11 +12,11 @@ use metlog_wire::limits::PORT_STATSD;
 use metlog_wire::v1::SigningKey;
 use serde_json::{Value as Json, json};
 
-/// See the parent module.
+/// The format of statsd lines, whose grammar is described in the parent module.
 #[derive(Debug)]
 pub struct Statsd;
 
-/// Nothing is kept from one datagram to the next.
+/// This format needs no state from one datagram to the next.
 #[derive(Debug, Default)]
 pub struct Scratch;
 
@@ -61,7 +65,7 @@ impl Format for Statsd {
         },
     ];
 
-    /// Any bytes could be statsd lines.
+    /// Recognises every datagram, because statsd has no marker. Invalid lines are refused one by one.
     fn recognises(_: &[u8]) -> bool {
         true
     }
@@ -72,7 +76,7 @@ impl Format for Statsd {
         lines.0.max(1)
     }
 
-    /// The format has no signatures, and none are required.
+    /// Accepts every datagram, because statsd has no signatures.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }
@@ -81,7 +85,7 @@ impl Format for Statsd {
         redact::redact(datagram, rules)
     }
 
-    /// Does all the work, since the order of values matters.
+    /// Does all of the decoding in the ordered phase, because the order of values matters, for example for gauges.
     fn enter(datagram: &[u8], at: Entry, scratch: &mut crate::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
         let count =
             parse_in(scratch.revision, datagram, &mut Taken { state, out, at, deltas: scratch.options.gauge_deltas });
@@ -95,7 +99,7 @@ impl Format for Statsd {
 
     fn describe(datagram: &[u8]) -> Result<Vec<Json>, String> {
         let mut lines = Described::default();
-        // Line by line, since a value does not identify its line.
+        // Each line is parsed separately, so that a value can be shown with the line that it came from.
         for line in datagram.split(|byte| *byte == b'\n') {
             lines.line = line.strip_suffix(b"\r").unwrap_or(line);
             parse(line, &mut lines);
@@ -161,7 +165,8 @@ impl<S: InOrder> Lines for Taken<'_, S> {
     }
 
     fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
-        // A delta needs the gauge's current value, which only the open window has.
+        // A gauge delta is added to the gauge's current value, which only the open window has. The delta therefore goes
+        // into the window, and its timestamp is ignored.
         let Value::Number(number) = self.deltas.apply(sample).value else { return self.sample(sample) };
         match self.push_row(&sample, number, timestamp) {
             Ok(()) => self.out.counts.fact(),
@@ -194,7 +199,7 @@ impl<S: InOrder> Lines for Taken<'_, S> {
 struct Described<'l> {
     line: &'l [u8],
     values: Vec<Json>,
-    /// True if any line can be read.
+    /// True if at least one line could be parsed.
     readable: bool,
     why: Option<Reason>,
 }
@@ -226,7 +231,8 @@ impl Lines for Described<'_> {
         let mut described =
             json!({"name": name, "kind": sample.kind.name(), "value": value, "rate": sample.rate, "tags": tags});
         if matches!(sample.value, Value::Delta(_)) {
-            // Added to the gauge, or assigned under DogStatsD semantics; an unsigned number sets the gauge.
+            // The value has a sign. Whether it changes or sets the gauge depends on `GaugeDeltas` and on the line's
+            // dialect, so both facts are shown.
             described["delta"] = true.into();
             if sample.is_dogstatsd {
                 described["dogstatsd"] = true.into();

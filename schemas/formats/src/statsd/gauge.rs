@@ -1,15 +1,18 @@
-//! Signed gauge values: etsy's server adds them to the gauge, while DogStatsD sets the gauge to them.
+//! The two meanings of a gauge value with a sign. If a gauge is 20, the line `temp:-5|g` makes it 15 in etsy's statsd,
+//! which adds the value, but -5 in DogStatsD, which sets the gauge.
 use super::{MetricKind, Sample, Value};
 
-/// How signed gauge values are interpreted. Journal replay depends on this.
+/// How signed gauge values are interpreted. A journal must be replayed in the mode in which it was written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum GaugeDeltas {
-    /// Always added. This is what metlog 0.1 did, so it applies to that version's journals.
+    /// A signed value is always added to the gauge. This is the default, because journals of metlog 0.1 were written in
+    /// this mode.
     #[default]
     Etsy,
-    /// Always set.
+    /// A signed value always sets the gauge.
     Dogstatsd,
-    /// Set if the line has DogStatsD-only sections (see [`Sample::is_dogstatsd`]), added otherwise.
+    /// A signed value sets the gauge if its line has sections that only DogStatsD defines (see
+    /// [`Sample::is_dogstatsd`]), and is added to the gauge otherwise.
     Auto,
 }
 
@@ -18,7 +21,7 @@ impl GaugeDeltas {
     pub const ALL: [(&'static str, GaugeDeltas); 3] =
         [("auto", GaugeDeltas::Auto), ("etsy", GaugeDeltas::Etsy), ("dogstatsd", GaugeDeltas::Dogstatsd)];
 
-    /// Its name in the configuration.
+    /// The mode's name in the configuration.
     pub const fn name(self) -> &'static str {
         match self {
             GaugeDeltas::Auto => "auto",
@@ -32,7 +35,7 @@ impl GaugeDeltas {
         GaugeDeltas::ALL.into_iter().find(|(known, _)| *known == name).map(|(_, found)| found)
     }
 
-    /// The sample as interpreted in this mode.
+    /// Converts a signed gauge value into an absolute one, if this mode says that the value sets the gauge.
     #[inline]
     pub(super) fn apply<'a>(self, sample: Sample<'a>) -> Sample<'a> {
         match sample.value {
@@ -52,7 +55,8 @@ impl GaugeDeltas {
     }
 }
 
-/// True for a DogStatsD section (the text after `|`) other than rate or tags.
+/// True if a section of a line (the text after a `|`) is one that only DogStatsD defines: tags, a timestamp, a
+/// container ID, external data or a cardinality.
 pub(super) fn is_of_dogstatsd(section: &[u8]) -> bool {
     match section {
         [b'T', digits @ ..] => !digits.is_empty() && digits.iter().all(u8::is_ascii_digit),

@@ -1,4 +1,15 @@
-//! The whole grammar of one statsd line, for the lines that the fast path leaves.
+//! Parses one statsd line by the full grammar. The parent module's fast path handles the common lines, and passes all
+//! others to this file.
+//!
+//! A line has a name and one or more *groups*. A group is one or more values, a type, and optional *sections*:
+//!
+//! ```text
+//! load:1:2|ms|@0.5:7|c|#env:dev
+//!
+//! name           load
+//! first group    the values 1 and 2, the type ms, the section @0.5 (a sample rate)
+//! second group   the value 7, the type c, the section #env:dev (tags, which apply to the whole line)
+//! ```
 use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, annotation, gauge, number, series};
 use crate::Revision;
 use memchr::{memchr, memchr2};
@@ -6,7 +17,8 @@ use metlog_model::sent::TimerTypes;
 use metlog_model::time::SECOND;
 use std::net::Ipv6Addr;
 
-/// A line without its `\r`, and without the NUL that ends a C string.
+/// Strips trailing `\r` and NUL bytes from a line. Clients written in C may send the NUL that ends their string.
+/// `Revision::First` strips only one `\r`.
 pub(super) fn trimmed(revision: Revision, line: &[u8]) -> &[u8] {
     if revision == Revision::First {
         return line.strip_suffix(b"\r").unwrap_or(line);
@@ -14,7 +26,7 @@ pub(super) fn trimmed(revision: Revision, line: &[u8]) -> &[u8] {
     &line[..line.iter().rposition(|byte| !matches!(byte, b'\r' | 0)).map_or(0, |last| last + 1)]
 }
 
-/// Reads a line that is not empty.
+/// Parses a line that is not empty, and passes its values, its event or the reason for rejecting it to `lines`.
 pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
     if text.starts_with(b"_e{") || text.starts_with(b"_sc|") {
         return match annotation::parse(text) {
@@ -31,7 +43,8 @@ pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
     let line = Line { text, name, rest, tags: tags_of(rest), is_strict };
     let mut groups = line.groups().peekable();
     let Some(first) = groups.next() else { return };
-    // A single value needs no second pass to be read whole.
+    // A line is accepted or rejected as a whole. A line with several values is therefore checked before any value is
+    // reported. A line with a single value needs no such check.
     let has_several = first.values.contains(&b':') || groups.peek().is_some();
     if is_strict
         && has_several
@@ -42,7 +55,8 @@ pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
     std::iter::once(first).chain(groups).for_each(|group| line.report(&group, lines));
 }
 
-/// Where the name ends: at the first `:` that is not in the tags.
+/// Finds the `:` that ends the name; `None` if there is none before the `|#` tags. If `has_bracket_tags`, a colon
+/// inside SignalFx's tags, as in `name[db=host:80]`, is part of the name.
 fn name_end(line: &[u8], has_bracket_tags: bool) -> Option<usize> {
     let mut start = 0;
     loop {
@@ -61,22 +75,23 @@ fn name_end(line: &[u8], has_bracket_tags: bool) -> Option<usize> {
     }
 }
 
-/// The first section that begins with `#`.
+/// The line's DogStatsD tags: the text of the first section that begins with `#`.
 fn tags_of(rest: &[u8]) -> Option<&[u8]> {
     rest.split(|byte| *byte == b'|').skip(1).find_map(|section| section.strip_prefix(b"#"))
 }
 
-/// What a line says that its values are.
+/// A group's parsed type: the metric kind and, for a timer, whether it was sent as `ms`, `h` or `d`.
 #[derive(Clone, Copy)]
 struct Type {
     kind: MetricKind,
     timer: TimerTypes,
 }
 
-/// True for a type such as `meter`, which etsy's server counts, unless it may be a gauge, timer or set written wrongly.
+/// True if an unknown type, such as `meter`, should be read as a counter, as etsy's server reads all unknown types.
+/// False for a word that may be a misspelt gauge, timer or set, such as `gauge` or `msec`.
 fn is_other_counter(word: &[u8]) -> bool {
     let resembles = matches!(word, [b'g' | b'h' | b'd' | b's' | b't', ..] | [b'm' | b'u' | b'n', b's', ..]);
-    // Units of time such as `millis` and `nanos`, and statsite's gauge.
+    // These types are measurements, not counts: units of time such as `millis` and `nanos`, and statsite's gauge `kv`.
     let is_measure = matches!(word, [b'm', b'i', ..] | [b'n', b'a', ..] | [b'k', b'v']);
     !resembles && !is_measure && word.iter().all(u8::is_ascii_lowercase)
 }
@@ -87,11 +102,12 @@ struct Line<'a> {
     name: &'a [u8],
     rest: &'a [u8],
     tags: Option<&'a [u8]>,
-    /// False under [`Revision::First`].
+    /// True if the current rules apply. False under [`Revision::First`], which accepts any unknown type, ignores
+    /// timestamps, and accepts or rejects each value of a line separately.
     is_strict: bool,
 }
 
-/// Values of a line that share type and rate.
+/// The values of a line that share one type and one rate. `values` is their unparsed text, separated by colons.
 struct Group<'a> {
     values: &'a [u8],
     r#type: Result<Type, Reason>,
@@ -113,11 +129,12 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// Reads a group's type and sections; returns the next group's values, if any.
+    /// Reads a group's type and sections. If a `:` after the type or rate starts another group, returns the text of
+    /// that group's values.
     fn read_sections(&self, group: &mut Group<'a>, sections: &mut impl Iterator<Item = &'a [u8]>) -> Option<&'a [u8]> {
         let (r#type, next) = split(sections.next()?);
         group.r#type = self.type_of(r#type, next.is_none());
-        // Tags contain their own colons.
+        // A colon after the type starts the next group, unless the "type" is really tags, which contain colons too.
         if next.is_some() && !r#type.starts_with(b"#") {
             return next;
         }
@@ -155,7 +172,8 @@ impl<'a> Line<'a> {
             b"d" => (MetricKind::Timer, TimerTypes::DISTRIBUTION),
             b"s" => (MetricKind::Set, TimerTypes::UNKNOWN),
             b"" | [b'#', ..] => return Err(Reason::NoType),
-            // Before a `:`, the word is more likely a type and the name of a line whose newline is missing.
+            // An unknown type is accepted only if no `:` follows. Otherwise two lines have probably run together: in
+            // `a:1|cb:2|c`, the word `cb` is the type `c` and the next line's name `b`.
             word if !self.is_strict || (is_last && is_other_counter(word)) => {
                 (MetricKind::Counter, TimerTypes::UNKNOWN)
             }
@@ -164,7 +182,7 @@ impl<'a> Line<'a> {
         Ok(Type { kind, timer })
     }
 
-    /// Finds the first reason to reject the whole line.
+    /// Checks all values of the line without reporting any, and returns the first reason to reject the line.
     fn check(&self) -> Result<(), Reason> {
         struct FirstReason(Result<(), Reason>);
         impl Lines for FirstReason {
@@ -179,7 +197,8 @@ impl<'a> Line<'a> {
             self.report(&group, &mut found);
             found.0?;
             let is_ambiguous = nth == 0 && group.may_continue_tag() && series::ends_in_tags(self.name);
-            // Each timestamped value would get a row with a copy of the tags; DogStatsD's clients never pack them.
+            // Several values may not share one timestamp, because each would become a row with its own copy of the
+            // tags. DogStatsD's clients never send such lines.
             if is_ambiguous || (group.own_time().is_some() && group.values.contains(&b':')) {
                 return Err(Reason::BadValue);
             }
@@ -220,8 +239,11 @@ impl Group<'_> {
         self.r#type.is_ok_and(|r#type| r#type.kind == MetricKind::Set)
     }
 
-    /// True if its first value may be the rest of a tag instead. A set's member often has colons of its own, so it is
-    /// doubted only if it starts like a port or the rest of a URL.
+    /// True if the group's first value may really be the end of a tag in the name, like the port 80 in
+    /// `a,to=db:80:1|c`.
+    ///
+    /// A set's member often contains colons, so a set is ambiguous only if its member starts like a port or like the
+    /// rest of a URL.
     fn may_continue_tag(&self) -> bool {
         let (first, Some(_)) = split(self.values) else { return false };
         let is_ipv6 = || std::str::from_utf8(self.values).is_ok_and(|text| text.parse::<Ipv6Addr>().is_ok());
@@ -229,7 +251,8 @@ impl Group<'_> {
         !self.is_set() || first.starts_with(b"//") || (is_port && !is_ipv6())
     }
 
-    /// DogStatsD has timestamps only for counters and gauges.
+    /// The timestamp for the group's values, in µs since 1970 UTC. As in DogStatsD, only counters and gauges can have
+    /// one.
     fn own_time(&self) -> Option<i64> {
         let kind = self.r#type.ok()?.kind;
         self.timestamp.filter(|_| matches!(kind, MetricKind::Counter | MetricKind::Gauge))
@@ -238,7 +261,7 @@ impl Group<'_> {
 
 fn value(r#type: Type, text: &[u8]) -> Result<Value<'_>, Reason> {
     if r#type.kind == MetricKind::Set {
-        // etsy's server substitutes this for an empty member.
+        // An empty member is read as `0`, as in etsy's server.
         return Ok(Value::Member(if text.is_empty() { b"0" } else { text }));
     }
     match number::number(text) {

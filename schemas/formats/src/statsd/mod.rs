@@ -6,12 +6,13 @@
 //! type    = "c" counter | "g" gauge | "ms" "h" "d" timer | "s" set | another word: a counter
 //! section = "@" rate | "#" tags | "T" time | anything else, ignored ("c:…", "e:…", "card:…")
 //! ```
-//! A `:` ends a group only inside the type or the rate, so `k:1|c:2|c` is two values and in
-//! `k:1|c|c:2f4a` the last section is a container. The first `|#` gives the tags of the whole line.
-//! `_e{…}` and `_sc|…` are events and service checks, see [`Annotation`].
+//! A `:` starts a new group only directly after the type or the rate. So `k:1|c:2|c` has two values, but `k:1|c|c:2f4a`
+//! has one value and a container ID. The first `|#` gives the tags of the whole line. `_e{…}` and `_sc|…` are events
+//! and service checks, see [`Annotation`].
 //!
-//! A line is read whole or rejected whole, as one message. It is also rejected if its name has `;`, `,` or `#` tags and
-//! a further `:` follows before the type: in `a,to=db:80:1|c`, 80 may be a port or a value.
+//! A line is accepted or rejected as a whole, and a rejected line counts as one message. A line is also rejected if its
+//! name has `;`, `,` or `#` tags and a further `:` follows before the type: in `a,to=db:80:1|c`, 80 may be a port or a
+//! value.
 //!
 //! Deliberate differences from etsy's server:
 //! * a type that is empty, or looks like a damaged one (`g@0.5`, `msec`, `G`), is rejected; etsy counts it;
@@ -54,13 +55,14 @@ use metlog_wire::short::{find, is_byte};
 pub enum Reason {
     /// Nothing before the first `:`, or no valid name characters.
     NoName,
-    /// No `:`, or nothing between it and the type.
+    /// The line has no `:`, or nothing between the `:` and the type.
     NoValue,
-    /// No type after the value, or a damaged one.
+    /// The type after the value is missing or malformed.
     NoType,
-    /// Not a finite number, a negative `ms`, or several values where only one can be read.
+    /// The value is not a finite number, or is a negative `ms`, or the line has several values where only one is
+    /// allowed.
     BadValue,
-    /// Neither a number above 0 after `@`, nor any other section.
+    /// The rate after `@` is not a number above 0, or a section is empty.
     BadRate,
     /// Starts with `_e{` but is not a valid event.
     BadEvent,
@@ -71,7 +73,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The reason under which it is counted.
+    /// The name under which the listener counts this refusal.
     pub const fn reason(self) -> &'static str {
         match self {
             Reason::NoName => "no_name",
@@ -88,20 +90,22 @@ impl Reason {
 
 /// Receives a datagram's contents, in order.
 pub trait Lines {
-    /// A value.
+    /// Receives a metric value.
     fn sample(&mut self, sample: Sample<'_>);
-    /// A value, with the type that it came as if it is a timer's.
+    /// Receives a metric value together with the type (`ms`, `h` or `d`) that it was sent as, if the value is a
+    /// timer's.
     #[inline(always)]
     fn typed_sample(&mut self, sample: Sample<'_>, _types: TimerTypes) {
         self.sample(sample);
     }
-    /// A counter or gauge with its own time, in µs since 1970 UTC, which may be out of range.
+    /// Receives a counter or gauge value with its own time, in µs since 1970 UTC. The time has not been checked, and
+    /// may be out of range.
     fn sample_at(&mut self, sample: Sample<'_>, _timestamp: i64) {
         self.sample(sample);
     }
-    /// An event or a service check.
+    /// Receives an event or a service check.
     fn message(&mut self, message: &Annotation<'_>);
-    /// A rejected line.
+    /// Receives a rejected line.
     fn bad(&mut self, line: &[u8], reason: Reason);
 }
 
@@ -132,8 +136,9 @@ fn parse_in(revision: Revision, datagram: &[u8], lines: &mut impl Lines) -> u64 
     count
 }
 
-/// Fast path for the lines in nearly every datagram: one number, a type, and optional rate and tags. Returns the sample,
-/// its type and the offset of the next line; `None` implies nothing about the line's validity.
+/// The fast path for nearly all lines: one number, a type, and optionally a rate and tags. Returns the sample, its
+/// timer type and the offset of the next line. `None` means that the full parser must read the line, which may still be
+/// valid.
 #[inline(always)]
 fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, TimerTypes, usize)> {
     let name_end = find(bytes, |word| is_byte(word, b':') | is_byte(word, b'|') | is_byte(word, b'\n'))?;
@@ -173,7 +178,7 @@ fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, TimerTypes, usize)> {
         at += 2 + end;
     }
     let sample = Sample { name, tags, kind, value, rate, is_dogstatsd };
-    // These may be the end of the line, which is not part of the tags.
+    // A trailing `\r` or NUL belongs to the line's ending, not to the tags. The full parser strips such bytes.
     if matches!(tags.last(), Some(b'\r' | 0)) {
         return None;
     }

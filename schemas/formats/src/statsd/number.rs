@@ -1,14 +1,14 @@
 //! Numbers in statsd lines: any finite value that JavaScript's `Number()` accepts.
 
-/// How many digits are always exact in an `f64`: below 2^53.
+/// Every integer with this many digits is below 2^53, and so is exact in an `f64`.
 const DIGITS_EXACT: usize = 15;
 
 /// The exact powers of ten needed for [`DIGITS_EXACT`].
 const POWERS: [f64; DIGITS_EXACT + 1] =
     [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
 
-/// Parses a sign, digits and a decimal point at the start of `bytes`, and also returns the bytes consumed. `None` if
-/// there are no digits or too many to be exact; [`number`] must then decide.
+/// The fast path: parses a number such as `-12.5` at the start of `bytes`, and also returns how many bytes were read.
+/// Returns `None` if there are no digits, or too many to be exact; [`number`] must then parse the text.
 ///
 /// The digits and the power are both exact, so a single division rounds just like `str::parse`.
 #[inline(always)]
@@ -57,7 +57,7 @@ pub(super) fn number(bytes: &[u8]) -> Option<f64> {
     number.filter(|number| number.is_finite())
 }
 
-/// `0x1F`, `0o17`, `0b11`.
+/// Parses a hexadecimal, octal or binary integer, such as `0x1F`, `0o17` or `0b11`.
 fn radix(text: &str) -> Option<f64> {
     let (prefix, digits) = text.split_at_checked(2)?;
     let radix = match prefix {

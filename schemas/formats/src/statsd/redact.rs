@@ -1,8 +1,18 @@
-//! Privacy rules for statsd lines: values are rewritten with redacted tags; events and checks continue as Metlog JSON.
+//! Applies privacy rules to statsd lines. Each value is written as a new line with redacted tags. Events and service
+//! checks are converted to Metlog JSON.
 //!
-//! A rewritten line must parse like the original: in the same dialect (etsy or DogStatsD), even if tag values contain
-//! another syntax's separators. Tags therefore go in the name (`;key=value`, or `[key=value]` where a colon could
-//! be misread) when necessary, and after `|#` otherwise. Of the other sections, only the rate and the timestamp are kept.
+//! A new line must be parsed in the same dialect as the original, because etsy's statsd and DogStatsD interpret signed
+//! gauge values differently. So tags are written after `|#` only if the original line was DogStatsD's, and otherwise in
+//! the name. With a rule that masks `user`:
+//!
+//! ```text
+//! hits:1|c|#user:ann   becomes   hits:1|c|#user:***
+//! hits,user=ann:1|c    becomes   hits;user=***:1|c
+//! ```
+//!
+//! A tag that contains `,` or `|` always goes in the name, because those characters are separators after `|#`. In the
+//! name, a tag is written as `[key=value]` if a colon could be misread. Of a line's other sections, only the rate and
+//! the timestamp are kept.
 use super::series::{Parts, parts};
 use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, canonical, parse};
 use crate::{Revision, metlog_json};
@@ -13,7 +23,7 @@ use metlog_model::time::SECOND;
 use metlog_wire::Message;
 use std::collections::HashSet;
 
-/// Writes one line per remaining value.
+/// Applies the rules to a datagram, and writes one line for each value that remains.
 pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut lines = Rewritten { rules, redacted: Redacted::default(), lines: Vec::new() };
     parse(datagram, &mut lines);
@@ -42,7 +52,8 @@ impl Rewritten<'_> {
             return self.redacted.rejected.push((UNREADABLE, 1));
         }
         let is_in_name = |(key, value): &(String, String)| [key, value].iter().any(|text| text.contains([',', '|']));
-        // A mask may contain anything, so tags are separated by their original position.
+        // Decide which tags must go in the name before the rules run. A mask may contain any character, and must not
+        // change where its tag is written.
         let in_name: HashSet<String> = tags.iter().filter(|tag| is_in_name(tag)).map(|(key, _)| key.clone()).collect();
         self.rules.tags(&mut tags);
         let kind = match sample.kind {
@@ -71,7 +82,8 @@ impl Rewritten<'_> {
         }
         line.push(b':');
         match sample.value {
-            // As in etsy's server, a sign marks a delta only if it comes first.
+            // A leading `-` would turn this absolute value into a delta. As in etsy's server, a sign marks a delta only
+            // as the first character, so a space is written before the sign.
             Value::Number(value) if sample.kind == MetricKind::Gauge && value.is_sign_negative() => {
                 line.extend_from_slice(format!(" {value}").as_bytes());
             }
@@ -98,8 +110,8 @@ impl Rewritten<'_> {
         self.lines.push(b'\n');
     }
 
-    /// True if mixed syntaxes hide a tag covered by a rule inside the name or another tag's value, where no rule can
-    /// reach it.
+    /// True if a line mixes tag syntaxes so that a tag which a rule covers is parsed as part of the name or of another
+    /// tag's value. An example is `user=ann` in `hits;a=1,user=ann`. The rules could not redact such a tag.
     fn hides_a_tag(&self, sample: &Sample<'_>) -> bool {
         let Ok(Parts { name, tags }) = parts(Revision::default(), sample.name, sample.tags) else { return true };
         let hides = |text: &str| {

@@ -1,20 +1,28 @@
-//! The canonical identity of a series: one name and sorted tags, however they were spelt.
+//! Converts the many spellings of a statsd series to one canonical form: a sanitised name and sorted tags.
+//!
+//! ```text
+//! api.hits;zone=b;host=a        Graphite's tags
+//! api.hits,zone=b,host=a        InfluxDB's tags
+//! api.hits with #zone:b,host:a  DogStatsD's tags
+//! ```
+//!
+//! All three are the series `api.hits` with the tags `host=a` and `zone=b`.
 use super::Reason;
 use crate::Revision;
 use metlog_model::carbon::sanitise;
 use std::collections::HashSet;
 
-/// The value for a tag without one, since carbon refuses empty values.
+/// The value that a tag without a value gets, because carbon, Graphite's storage daemon, refuses empty values.
 const PRESENT: &str = "true";
 
-/// Name and tags of a raw series (see [`super::Sample`]).
+/// Returns the canonical name and tags for the raw `name` and `tags` of a [`super::Sample`].
 ///
 /// * The name is sanitised; see [`sanitise`].
-/// * Tags come from the name (`;a=b;c=d` Graphite, `,a=b,c=d` InfluxDB, `#a=b,c=d` librato; after `,` and `#` only if
-///   each has a `=`; `[a=b,c=d]` SignalFx, anywhere before those) and from `tags` (see [`tag_list`]).
-///   They are sorted by key and value, and deduplicated. Multiple
-///   values for a key are all kept, as with message fields: the first keeps the key, and the others get `key#2`,
-///   `key#3` and so on. Tag order therefore does not matter.
+/// * Tags come from `tags` (see [`tag_list`]) and from the name. The name may end in Graphite's `;a=b;c=d`, InfluxDB's
+///   `,a=b,c=d` or librato's `#a=b,c=d`; the last two count as tags only if every item has a `=`. SignalFx's
+///   `[a=b,c=d]` may occur anywhere before that ending. The tags are sorted by key and value, and deduplicated.
+///   Multiple values for a key are all kept, as with message fields: the first keeps the key, and the others get
+///   `key#2`, `key#3` and so on. Tag order therefore does not matter.
 /// * Tag text is kept except for what carbon cannot accept: whitespace becomes `_`, control characters are removed, and
 ///   `;` `!` `^` `=` in a key and `;` or a leading `~` in a value become `_`. Tags with an empty key are omitted.
 ///
@@ -24,12 +32,13 @@ pub fn canonical(name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, Strin
     canonical_in(Revision::default(), name, tags)
 }
 
-/// Like [`canonical`], by the rules of a revision.
+/// Like [`canonical`], but follows the decoding rules of `revision`.
 ///
 /// # Errors
 /// Same as [`canonical`].
 pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, String)>), Reason> {
-    // Intake waits for this at every new series, and most names have nothing to split off or remove.
+    // This function runs on the receiving path for every new series, so plain names, which have no tags and nothing to
+    // sanitise, take a shortcut.
     let (name, tags) = if name.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.')) {
         (utf8(name)?.to_owned(), tag_list(utf8(tags)?).collect())
     } else {
@@ -72,7 +81,8 @@ pub(super) fn parts<'a>(revision: Revision, name: &'a [u8], tags: &'a [u8]) -> R
     Ok(parts)
 }
 
-/// The text before, in and after the first brackets that hold tags, unless tags in another syntax come first.
+/// Finds the first SignalFx tags in a name, such as `[a=b]`, and returns the text before, inside and after the
+/// brackets. Returns `None` if there are none, or if tags in another syntax come first.
 fn bracket_tags(name: &str) -> Option<(&str, &str, &str)> {
     let mut from = 0;
     loop {
@@ -85,7 +95,8 @@ fn bracket_tags(name: &str) -> Option<(&str, &str, &str)> {
     }
 }
 
-/// True if the name ends in a tag value without a closing mark, which a `:` might be part of.
+/// True if the name ends in tags that have no closing bracket, such as `a,to=db`. A `:` after such a name might be part
+/// of the last tag's value.
 pub(super) fn ends_in_tags(name: &[u8]) -> bool {
     let Ok(mut rest) = std::str::from_utf8(name) else { return false };
     while let Some((_, _, after)) = bracket_tags(rest) {
@@ -134,7 +145,7 @@ fn numbered(mut tags: Vec<(String, String)>) -> Vec<(String, String)> {
     numbered
 }
 
-/// The bare name, the tag separator, and the tags.
+/// Splits a name into the bare name, the character that separates its tags, and the text of the tags.
 fn split_name(name: &str) -> (&str, char, &str) {
     let Some(at) = name.find([';', ',', '#']) else {
         return (name, ';', "");
@@ -148,7 +159,8 @@ fn split_name(name: &str) -> (&str, char, &str) {
     if tags.split(',').all(is_tag) {
         return (name_only, ',', tags);
     }
-    // Not tags, just characters that sanitising removes. Graphite tags may still follow.
+    // The text after the `,` or `#` is not a list of tags, so it stays in the name, where sanitising removes the
+    // separators. Graphite's tags may still follow.
     match name.split_once(';') {
         Some((name_only, tags)) => (name_only, ';', tags),
         None => (name, ';', ""),

@@ -1,11 +1,15 @@
-//! Finds the statsd values that have their own timestamp among the rows of `metrics`, for sinks that take windows.
+//! Finds the statsd values that were sent with their own timestamp, among the rows of `metrics`.
+//!
+//! Such a value becomes a row directly, without being aggregated in a window. A sink that is fed with windows, such as
+//! Graphite's, would miss these values unless it also picked them out of the rows.
 use crate::statsd::MetricKind;
 use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
 use metlog_model::window::{Metric, MetricData};
 
-/// The rows that are such values; `None` if there are none. They are the only counters and gauges with `samples`.
+/// Selects the rows of timestamped statsd values; `None` if there are none. These rows are the only counters and gauges
+/// whose `samples` column is not null.
 pub fn rows(metrics: &RecordBatch) -> Option<RecordBatch> {
     let kinds = metrics.column_by_name("kind")?.as_string_opt::<i32>()?;
     let samples = metrics.column_by_name("samples")?;
@@ -18,15 +22,15 @@ pub fn rows(metrics: &RecordBatch) -> Option<RecordBatch> {
 /// A counter or gauge that was not aggregated.
 #[derive(Debug)]
 pub struct Timestamped {
-    /// Its time, µs since 1970 UTC.
+    /// The value's own time, in µs since 1970 UTC.
     pub time: i64,
     /// The listener's host name.
     pub hostname: String,
-    /// Its series and value.
+    /// The series and its value.
     pub metric: Metric,
 }
 
-/// The values among these rows; `None` if there are none.
+/// Extracts the timestamped statsd values from a batch of `metrics`; `None` if there are none.
 pub fn values(metrics: &RecordBatch) -> Option<Vec<Timestamped>> {
     let rows = rows(metrics)?;
     let text = |name: &str| rows.column_by_name(name)?.as_string_opt::<i32>();

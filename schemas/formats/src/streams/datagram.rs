@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 /// The first bytes of a datagram with streams. The last byte is the format's version.
 pub(crate) const MAGIC: [u8; 4] = [0xF5, b'M', b'S', 1];
-/// The most bytes by which a message grows, apart from its fields, when it is encoded again with its sender's details.
+/// An upper bound on how many bytes a message grows by when it is encoded again, not counting its stream's fields.
 const MESSAGE_GROWTH_MAX: usize = 32;
 
 /// Keys and values.
@@ -91,7 +91,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// An upper bound on the datagram's size if each message had a copy of its stream's fields.
+    /// An upper bound on the size of the datagram that `flatten` returns, in which each message has a copy of its
+    /// stream's fields.
     pub fn flat_bytes(&self) -> usize {
         let size = |fields: &Pairs<'_>| fields.iter().map(|(key, value)| key.len() + value.len() + 8).sum::<usize>();
         let sizes = Vec::from_iter(self.streams.iter().map(size));

@@ -1,9 +1,11 @@
-//! Applies privacy rules to messages with streams. The result is the same as if each message had a copy of its stream's
-//! fields.
+//! Applies privacy rules to messages with *streams*, which are fields that several messages share, such as a pod's
+//! labels. The result is the same as if each message had its own copy of the stream's fields.
 //!
-//! A value that a rule finds in a shared label is also removed from the log line, and vice versa. So the fast path,
-//! which checks a stream only once, applies only if the rules change neither the stream nor the message. Any other
-//! message is redacted together with its stream's fields.
+//! A stream cannot always be redacted separately from its messages: a value that a rule masks in a shared label must
+//! also be masked in the log line, and vice versa. So there are two paths:
+//!
+//! - If the rules change neither the stream nor the message, both are copied, and the stream is checked only once.
+//! - Otherwise the message is redacted together with its stream's fields, and the result is split again.
 use super::datagram::{Reader, Writer, own_fields};
 use super::with_stream;
 use crate::wire::draft_of;
@@ -15,8 +17,8 @@ use std::collections::HashMap;
 /// The most bytes by which redaction may enlarge a datagram.
 const GROWTH_BYTES_MAX: usize = 4 << 20;
 
-/// For a stream index, message type and logger: the stream's index in the output, or `None` if the rules may change the
-/// stream.
+/// A cache of which streams the rules leave unchanged. The key is a stream's index with a message type and a logger,
+/// which select the rules. The value is the stream's index in the output, or `None` if the rules may change the stream.
 type Untouched<'a> = HashMap<(usize, &'a str, &'a str), Option<usize>>;
 
 pub(super) fn redact(reader: &Reader<'_>, rules: &dyn Redactor) -> Redacted {
@@ -78,8 +80,8 @@ fn is_same(message: &Message, view: &MessageView<'_>) -> bool {
         && message.fields.iter().map(|(key, value)| (&**key, &**value)).eq(own_fields(view))
 }
 
-/// How many of a redacted message's last fields came from the stream. The rules may have removed some of the stream's
-/// keys.
+/// Counts the fields at the end of a redacted message that came from the stream. The count may be less than the
+/// stream's size, because the rules may have removed some of the stream's fields.
 fn still_shared(message: &Message, shared: &[(&str, &str)]) -> usize {
     let mut keys = shared.iter().rev().map(|(key, _)| *key);
     message.fields.iter().rev().take_while(|(key, _)| keys.any(|shared| shared == key)).count()

@@ -45,8 +45,8 @@ pub enum Flow {
 #[derive(Debug, Default)]
 pub struct Framer {
     skip: Skip,
-    /// True if the last message had a length prefix. A leading number is then read as a length even if no priority
-    /// follows.
+    /// True if the last message had a length prefix (RFC 6587's octet counting). A leading number is then read as a
+    /// length even if no priority follows.
     is_counting: bool,
     /// The terminator of the last message that had a priority and no length prefix.
     ending: Option<Ending>,
@@ -79,7 +79,9 @@ impl Framer {
         self.take(stream, if is_end { Flow::Closed } else { open })
     }
 
-    /// How long the sender must be silent after a newline before the flow is [`Flow::Paused`].
+    /// How long the sender must be silent after a newline before the caller should pass [`Flow::Paused`]. The wait is
+    /// short if the previous message ended with a newline, and long if it ended with NUL, where a newline is probably
+    /// inside a message.
     pub fn pause(&self) -> Duration {
         Duration::from_millis(match self.ending {
             Some(Ending::Newline) => 100,

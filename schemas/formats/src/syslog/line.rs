@@ -8,7 +8,7 @@ use super::time::{self, Time};
 use super::{frames, structured};
 use metlog_wire::Severity;
 
-/// The facilities, by their number.
+/// The names of syslog's facilities, indexed by their number.
 const FACILITIES: [&str; 24] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp", "ntp",
     "audit", "alert", "clock", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
@@ -37,7 +37,7 @@ pub struct Line<'a> {
     pub message_id: &'a str,
     /// The structured data of RFC 5424, already validated.
     structured: &'a str,
-    /// What follows the header.
+    /// The message's text, which follows the header.
     pub text: &'a str,
 }
 

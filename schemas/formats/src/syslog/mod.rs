@@ -68,12 +68,13 @@ impl Format for Syslog {
         1
     }
 
-    /// The format has no signatures.
+    /// Accepts every datagram, because syslog has no signatures.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }
 
-    /// The redacted message is journaled as Metlog JSON, because rules can leave fields that syslog cannot express.
+    /// Applies the privacy rules, and converts the message to Metlog JSON, because syslog's syntax cannot express every
+    /// field that the rules may leave.
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
         match message(datagram).and_then(|mut message| rules.message(&mut message).map(|()| message)) {
             Ok(message) => {

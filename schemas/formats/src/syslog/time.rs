@@ -1,4 +1,16 @@
-//! The times in syslog messages, which may lack a zone and a year.
+//! Parses the timestamps in syslog messages, and converts them to UTC.
+//!
+//! A timestamp may lack a time zone and a year, so there are two steps. Parsing gives a `Time`, which holds only what
+//! the text says. `Time::resolve` then fills the gaps from the listener's configured zone and the time of arrival. For
+//! a message that arrives on 2 January 2026, with the zone Europe/Berlin:
+//!
+//! ```text
+//! text                        missing         result in UTC
+//! 2026-01-02T05:06:07+02:00   nothing         2026-01-02 03:06:07
+//! 2026-01-02T05:06:07         zone            2026-01-02 04:06:07
+//! Jan  2 05:06:07 EST         year            2026-01-02 10:06:07
+//! Dec 31 23:59:00             zone and year   2025-12-31 22:59:00
+//! ```
 use super::zones;
 use crate::decoded::in_range;
 use crate::metlog_json::{Refusal, timestamp};
@@ -7,22 +19,23 @@ use metlog_model::time::{HOUR, Hour, SECOND, civil_from_days};
 use std::ops::RangeInclusive;
 
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-/// How far in the future, in µs, a date without a year may be. A later date belongs to the previous year.
+/// How long after its arrival, in µs, a message without a year may be dated. A date that would be further in the future
+/// is taken to be in the previous year.
 const AHEAD_MAX: i64 = 31 * 24 * HOUR;
-/// A leap year, for validating dates that have no year.
+/// The year against which a date without a year is validated. A leap year is used, so that 29 February is valid.
 const LEAP_YEAR: i32 = 2000;
 
-/// The time of a message.
+/// A message's timestamp as it was written, possibly without a zone or a year.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Time {
     kind: Kind,
-    /// The offset in seconds east of UTC, if the time is followed by a known zone abbreviation.
+    /// The zone's offset in seconds east of UTC, if the text names an unambiguous zone abbreviation such as `EST`.
     east: Option<i32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// µs since 1970 UTC.
+    /// A complete timestamp, in µs since 1970 UTC. The other variants are readings of the sender's local clock.
     Utc(i64),
     Local(NaiveDateTime),
     WithoutYear {
@@ -38,8 +51,10 @@ impl Time {
         if let Kind::Utc(timestamp) = self.kind { Some(timestamp) } else { None }
     }
 
-    /// The date and time on the sender's clock; `None` if the time has a zone of its own. A missing year becomes the
-    /// latest year that does not put the time after `latest`, in µs since 1970.
+    /// The date and time on the sender's local clock; `None` if the text gave an offset or an unambiguous zone.
+    ///
+    /// If the text has no year, the year is the most recent one in which the date and time are not after `latest`,
+    /// which is in µs since 1970.
     pub fn local(self, latest: i64) -> Option<NaiveDateTime> {
         match self.kind {
             _ if self.east.is_some() => None,
@@ -47,17 +62,21 @@ impl Time {
             Kind::Local(local) => Some(local),
             Kind::WithoutYear { month, day, time } => {
                 let year = i32::try_from(civil_from_days(Hour::of(latest).days()).0).ok()?;
-                // Leap days are up to eight years apart.
+                // Search back eight years, because 29 February can be that long ago: 2100, for example, is not a leap
+                // year.
                 let dates = (year - 8..=year).rev().filter_map(|year| NaiveDate::from_ymd_opt(year, month, day));
                 dates.map(|date| date.and_time(time)).find(|local| local.and_utc().timestamp_micros() <= latest)
             }
         }
     }
 
-    /// Converts the time to µs since 1970 UTC; `None` if the result is before 1970 or after 9999.
+    /// Converts the timestamp to µs since 1970 UTC; `None` if the result is before 1970 or after 9999.
     ///
-    /// A missing year becomes the latest year that puts the time at most 31 days after `near`. If a local time occurs
-    /// twice in `zone`, the occurrence closer to `near` is used.
+    /// `zone` applies if the text gave no zone. `near` is a time close to the true one, in µs since 1970 UTC, such as
+    /// the message's arrival, and settles two ambiguities:
+    ///
+    /// - A missing year becomes the latest year that puts the timestamp at most 31 days after `near`.
+    /// - A local time occurs twice when clocks are set back. The occurrence closer to `near` is used.
     pub fn resolve<Z: TimeZone>(self, zone: &Z, near: i64) -> Option<i64> {
         if let Some(timestamp) = self.utc() {
             return Some(timestamp);
@@ -73,7 +92,8 @@ impl Time {
             MappedLocalTime::Ambiguous(first, second) => {
                 std::cmp::min_by_key(to_utc(first), to_utc(second), |timestamp| timestamp.abs_diff(near))
             }
-            // A clock change skipped this local time, so the sender must still be using the previous offset.
+            // This local time does not exist, because the clocks were set forward over it. The sender must still be
+            // using the offset from before the change, so use the previous day's offset.
             MappedLocalTime::None => to_utc(zone.offset_from_utc_datetime(&(local - chrono::Days::new(1)))),
         };
         in_range(timestamp).then_some(timestamp)
@@ -91,13 +111,22 @@ pub(super) fn rfc3339(text: &str) -> Option<Time> {
     Some(Time { kind, east: None })
 }
 
-/// True for a well-formed time outside the range of rows, such as the time of a clock that was never set.
+/// True for a well-formed RFC 3339 timestamp before 1970 or after 9999, which no row can hold. A device whose clock was
+/// never set may send such a timestamp.
 pub(super) fn is_out_of_range(text: &str) -> bool {
     timestamp::parse(text.as_bytes()) == Err(Refusal::TimestampOutOfRange)
 }
 
-/// Parses a time such as `Mar  4 05:06:07`, and returns it with the remaining text. Network devices add a fraction, a
-/// zone, and a year before or after the time of day.
+/// Parses a timestamp of RFC 3164 at the start of `text`, and returns the timestamp and the remaining text.
+///
+/// Network devices extend the standard form with a fraction, a zone and a year, so all of these are accepted:
+///
+/// ```text
+/// Mar  4 05:06:07
+/// Mar  4 2026 05:06:07.123 UTC
+/// Mar  4 05:06:07 UTC 2026
+/// Mar  4 05:06:07 2026 UTC
+/// ```
 pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
     let (name, rest) = text.split_at_checked(3)?;
     let month = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name))? as u32 + 1;
@@ -112,8 +141,11 @@ pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
     ends_word(rest).then_some((Time { kind, east: zone.and_then(zones::offset_of) }, rest))
 }
 
-/// Parses an optional space and zone abbreviation, and returns the abbreviation with the remaining text. A word such as
-/// `WEST` directly before `tag[pid]:` is a host name instead.
+/// Parses a space and a zone abbreviation at the start of `text`. Returns the abbreviation, if there is one, and the
+/// remaining text.
+///
+/// A host may be named like a zone. In `05:06:07 WEST sshd[42]: …`, the word `WEST` is directly before the
+/// application's tag, so it is taken as the host name. `UTC` and `GMT` are always zones.
 fn zone_at(text: &str) -> (Option<&str>, &str) {
     let after = text.strip_prefix(' ').unwrap_or_default();
     let (name, rest) = after.split_at(after.bytes().take_while(u8::is_ascii_uppercase).count());
@@ -126,7 +158,7 @@ fn ends_word(rest: &str) -> bool {
     rest.is_empty() || rest.starts_with([' ', ':'])
 }
 
-/// Parses a space and a plausible year, and returns the year with the remaining text.
+/// Parses a space and a year from 1971 to 2099 at the start of `text`, and returns the year and the remaining text.
 fn year_at(text: &str) -> Option<(i32, &str)> {
     let (year, rest) = number(text.strip_prefix(' ')?, 4..=4)?;
     ((1971..2100).contains(&year) && ends_word(rest)).then_some((year as i32, rest))
@@ -140,7 +172,8 @@ fn time_of_day(text: &str) -> Option<(NaiveTime, &str)> {
     Some((NaiveTime::from_hms_micro_opt(hour, minute, second, micros as u32)?, &rest[rest.len() - after.len()..]))
 }
 
-/// Parses a number whose count of digits is within `digits`, and returns it with the remaining text.
+/// Parses the decimal number at the start of `text`, and returns the number and the remaining text. Returns `None`
+/// unless the count of digits is in the range `digits`.
 pub(super) fn number(text: &str, digits: RangeInclusive<usize>) -> Option<(u32, &str)> {
     let (number, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
     let value = || number.bytes().fold(0, |value, digit| 10 * value + u32::from(digit - b'0'));

@@ -1,6 +1,6 @@
 //! The abbreviations of time zones in syslog messages and other logs.
 
-/// Abbreviations with one common meaning, by minutes east of UTC.
+/// The abbreviations that have only one common meaning, grouped by their offset in minutes east of UTC.
 const ABBREVIATIONS: [(i32, &[&str]); 25] = [
     (-600, &["HST"]),
     (-540, &["AKST", "HDT"]),
@@ -28,7 +28,8 @@ const ABBREVIATIONS: [(i32, &[&str]); 25] = [
     (720, &["NZST"]),
     (780, &["NZDT"]),
 ];
-/// Abbreviations with several meanings, which can only be resolved with a named zone.
+/// Abbreviations with several meanings; `IST`, for example, is used in India, Ireland and Israel. A time with such an
+/// abbreviation is read in the configured time zone.
 const AMBIGUOUS: [&str; 4] = ["AST", "BST", "CST", "IST"];
 
 /// All abbreviations of at least three letters. Shorter ones, such as `Z`, are too easily confused with other text.

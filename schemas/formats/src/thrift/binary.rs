@@ -61,7 +61,8 @@ impl<'a> Protocol<'a> for Binary<'a> {
 
     fn call(&mut self) -> Result<Call<'a>> {
         let first = self.i32()?.cast_unsigned();
-        // The strict form begins with a version, the old one with the length of the name.
+        // A call header has two forms. The strict form begins with a version, which has the high bit set. The old form
+        // begins with the length of the method's name.
         if first & 0x8000_0000 != 0 {
             if first & 0xffff_0000 != 0x8001_0000 {
                 return Err(Error::Malformed);

@@ -10,7 +10,7 @@ const VERSION: u8 = 1;
 #[derive(Debug, Clone)]
 pub struct Compact<'a> {
     rest: &'a [u8],
-    /// The value of the last `bool` field, which is encoded in its kind.
+    /// The value of the last `bool` field. The compact protocol encodes that value in the field header's type code.
     bool: bool,
 }
 

@@ -1,8 +1,8 @@
 //! Thrift's binary and compact protocols, read in place: strings are borrowed, nothing is allocated.
 //!
-//! Every claimed size is checked against the available bytes: a length must fit in the remaining input, as must a list
-//! at a minimum of one byte per element. Nesting is bounded, even in skipped fields. One trait, [`Protocol`], covers
-//! both protocols, so each format is written once.
+//! Every claimed size is checked against the available bytes: a string's length must fit in the remaining input, and so
+//! must a list, counting at least one byte per element. Nesting is bounded, even in skipped fields. One trait,
+//! [`Protocol`], covers both protocols, so each format is written once.
 mod binary;
 mod compact;
 pub mod write;
@@ -10,7 +10,7 @@ pub mod write;
 pub use binary::Binary;
 pub use compact::Compact;
 
-/// Maximum nesting depth of structs, lists and maps. The formats we read use 5.
+/// The maximum nesting depth of structs, lists and maps. Jaeger's, Zipkin's and Scribe's messages need 5 levels.
 pub const DEPTH_MAX: u32 = 32;
 
 /// Why input is refused.

@@ -1,4 +1,5 @@
-//! Removes or replaces frames of a wire datagram, and leaves all other bytes unchanged.
+//! Removes or replaces frames of a wire datagram for the listener's rules, and leaves all other bytes unchanged. A
+//! *frame* is one message, span or mesh result in the datagram.
 use super::span::Rewritten;
 use crate::Redacted;
 use crate::fate::{Fate, Judge};

@@ -1,4 +1,5 @@
-//! Wire v1 intake; `metlog_wire::v1` reads and writes the format.
+//! The `Format` implementation for wire v1, the binary format that metlog's own clients send. The bytes are parsed by
+//! `metlog_wire::v1`; this module checks sequence numbers and signatures, and turns the datagram's frames into rows.
 pub(crate) mod edit;
 mod ping;
 mod redact;
@@ -20,7 +21,8 @@ use serde_json::{Value, json};
 #[derive(Debug)]
 pub struct Wire;
 
-/// The verdict of [`Format::enter`] on each datagram of the record, which [`Format::decode`] then applies.
+/// For each datagram of the journal record, whether its sequence number was new or a repeat. [`Format::enter`] decides
+/// that in journal order, and [`Format::decode`] then refuses the repeats.
 #[derive(Debug, Default)]
 pub struct Scratch {
     verdicts: Vec<Verdict>,
@@ -74,7 +76,7 @@ impl Format for Wire {
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
         match Datagram::decode(datagram) {
-            // A heartbeat holds nothing that a rule covers, and its counts must reach the journal.
+            // A heartbeat contains only counts, which no privacy rule covers, so the datagram is journaled unchanged.
             Ok(decoded) if decoded.heartbeat.is_some() => {
                 Redacted { datagram: Some(datagram.to_vec()), ..Redacted::default() }
             }

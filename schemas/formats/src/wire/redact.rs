@@ -1,4 +1,5 @@
-//! Privacy rules for wire datagrams, which are rewritten under their original sequence number.
+//! Applies privacy rules to wire datagrams. The redacted frames are encoded as a new datagram with the original sender
+//! and sequence number, so that the listener's count of lost datagrams stays right.
 use super::span::Rewritten;
 use metlog_model::privacy::{Redacted, Redactor};
 use metlog_model::span::redact::SpanRules;

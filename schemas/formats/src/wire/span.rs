@@ -1,4 +1,5 @@
-//! Wire spans: conversion to rows, JSON for operators, and redaction.
+//! Converts the spans of wire datagrams to rows, and to JSON for operators. Also encodes a span again after rules have
+//! changed it.
 use metlog_model::span::proto::{KeyValue, TracesData, any_value};
 use metlog_model::span::redact::{Change, SpanRules};
 use metlog_model::span::{Refusal, SpanRows, Value, hex};
@@ -136,7 +137,8 @@ impl Rewritten {
     pub(super) fn from_otlp(view: &SpanView<'_>, data: &TracesData) -> Rewritten {
         let mut to = Rewritten::default();
         let Some(resource_spans) = data.resource_spans.first() else { return to };
-        // A wire frame stores these values outside its resource attributes.
+        // In OTLP these values are resource attributes, but a wire frame has separate fields for them. The first
+        // attribute with each of these keys is therefore not copied to the frame's resource.
         let mut outside = vec!["service.name", "process.pid"];
         if !view.hostname.is_empty() {
             outside.push("host.name");

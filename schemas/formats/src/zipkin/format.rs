@@ -38,7 +38,7 @@ impl Format for Zipkin {
         count.max(1) as u64
     }
 
-    /// The format has no signatures, and none are required.
+    /// Accepts every request, because Zipkin's protocols have no signatures.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
     }

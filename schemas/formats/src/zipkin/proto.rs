@@ -14,7 +14,8 @@ pub(super) fn count(list: &[u8]) -> usize {
     std::iter::from_fn(|| cursor.next().ok().flatten()).filter(|(field, _)| *field == 1).count()
 }
 
-/// Each span becomes a row or is refused individually; invalid protobuf ends the list.
+/// Decodes a `ListOfSpans`. Each span becomes a row or is refused individually; invalid protobuf between spans ends the
+/// list.
 pub(super) fn decode(list: &[u8], at: Entry, out: &mut Decoded) {
     let mut cursor = Cursor::new(list);
     loop {

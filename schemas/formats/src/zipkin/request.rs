@@ -1,4 +1,4 @@
-//! Span lists, validated as a whole before any part is accepted.
+//! Validates the structure of Zipkin's span lists, before any span of a request is accepted.
 use crate::metlog_json::array_items;
 use crate::otlp::proto::Cursor;
 use crate::thrift::{Binary, FieldType, Protocol};

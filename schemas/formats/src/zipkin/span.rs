@@ -1,4 +1,4 @@
-//! A Zipkin v2 span, borrowed from the input, and how it is written to columns.
+//! A Zipkin v2 span, and its conversion to a row of `spans`. All of Zipkin's encodings are decoded into this type.
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanKind, SpanRow, SpanRows, Status, Value};
 use serde_json::json;

@@ -6,7 +6,8 @@ use crate::{Decoded, Entry};
 use std::borrow::Cow;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Decodes a span list. Readable spans become rows; everything after an error is refused, using the claimed span count.
+/// Decodes a span list into rows. After a Thrift error the rest of the list is unreadable, so the remaining spans are
+/// counted as refused, using the span count that the list claims.
 pub fn decode_list<'a, P: Protocol<'a>>(mut from: P, at: Entry, out: &mut Decoded) {
     let bytes = from.rest();
     let len = match from.list() {

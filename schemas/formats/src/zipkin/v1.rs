@@ -38,7 +38,8 @@ pub(super) struct Binary<'a> {
     pub endpoint: Option<Endpoint<'a>>,
 }
 
-/// Each span kind's start, end and remote address annotations.
+/// The *sides* that a v1 span can describe. Each entry has the v2 span kind, the annotations that mark the side's start
+/// and end, and the key of the binary annotation that holds the remote address.
 const SIDES: [(SpanKind, &str, &str, &str); 4] = [
     (SpanKind::Client, "cs", "cr", "sa"),
     (SpanKind::Server, "sr", "ss", "ca"),
@@ -80,7 +81,8 @@ impl<'a> V1Span<'a> {
             span.timestamp = if self.timestamp != 0 { self.timestamp } else { span.timestamp };
             span.duration = if self.duration != 0 { self.duration } else { span.duration };
         }
-        // A server without its own start time continues a span that its client started.
+        // In Zipkin, a *shared* span is a server span that continues a span that its client started. That is the case
+        // if the v1 span also has another side, or has no start time of its own.
         span.shared = kind == SpanKind::Server && (!is_only || self.timestamp == 0);
         span.remote = self.address(address).cloned().unwrap_or_default();
         Some(span)

@@ -1,6 +1,6 @@
 //! The engines that statements can be generated for, and how to run the statements in each.
 
-/// A query engine. Unlike [`Dialect`], this list can grow.
+/// A query engine that statements can be generated for. Unlike [`Dialect`], this enum may get more variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Engine {

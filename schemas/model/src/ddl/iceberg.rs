@@ -1,4 +1,5 @@
-//! Where the Iceberg export is, and the statements that declare it to other engines.
+//! The location of the Iceberg export, and the statements that declare the export to other engines. The *export* is
+//! Iceberg metadata that the compactor writes for the warehouse's Parquet files.
 use super::{Engine, decoded, hadoop_location, hadoop_url, local_or_url};
 use crate::sql;
 use crate::table::Table;
@@ -14,7 +15,7 @@ pub const ICEBERG_CURRENT_METADATA: &str = "v0.metadata.json";
 pub enum IcebergError {
     /// The engine has no SQL for an existing Iceberg table.
     Unsupported(Engine),
-    /// Spark's `SET` has no escapes.
+    /// The warehouse's URL contains this character, which Spark's `SET` statement cannot quote or escape.
     Unquotable(char),
 }
 

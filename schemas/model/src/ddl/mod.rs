@@ -19,7 +19,7 @@ use std::fmt::Write;
 /// A column whose type has no name in a dialect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnknownType {
-    /// The location: `table.column`, and the path within it.
+    /// The column as `table.column`, followed by the path to the nested field if that field has the unknown type.
     pub column: String,
     /// The Arrow type name.
     pub r#type: String,
@@ -36,8 +36,8 @@ impl std::fmt::Display for UnknownType {
 impl std::error::Error for UnknownType {}
 
 impl Engine {
-    /// The statements, with comments on how to run them. `warehouse_url` is the tables' parent folder, as configured
-    /// for the Parquet sink; no value can escape its quotes.
+    /// The statements that declare all tables, with SQL comments on how to run them. `warehouse_url` is the tables'
+    /// parent folder, as configured for the Parquet sink. The URL is always quoted, so it cannot inject SQL.
     ///
     /// # Errors
     /// [`UnknownType`] if the engine cannot express a column; nothing is guessed.
@@ -147,7 +147,7 @@ impl TableDdl<'_> {
         let raw = format!("{}_raw", self.table);
         let mut sql = self.hive_table(&raw, folder)?;
         let own = self.schema.fields().iter().map(|field| match field.data_type() {
-            // Decimal seconds are exact, and avoid Hive's treatment of integers as milliseconds.
+            // Cast through decimal seconds, which are exact. Hive would read a plain integer as milliseconds.
             DataType::Timestamp(..) => {
                 format!("  CAST(CAST(`{0}` AS DECIMAL(20, 0)) / 1000000 AS TIMESTAMP) AS `{0}`", field.name())
             }
@@ -177,7 +177,8 @@ impl TableDdl<'_> {
     /// DuckDB's statement. The view has explicit types, so that the types do not depend on which files exist.
     fn duckdb(self, folder: &str) -> Result<String, UnknownType> {
         self.checked()?;
-        // Read as text: not every DuckDB version treats Hive's name for the unknown partition as null.
+        // The partition values are read as text, because not every DuckDB version reads `__HIVE_DEFAULT_PARTITION__` as
+        // null.
         let types = PARTITION_COLUMNS.map(|(name, _)| format!("'{name}': VARCHAR")).join(", ");
         let objects = format!("{}/*/*/*.parquet", duckdb_escaped(&local_or_url(folder)));
         let select = self.selected();

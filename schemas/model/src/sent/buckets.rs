@@ -1,36 +1,51 @@
-//! The buckets of an OTLP histogram: how they are found in a sketch, and packed into doubles where they cannot be.
+//! Stores the buckets of an OTLP histogram in a row of `metrics`, which has no column for buckets.
+//!
+//! Usually the buckets need no storage, because they can be recovered from the row's sketch (`Layout::buckets_of`).
+//! Buckets that are narrower than the sketch's accuracy are packed into doubles instead, because the values of the map
+//! `percentiles` are doubles. The counts are written as varints, with a *jump* wherever indexes are skipped:
+//!
+//! ```text
+//! buckets   index 1: 300, index 2: 1
+//! varints   0 (a jump follows), 2 (by +1, zigzag-encoded), 300, 1
+//! double    the bytes 00 02 ac 02 01, two bytes of padding, and HIGH_BYTE
+//! ```
 use super::sketch::Bins;
 use crate::wire::varint;
 use std::collections::BTreeMap;
 
-/// Counts by sign (true for negative) and index; sorted, with no zero counts. What they lack of a point's count is in the
-/// zero bucket of an exponential histogram.
+/// Bucket counts, keyed by sign (true for negative) and index; sorted, with no zero counts. If the counts add up to
+/// less than the point's count, the difference is the zero bucket of an exponential histogram.
 pub type Buckets = Vec<((bool, i32), u64)>;
 
 /// The finest scale that is kept, as in Prometheus: buckets are then 0.3 % wide.
 pub const SCALE_MAX: i32 = 8;
 
-/// A double carries this many bytes. The last is [`HIGH_BYTE`], which keeps it an ordinary number.
+/// How many bytes of data each double carries. The eighth byte is always [`HIGH_BYTE`], which makes the double a normal
+/// number, never NaN, infinite or subnormal.
 const BYTES_PER_DOUBLE: usize = 7;
 const HIGH_BYTE: u8 = 0x40;
-/// Before a bucket that is not next to the one before it, and its distance. No count is 0.
+/// Marks a gap in the indexes: the next varint is the distance to the next bucket. The marker cannot be mistaken for a
+/// count, because no count is 0.
 const JUMP: u64 = 0;
 
-/// What the index of a bucket means.
+/// The range of values that each bucket index stands for.
 #[derive(Debug, Clone, Copy)]
 pub enum Layout<'a> {
-    /// It holds the values above the bound before this index, and up to the one at it.
+    /// Explicit bounds: bucket `i` holds the values above `bounds[i - 1]`, up to and including `bounds[i]`.
     Bounds(&'a [f64]),
-    /// It holds the magnitudes above `base^index` and up to `base^(index + 1)`, where `base` is `2^(2^-scale)`.
+    /// Exponential buckets at this scale: bucket `i` holds the magnitudes above `base^i`, up to and including
+    /// `base^(i + 1)`, where `base` is `2^(2^-scale)`.
     Scale(i32),
 }
 
 impl Layout<'_> {
-    /// The buckets that a sketch's bins fall into. Those are the buckets that it was made from, unless they are narrow.
+    /// Sorts a sketch's bins into the buckets of this layout. For a sketch that was built from such buckets, the result
+    /// is the original buckets, unless they are narrower than the sketch's accuracy.
     pub fn buckets_of(self, sketch: &Bins) -> Buckets {
         let mut buckets = Buckets::with_capacity(sketch.bins.len());
         for (at, (value, count)) in sketch.bins.iter().enumerate() {
-            // The extremes are often at a bound, but they are known exactly.
+            // The first and last bin often lie at a bucket's bound, where a bin's 1 % error could select the wrong
+            // bucket. The sketch knows its exact minimum and maximum, so those are used instead.
             let value = match at {
                 0 => sketch.min,
                 _ if at + 1 == sketch.bins.len() => sketch.max,
@@ -53,7 +68,8 @@ impl Layout<'_> {
     }
 }
 
-/// Buckets at a scale that is not finer than their own: each step merges pairs.
+/// Converts exponential buckets from the scale `from` to the coarser or equal scale `to`. Each step down in scale
+/// merges pairs of neighbouring buckets.
 pub fn rescaled(buckets: &Buckets, from: i32, to: i32) -> BTreeMap<(bool, i32), u64> {
     let shift = (i64::from(from) - i64::from(to)).clamp(0, 31);
     let mut merged = BTreeMap::new();
@@ -63,12 +79,13 @@ pub fn rescaled(buckets: &Buckets, from: i32, to: i32) -> BTreeMap<(bool, i32), 
     merged
 }
 
-/// Signs and indexes on one line, the positive ones around 0.
+/// Maps a bucket's sign and index to one number, in the buckets' sort order. Positive buckets keep their index, and
+/// negative buckets are shifted by 2^32.
 fn place((is_negative, index): (bool, i32)) -> i64 {
     (i64::from(is_negative) << 32) + i64::from(index)
 }
 
-/// The counts as numbers of variable length, seven bytes to a double.
+/// Encodes buckets as varints, and stores seven of the resulting bytes in each double.
 pub(super) fn pack(buckets: &Buckets) -> Vec<f64> {
     let mut bytes = Vec::new();
     let mut put = |number: u64| varint::put(number, &mut bytes);
@@ -90,7 +107,7 @@ pub(super) fn pack(buckets: &Buckets) -> Vec<f64> {
     bytes.chunks(BYTES_PER_DOUBLE).map(double).collect()
 }
 
-/// The zeros that fill the last double read as jumps over nothing.
+/// Decodes the output of `pack`. The zeros that pad the last double are read as jumps by 0, which change nothing.
 pub(super) fn unpack(doubles: &[f64]) -> Buckets {
     let bytes: Vec<u8> =
         doubles.iter().flat_map(|double| double.to_le_bytes().into_iter().take(BYTES_PER_DOUBLE)).collect();

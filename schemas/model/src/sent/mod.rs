@@ -1,14 +1,28 @@
-//! What a row of `metrics` keeps of what was sent, beyond its increase: for an OTLP point, entries of `percentiles`
-//! whose keys start with [`PREFIX`]; for a statsd timer, its [`TimerTypes`]. `docs/internals/design.md` says why they
-//! are not columns.
+//! Extra data in a row of `metrics` from which PromQL restores what the sender originally sent.
+//!
+//! A cumulative OTLP point reports a total, but its row's columns hold only the increase since the previous point. The
+//! rest is stored in the map column `percentiles`, under keys that start with [`PREFIX`]. For a counter:
+//!
+//! ```text
+//! sent total   column count   entries in percentiles, after the description
+//! 10           10             otlp.restart = 1    the total is the increase
+//! 14           4              none                the total is the previous row's 10, plus 4
+//! 15           1              otlp.total = 15     stored because a new TOTALS_PERIOD has begun
+//! ```
+//!
+//! A *writer* is one process that reports a series. Each writer has its own totals, and is identified by its start
+//! time.
 //!
 //! | key | value |
 //! |---|---|
 //! | a [`Description`], such as `otlp.histogram.cumulative.prru.0.5,1.0` | a cumulative point's start, in seconds |
-//! | `otlp.restart`, `otlp.missing`, `otlp.end` | 1: see [`Link`] |
-//! | `otlp.total`, `otlp.total_sum` | the point's own number or count, and its sum |
-//! | `otlp.total_buckets.N` | its own buckets, packed |
-//! | `otlp.buckets.N` | the buckets of the increase, packed, unless the sketch gives them |
+//! | `otlp.restart`, `otlp.missing`, `otlp.end` | always 1; see [`Link`] for their meanings |
+//! | `otlp.total`, `otlp.total_sum` | the point's value or count as sent, and its sum as sent |
+//! | `otlp.total_buckets.N` | the point's buckets as sent, packed into doubles |
+//! | `otlp.buckets.N` | the buckets of the increase, packed, if they cannot be recovered from the sketch |
+//!
+//! A statsd timer's row records only its [`TimerTypes`], inside its sketch. `docs/internals/design.md` explains why
+//! none of this data has columns of its own.
 mod buckets;
 pub mod sketch;
 
@@ -18,10 +32,11 @@ pub use sketch::TimerTypes;
 use crate::time::SECOND;
 use std::fmt::Write;
 
-/// What the keys of these entries start with. Those of percentiles have no dot.
+/// The prefix of the keys that this module stores in `percentiles`. The names of real percentiles contain no dot, so
+/// the two kinds of key cannot collide.
 pub const PREFIX: &str = "otlp.";
-/// A writer's first row in each such period of the clock has its totals, in µs. It divides an hour, so that no row depends
-/// on one in another partition.
+/// How often a cumulative series' totals are stored, in µs: a writer's first row in each such period has them. The
+/// period divides an hour, so no row's total depends on a row in another hourly partition.
 pub const TOTALS_PERIOD: i64 = 900 * SECOND;
 
 const RESTART: &str = "otlp.restart";
@@ -58,12 +73,12 @@ const TYPES: [(MetricType, &str); 6] = [
     (MetricType::Summary, "summary"),
 ];
 
-/// Where a tag comes from.
+/// The part of an OTLP request that a row's tag comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
     /// An attribute of the point that is a string.
     Point,
-    /// One that is not. SDKs count `200` and `"200"` apart.
+    /// An attribute of the point that is not a string. SDKs treat `200` and `"200"` as different series.
     TypedPoint,
     /// An attribute of the resource.
     Resource,
@@ -81,29 +96,34 @@ const ORIGINS: [(Origin, char); 5] = [
     (Origin::Unit, 'u'),
 ];
 
-/// How a tag came to be.
+/// Where a tag comes from, and whether the tag was renamed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TagSource {
-    /// Where it comes from.
+    /// The part of the request that the tag comes from.
     pub origin: Origin,
-    /// True if its key was taken, and so has got a suffix such as `#2`.
+    /// True if another tag had the same key, so that this tag's key got a suffix such as `#2`.
     pub is_numbered: bool,
 }
 
 /// What the points of a series have in common, besides their name and tags.
+///
+/// A description is stored as a key of `percentiles`, such as `otlp.histogram.cumulative.prru.0.5,1.0`. The parts are
+/// the metric's type, `cumulative` or `interval`, one letter for each tag's origin (a capital if the tag was renamed),
+/// and `numbers`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Description {
     /// The metric's type.
     pub metric_type: MetricType,
-    /// True if the sender reports totals, of which the rows have the increase.
+    /// True if the sender reports running totals. The rows' columns then hold the increase between two totals.
     pub is_cumulative: bool,
-    /// One for each tag.
+    /// The source of each of the row's tags, in the tags' order.
     pub tags: Vec<TagSource>,
     /// A histogram's bounds, a summary's ranks, or only the scale of an exponential histogram.
     pub numbers: Vec<f64>,
 }
 
-/// The end of a [`Description`]'s key, which many points share.
+/// Formats the `numbers` of a [`Description`] as the last part of its key. This is a separate step, so that a caller
+/// can reuse the text for many points.
 pub fn numbers_text(numbers: &[f64]) -> String {
     let mut text = String::new();
     for number in numbers {
@@ -132,7 +152,7 @@ impl Description {
         key.push_str(numbers);
     }
 
-    /// Reads a key; `None` if it is none that this program writes.
+    /// Parses a description's key; `None` if the key does not have the form that this program writes.
     pub fn read(key: &str) -> Option<Description> {
         let mut parts = key.strip_prefix(PREFIX)?.splitn(4, '.');
         let name = parts.next()?;
@@ -147,7 +167,7 @@ impl Description {
         Some(Description { metric_type, is_cumulative, tags, numbers })
     }
 
-    /// True if the description with this key is cumulative. It is faster than reading all of it.
+    /// True if the description with this key is cumulative. This is faster than parsing the whole key.
     pub fn is_of_cumulative(key: &str) -> bool {
         key.split('.').nth(2) == Some("cumulative")
     }
@@ -158,42 +178,43 @@ impl Description {
     }
 }
 
-/// How a row leads to its point's own values.
+/// How a reader gets the values that were sent from a row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Link {
-    /// They are its columns or, if it is cumulative, the totals of its writer's row that ends at its `window_start` plus
-    /// its increase.
+    /// If the point is not cumulative, the values are the row's columns. Otherwise they are the row's increase plus the
+    /// totals of the same writer's previous row, which is the row that ends at this row's `window_start`.
     #[default]
     Follows,
-    /// Counting has begun anew, so they are its increase.
+    /// The writer has started counting from zero, so the totals equal the row's increase.
     Restart,
-    /// It has them in [`Sent::total`] and the fields after it.
+    /// The row stores the values, in [`Sent::total`], `total_sum` and `total_buckets`.
     Total,
-    /// It has none, since the point had no number.
+    /// There are no values, because the point had no number.
     Missing,
-    /// It has none: the sender has said that the series has ended.
+    /// There are no values, because the sender has marked the series as ended.
     End,
 }
 
-/// What a row keeps of its own point.
+/// The data that a row stores about its OTLP point, beyond the row's columns.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Sent {
-    /// A cumulative point's start in seconds since 1970, which tells its writer from others; otherwise 0.
+    /// A cumulative point's start time in seconds since 1970, which identifies the point's writer; 0 for other points.
     pub start: f64,
-    /// Where its values are.
+    /// How to get the values that were sent.
     pub link: Link,
-    /// Its number or count. Of a gauge, only a value that is not finite.
+    /// The point's value or count as sent, if `link` is `Total`. For a gauge, this is used only for NaN and infinities,
+    /// which the column `value` does not hold.
     pub total: f64,
-    /// Its sum.
+    /// The point's sum as sent, if the row stores its totals.
     pub total_sum: Option<f64>,
-    /// Its buckets.
+    /// The point's buckets as sent, if the row stores its totals.
     pub total_buckets: Buckets,
-    /// The buckets of its increase; empty if [`Layout::buckets_of`] finds them in the sketch.
+    /// The buckets of the row's increase; empty if [`Layout::buckets_of`] can recover them from the row's sketch.
     pub buckets: Buckets,
 }
 
 impl Sent {
-    /// Passes on its entries, the first of which has the key of its description.
+    /// Calls `entry` with each key and value to store in `percentiles`. The first key is `description`.
     pub(crate) fn write(&self, description: &str, mut entry: impl FnMut(&str, f64)) {
         entry(description, self.start);
         match self.link {
@@ -213,8 +234,8 @@ impl Sent {
         }
     }
 
-    /// Reads the entries of `percentiles`, and returns the key of the description too; `None` if the row is not from
-    /// OTLP, or older than these entries.
+    /// Parses a row's `percentiles`, and returns the key of the row's description and the remaining data. Returns
+    /// `None` if the row has no such entries, because it is not from OTLP or was stored without them.
     pub fn read<'e>(entries: impl Iterator<Item = (&'e str, f64)>) -> Option<(&'e str, Sent)> {
         let mut entries = entries.filter(|(key, _)| key.starts_with(PREFIX));
         let (description, start) = entries.next()?;
@@ -242,18 +263,18 @@ impl Sent {
     }
 }
 
-/// An OTLP point, as [`crate::table::metrics::MetricRows::push_point`] takes it beside its row.
+/// The details of an OTLP point, which [`crate::table::metrics::MetricRows::push_point`] stores with the point's row.
 #[derive(Debug, Clone, Copy)]
 pub struct SentPoint<'a> {
-    /// As in [`Description`].
+    /// The metric's type, as in [`Description`].
     pub metric_type: MetricType,
     /// True for a cumulative point, as in [`Description`].
     pub is_cumulative: bool,
-    /// One for each of the row's tags.
+    /// The source of each of the row's tags, in the tags' order.
     pub tags: &'a [TagSource],
-    /// From [`numbers_text`].
+    /// The description's numbers, as formatted by [`numbers_text`].
     pub numbers: &'a str,
-    /// Its own values.
+    /// The point's own data, such as its totals.
     pub sent: &'a Sent,
 }
 
@@ -261,7 +282,7 @@ pub struct SentPoint<'a> {
 mod tests {
     use super::*;
 
-    /// Stored rows have these entries, so they must not change.
+    /// Stored rows contain these entries, so the format must not change.
     #[test]
     fn entries_keep_their_form_and_come_back_whole() {
         let tags = [(Origin::Point, false), (Origin::Resource, true), (Origin::Unit, false)]

@@ -1,6 +1,15 @@
-//! The bins of a stored DDSketch, which its library does not show, and the types that a statsd timer came as.
+//! Reads the bins of a stored DDSketch, and records in a sketch which statsd types a timer's values were sent as.
 //!
-//! The encoding is that of sketches-java: blocks that each start with a flag. Only those that metlog writes are read.
+//! A DDSketch summarises a timer's values by counting them in *bins*, whose bounds grow exponentially. The library that
+//! builds metlog's sketches does not expose the bins, so this file parses the bytes. The encoding is that of
+//! sketches-java: a series of blocks, each starting with a flag byte. Only the blocks that metlog writes are read:
+//!
+//! ```text
+//! COUNT, SUM, MIN, MAX   the exact statistics of all values
+//! MAPPING                gamma, the ratio between the bounds of neighbouring bins, and an index offset
+//! ZEROS                  the number of values that are 0
+//! POSITIVE, NEGATIVE     the number of bins, then each bin's distance from the previous index, and its count
+//! ```
 
 const COUNT: u8 = 0xa0;
 const SUM: u8 = 0x84;
@@ -10,7 +19,7 @@ const MAPPING: u8 = 0x02;
 const ZEROS: u8 = 0x04;
 const POSITIVE: u8 = 0x05;
 const NEGATIVE: u8 = 0x07;
-/// The ninth byte of a number has eight bits; those before have seven.
+/// The maximum length of a variable-length number. The ninth byte carries eight bits, and each earlier byte seven.
 const NUMBER_BYTES_MAX: u32 = 9;
 
 /// A block that adds 0 to the count, and so changes nothing for any decoder.
@@ -22,37 +31,37 @@ const NO_COUNT: [u8; 2] = [COUNT, 0];
 pub struct TimerTypes(u8);
 
 impl TimerTypes {
-    /// None, as for other kinds of metrics.
+    /// The empty set: the types are unknown, or the metric is not a timer.
     pub const UNKNOWN: TimerTypes = TimerTypes(0);
-    /// `ms`
+    /// The type `ms`, for milliseconds.
     pub const MILLISECONDS: TimerTypes = TimerTypes(1);
-    /// `h`, which has no unit.
+    /// The type `h`, for a histogram, which has no unit.
     pub const HISTOGRAM: TimerTypes = TimerTypes(2);
-    /// `d`, which has no unit.
+    /// The type `d`, for a distribution, which has no unit.
     pub const DISTRIBUTION: TimerTypes = TimerTypes(4);
 
-    /// Those of a sketch.
+    /// Reads the types that `mark` recorded in a sketch.
     pub fn of(sketch: &[u8]) -> TimerTypes {
         TimerTypes(sketch.chunks(NO_COUNT.len()).take_while(|block| *block == NO_COUNT).count() as u8)
     }
 
-    /// A sketch that has these.
+    /// Returns a copy of the sketch in which these types are recorded.
     pub fn mark(self, sketch: &[u8]) -> Vec<u8> {
         [&NO_COUNT.repeat(usize::from(self.0)), sketch].concat()
     }
 
-    /// Adds others.
+    /// Adds the types in `others` to this set.
     #[inline(always)]
     pub fn add(&mut self, others: TimerTypes) {
         self.0 |= others.0;
     }
 
-    /// True if any value came as `ms`.
+    /// True if any value was sent as `ms`.
     pub fn has_milliseconds(self) -> bool {
         self.0 & TimerTypes::MILLISECONDS.0 != 0
     }
 
-    /// True if only some did.
+    /// True if some values were sent as `ms`, and others as `h` or `d`.
     pub fn is_mixed(self) -> bool {
         self.has_milliseconds() && self != TimerTypes::MILLISECONDS
     }
@@ -61,7 +70,8 @@ impl TimerTypes {
 /// The content of a sketch.
 #[derive(Debug, Default)]
 pub struct Bins {
-    /// The value and count of each bin, ascending. A value is within 1 % of those that it stands for.
+    /// The value and count of each bin, in ascending order. A bin's value is within 1 % of the values that the bin
+    /// counts.
     pub bins: Vec<(f64, f64)>,
     /// The least value.
     pub min: f64,
@@ -70,7 +80,7 @@ pub struct Bins {
 }
 
 impl Bins {
-    /// Replaces its content with that of a sketch; `None` if the bytes are not one.
+    /// Parses a sketch into `self`, replacing the previous content; `None` if the bytes are not a valid sketch.
     pub fn read(&mut self, sketch: &[u8]) -> Option<()> {
         self.bins.clear();
         self.min = f64::NEG_INFINITY;
@@ -85,7 +95,8 @@ impl Bins {
         self.bins.iter().map(|(_, count)| count).sum()
     }
 
-    /// The least value that a share from 0 to 1 of all values do not exceed; NaN without bins.
+    /// The quantile at the rank `share`, from 0 to 1: the smallest bin value that at least this share of all values do
+    /// not exceed. NaN if there are no bins.
     pub fn quantile(&self, share: f64) -> f64 {
         let mut missing = (share * self.count()).ceil();
         let reaches_rank = |(_, count): &&(f64, f64)| {
@@ -96,10 +107,12 @@ impl Bins {
     }
 }
 
-/// A timer's sum as if no sample had been left out, from the columns `sum`, `count`, `samples` and `sketch` of its row.
+/// Estimates a timer's sum over all events, including those that the client's sampling left out. The arguments are the
+/// columns of the timer's row: `sum` and `samples` cover the received samples, and `count` is scaled by their rates.
 ///
-/// If all samples had the same rate, that is exactly `sum * count / samples`. Only the sketch knows of different rates,
-/// but it rounds the weights. Its mean is therefore used only if rounding cannot explain the difference.
+/// If all samples had the same rate, the answer is exactly `sum * count / samples`. If the rates differed, only the
+/// sketch has each sample's weight, but those weights are rounded. The sketch's mean is therefore used only if the two
+/// estimates differ by more than that rounding can explain.
 pub fn weighted_sum(sum: f64, count: f64, samples: f64, sketch: Option<&[u8]>) -> f64 {
     let scaled = sum * (count / samples);
     if count == samples {
@@ -123,7 +136,7 @@ struct Totals {
 struct Reader<'s>(&'s [u8]);
 
 impl Reader<'_> {
-    /// `None` if the sketch is empty or damaged.
+    /// Reads the statistics at the start of a sketch; `None` if the sketch is empty or damaged.
     fn totals(&mut self) -> Option<Totals> {
         let mut totals = Totals::default();
         loop {
@@ -156,7 +169,8 @@ impl Reader<'_> {
                     for _ in 0..self.unsigned()? {
                         let step = self.unsigned()?;
                         index += ((step >> 1).cast_signed() ^ -(step & 1).cast_signed()) as f64;
-                        // The extremes are exact, which puts a constant timer into the right bucket.
+                        // Clamp the bin's value to the exact minimum and maximum. A timer whose values are all equal
+                        // then gets exactly that value, and falls into the right histogram bucket.
                         bins.push((((index * logarithm).exp() * middle).max(*min).min(*max), self.count()?));
                     }
                 }
@@ -174,7 +188,7 @@ impl Reader<'_> {
         Some(f64::from_le_bytes(self.0.split_off(..8)?.try_into().ok()?))
     }
 
-    /// Visits the groups of bits in a number of variable length, each with its place.
+    /// Reads a variable-length number, and calls `visit` with each byte's index and data bits.
     fn groups(&mut self, mut visit: impl FnMut(u32, u64)) -> Option<()> {
         for place in 0..NUMBER_BYTES_MAX {
             let byte = self.byte()?;
@@ -192,7 +206,8 @@ impl Reader<'_> {
         self.groups(|place, bits| number |= bits << (7 * place)).map(|()| number)
     }
 
-    /// A double plus 1, less the bits of 1, rotated and with its highest bits first, so that small integers are short.
+    /// Reads a count in sketches-java's variable-length encoding of doubles, which is short for small integers. The
+    /// encoder adds 1.0, subtracts the bit pattern of 1.0, rotates left by 6 bits, and writes the highest bits first.
     fn count(&mut self) -> Option<f64> {
         let mut rotated = 0_u64;
         self.groups(|place, bits| rotated |= bits << if place + 1 == NUMBER_BYTES_MAX { 0 } else { 57 - 7 * place })?;

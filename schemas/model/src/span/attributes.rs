@@ -1,5 +1,5 @@
-//! Attribute sets as columns: a map from keys to strings, plus the data needed to restore types, repeated keys and
-//! nested values.
+//! Stores sets of span attributes in columns: a map from keys to strings, plus the data needed to restore types,
+//! repeated keys and nested values.
 //!
 //! A set's types are a string with one letter per attribute, in order, or empty if all values are plain strings. Nearly
 //! all spans of an operation have the same string, so the column compresses to almost nothing. A capital letter marks a
@@ -158,7 +158,8 @@ impl Attributes {
     /// Inserts a duplicate key with the next unused suffix, such as `key#2`.
     #[cold]
     fn insert_duplicate(&mut self, key: &str) {
-        // Small sets restart at 2 each time, like message fields; large sets continue from the last number.
+        // A small set searches from `#2` each time, as message fields do. A large set continues from the last suffix,
+        // so that many duplicates do not take quadratic time.
         let mut number = if self.open_len() > KeySet::FEW { self.open.number } else { 2 };
         while !self.insert_key(&format!("{key}#{number}")) {
             number += 1;
@@ -198,7 +199,8 @@ impl Attributes {
         self.nested.repeat(&other.nested, times);
     }
 
-    /// Like [`Attributes::repeat`] for a single set, but stores the keys and values only once, in `streams`.
+    /// Like [`Attributes::repeat`] for a single set, but stores the keys and values only once, as a shared *stream* in
+    /// `streams`. Only the types and nested values are repeated here.
     pub(super) fn share(&mut self, other: &Attributes, times: usize, streams: &mut StreamColumn) {
         debug_assert!(self.keys.ends.is_empty() && other.len() == 1 && other.open_len() == 0);
         let rows = self.len()..self.len() + times;

@@ -1,7 +1,7 @@
 //! Spans: how formats write them to rows of the `spans` table, and how rows are read back as spans.
 //!
-//! Formats write straight into columns ([`SpanRows`]), so an incoming span is never an object tree. On output
-//! ([`otlp`]), spans that arrived as OTLP equal what was sent: types, nested values, repeated keys, order.
+//! Formats write straight into columns ([`SpanRows`]), so an incoming span is never an object tree. A span that arrived
+//! as OTLP is returned by [`otlp`] exactly as it was sent, including its types, nested values, repeated keys and order.
 mod attributes;
 pub mod copies;
 mod id;
@@ -113,7 +113,8 @@ impl Refusal {
     }
 }
 
-/// Bits of the `presence` column.
+/// The bits of the `presence` column. OTLP distinguishes an absent part from an empty one, and these bits record the
+/// difference, so that a span can be returned exactly as it was sent.
 pub mod presence {
     /// An empty status was given.
     pub const STATUS: i32 = 1;

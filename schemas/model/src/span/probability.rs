@@ -5,8 +5,10 @@ const THRESHOLD_DIGITS: usize = 14;
 /// The largest exponent in the legacy `p`; higher values mean zero probability.
 const POWER_MAX: u32 = 62;
 
-/// The probability in the `ot` member of a W3C trace state, from `th` (56-bit rejection threshold) or the legacy `p`
-/// (negative power of two). The result is above 0 and at most 1: `ot=th:8` gives 0.5, and `ot=p:3` gives 0.125.
+/// Reads the sampling probability from OpenTelemetry's `ot` member of a W3C trace state. The member has either `th`, a
+/// 56-bit rejection threshold in hexadecimal, or the legacy `p`, which means a probability of 2^-p.
+///
+/// The result is above 0 and at most 1: `ot=th:8` gives 0.5, and `ot=p:3` gives 0.125.
 pub fn probability_of_trace_state(state: &str) -> Option<f64> {
     if !state.contains("ot=") {
         return None;

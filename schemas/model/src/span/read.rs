@@ -95,7 +95,8 @@ impl<'b> Iterator for Attributes<'b> {
             true => key.rsplit_once('#').map_or(key, |(key, _)| key),
             false => key,
         };
-        // In a file written by someone else, a value may not match its type; fall back to its text.
+        // In a file written by another program, a value may not match its type letter. The value is then read as a
+        // string.
         let value = match letter.to_ascii_lowercase() {
             letter::INT => text.parse().ok().map(Stored::Int),
             letter::DOUBLE => text::double(text).map(Stored::Double),
@@ -155,7 +156,8 @@ struct Parts {
 }
 
 impl Parts {
-    /// `texts` names the string fields of the list's structs, and `numbers` the field with the time or the flags.
+    /// Reads a column of events or links. `texts` names the string fields of the list's structs, and `numbers` names
+    /// the field with an event's time or a link's flags.
     fn new(list: ListArray, texts: &[&str], numbers: &str) -> Result<Parts, ArrowError> {
         let parts = Columns::from_struct(list.values().as_struct());
         Ok(Parts {

@@ -206,7 +206,7 @@ pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str,
                 }
             });
         }
-        // A resource whose redaction failed may still hold covered values, so the whole resource is removed.
+        // If the rules failed on the resource, it may still hold sensitive values, so the whole resource is removed.
         if resource_result.is_err() {
             resource_spans.resource = None;
         }

@@ -19,7 +19,7 @@ pub struct SpanRow<'r> {
     has_span_id: bool,
     probability: Option<f64>,
     presence: i32,
-    /// The size of the span's own columns before this row.
+    /// The bytes of text in the builder before this row began. The row's size is the growth since then.
     own_bytes: usize,
     /// The number of attributes, events, links and extras added so far.
     parts: usize,

@@ -86,7 +86,7 @@ pub struct SpanRows {
     constants: Vec<(String, String)>,
     /// Bytes of resources and scopes that were copied to rows of this journal record.
     pub(super) shared_bytes: usize,
-    /// A row was begun and not committed, so the columns may hold parts of it.
+    /// True if a row was begun and not committed, so that the columns may hold parts of that row.
     pub(super) has_open_row: bool,
 }
 
@@ -281,8 +281,8 @@ impl SpanRows {
         attributes.clone_into(&mut self.constants);
     }
 
-    /// Joins the row being committed to the current resource and scope: sets the row's default service, and counts the
-    /// bytes that [`SpanRows::share`] will copy to the row.
+    /// Links the row being committed to the current resource and scope. Sets the row's service if the span named none,
+    /// and counts the bytes that [`SpanRows::share`] will later copy to the row.
     pub(super) fn join(&mut self) {
         if self.unshared_rows() == 0 {
             self.resource.close(&self.constants);
@@ -331,7 +331,8 @@ mod tests {
     use super::super::{Refusal, SHARED_RECORD_BYTES_MAX, Value};
     use super::*;
 
-    /// Guarantees: a replay, which makes larger batches, accepts the spans that were acknowledged.
+    /// The limit applies per journal record, not per batch. A replay of the journal makes larger batches, and must
+    /// still accept every span that was acknowledged.
     #[test]
     fn copies_of_a_resource_are_limited_by_record() {
         let mut rows = SpanRows::default();

@@ -31,8 +31,8 @@ impl Shared {
         self.attributes.text_bytes() + self.name.len() + self.version.len() + self.schema_url.len()
     }
 
-    /// Adds each constant whose key is missing, and closes the attribute set. Does nothing if the set is already
-    /// closed.
+    /// Adds the listener's constant attributes whose keys the set lacks, and closes the attribute set. Does nothing if
+    /// the set is already closed.
     pub(super) fn close(&mut self, constants: &[(String, String)]) {
         if self.attributes.len() > 0 {
             return;

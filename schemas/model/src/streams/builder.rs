@@ -1,4 +1,6 @@
-//! Builds the [streams](super) of a batch, and records which stream each row has.
+//! Builds the [streams](super) of a batch, and records which stream each row has. A *stream* is a set of fields that
+//! many rows share. *Constants* are fields that the listener is configured to add to every row; they are stored as part
+//! of each stream.
 use crate::packed::{Packed, filled, map};
 use arrow::array::{Array, ArrayRef, DictionaryArray, StructArray, UInt32Array};
 use arrow::datatypes::Field;

@@ -134,8 +134,9 @@ impl<'a> Entries<'a> {
     }
 }
 
-/// The distinct streams of several batches, numbered in the sort order of their fields. Stream 0 has no fields, and is
-/// the stream of every row in a batch that is not compact.
+/// The distinct streams of several batches, numbered in the sort order of their fields. Each batch has its own stream
+/// indexes, and this type maps them to common numbers. Stream 0 has no fields, and is the stream of every row in a
+/// batch that is not compact.
 #[derive(Debug)]
 pub struct Streams<'a> {
     fields: Vec<Vec<(&'a str, &'a str)>>,

@@ -6,7 +6,8 @@ use std::sync::Arc;
 /// files.
 pub const PARTITION_COLUMNS: [(&str, DataType); 2] = [("dt", DataType::Utf8), ("hour", DataType::Int32)];
 
-/// How a column's leaf is encoded in a file, which determines how readers can skip data.
+/// How a Parquet leaf column is encoded, which determines how readers can skip data. *Bounds* are the minimum and
+/// maximum that Parquet stores for each page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ColumnEncoding {
     /// A timestamp or a duration: delta encoding, which is small in sorted rows, and per-page bounds.

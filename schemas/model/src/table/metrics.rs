@@ -67,7 +67,7 @@ pub(super) fn definition() -> Definition {
                 "timer: a DDSketch of the samples, weighted by the sample rate. Otherwise null",
             )
             .or_null(),
-            // Added in 0.2: null in rows stored before.
+            // This column was added in version 0.2, so it is null in rows that were stored earlier.
             Column::new(
                 "samples",
                 Int64,
@@ -85,10 +85,11 @@ pub(super) fn definition() -> Definition {
             )
             .or_null(),
             Column::new("sum_squares", Float64, number, "timer: sum of the squares of the samples. Otherwise null").or_null(),
-            // Stored, because deriving it from `sum_squares` loses precision for a large mean.
+            // The standard deviation has a column, because deriving it from `sum_squares` loses precision for a large
+            // mean.
             Column::new("std", Float64, number, "timer: standard deviation of the samples. Otherwise null").or_null(),
             Column::new("median", Float64, number, "timer: exact median of the samples. Otherwise null").or_null(),
-            // A map, because percentiles are configurable while columns are a stable interface.
+            // This column is a map, because the percentiles are configurable but the set of columns must stay stable.
             Column::new(
                 "percentiles",
                 map_of(Float64),
@@ -148,7 +149,8 @@ pub struct Row<'a> {
     pub samples: Option<i64>,
 }
 
-/// Adds to the sorted `tags` each constant whose key is missing, keeping the order.
+/// Returns the sorted `tags`, plus each of the `constants` whose key the tags lack. Constants are tags that the
+/// listener is configured to add to every row. The result is sorted too.
 #[doc(hidden)]
 pub fn with_constants<'t>(tags: &'t [(String, String)], constants: &[(String, String)]) -> Cow<'t, [(String, String)]> {
     let mut all = Cow::Borrowed(tags);

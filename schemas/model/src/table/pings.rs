@@ -1,4 +1,5 @@
-//! The `pings` table: mesh results per node pair, probe kind and interval.
+//! The `pings` table, with the results of the *mesh*, metlog's network prober. A row summarises the probes of one kind
+//! that one node sent to another during one interval.
 use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
 use crate::wire::v1::{Pair, Ping};
 use arrow::array::{

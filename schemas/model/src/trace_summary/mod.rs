@@ -1,8 +1,8 @@
-//! The side table `trace_summaries`: each row summarises some spans of one trace.
+//! The table `trace_summaries`, which is derived from `spans`. Each row summarises some or all spans of one trace.
 //!
-//! Rows are mergeable: every span is in exactly one row, and `group by trace_id` gives the same totals however the spans
-//! were divided. So the rows of an object of `spans` can be stored beside it ([`key`]) or computed from it when they are
-//! read ([`summarize`]), with the same results.
+//! Every span is in exactly one row, and `group by trace_id` gives the same totals however a trace's spans were divided
+//! among rows. So the summaries of a `spans` object can either be stored beside the object ([`key`]), or be computed
+//! from the object by a query ([`summarize`]), with the same results.
 pub mod outline;
 mod rows;
 

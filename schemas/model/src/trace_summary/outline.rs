@@ -1,4 +1,5 @@
-//! The columns `shape` and `span_ids`: the parent and the service of each span of a summary.
+//! Encodes the columns `shape` and `span_ids` of `trace_summaries`, which record the parent and the service of each
+//! span in a summary.
 //!
 //! `span_ids` holds each distinct span id and parent id once, as 8 big-endian bytes. `shape` refers to ids by position,
 //! so traces that took the same path have equal shapes, which compress to almost nothing.

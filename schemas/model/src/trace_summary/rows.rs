@@ -51,7 +51,7 @@ pub fn summarize(spans: &[RecordBatch]) -> Result<Vec<(Hour, RecordBatch)>, Arro
 }
 
 /// A span's hour, trace and location in the input. Traces are numbered in order of first appearance, so that spans that
-/// are close in memory stay close after sorting.
+/// are close together in memory stay close together after sorting.
 struct Place {
     hour: i32,
     trace: u32,
@@ -64,7 +64,7 @@ fn by_trace(batches: &[Spans<'_>]) -> Vec<Place> {
     let mut numbers: HashMap<&str, u32> = HashMap::new();
     let mut places = Vec::with_capacity(batches.iter().map(|spans| spans.times.len()).sum());
     for (batch, spans) in (0..).zip(batches) {
-        // Spans of a trace tend to arrive together.
+        // The spans of a trace tend to arrive together, so remembering the previous trace saves most hash lookups.
         let mut previous = None;
         for (row, time) in (0..).zip(spans.times.values()) {
             let id = spans.traces.value(row as usize);

@@ -1,4 +1,5 @@
-//! The datagram encoder: the parent module's counterpart, sharing its constants and field order.
+//! Encodes wire v1 datagrams. The parent module has the decoder and the format's constants, and reads the fields in the
+//! order in which this file writes them.
 use super::{
     FLAG_SIGNED, HEARTBEAT_SENDER, Heartbeat, MAGIC, MESSAGE_ENV_VERSION, MESSAGE_LOGGER, MESSAGE_ORIGIN,
     PREAMBLE_BYTES, Ping, Probe, SigningKey, SpanDraft, VERSION, mac_of, zigzag,
@@ -28,7 +29,7 @@ pub struct Draft<'a> {
 
 /// Writes a datagram: a header first, then messages for as long as they fit, then [`Encoder::finish`].
 ///
-/// `sequence` and `dropped` are known only when the datagram leaves, so they are filled in last. Adding messages and
+/// `sequence` and `dropped` are known only when the datagram is sent, so they are filled in last. Adding messages and
 /// finishing never allocate.
 #[derive(Debug, Clone)]
 pub struct Encoder {
@@ -54,7 +55,8 @@ const SENDER_AT: usize = PREAMBLE_BYTES;
 const SEQUENCE_AT: usize = SENDER_AT + 8;
 
 impl Encoder {
-    /// A datagram of at most `capacity` bytes. Strings over [`NAME_BYTES_MAX`] are truncated at a character boundary.
+    /// Creates an encoder for datagrams of at most `capacity` bytes. A host name, logger or key id of more than
+    /// [`NAME_BYTES_MAX`] bytes is truncated at a character boundary.
     pub fn new(
         capacity: usize,
         sender: u64,
@@ -186,7 +188,8 @@ impl Encoder {
         Some(start + written)
     }
 
-    /// Writes a frame after the last one and returns its end; advancing `body_end` there commits it.
+    /// Writes a message's frame after the last frame, and returns the new frame's end; `None` if the message does not
+    /// fit. The frame becomes part of the datagram only when the caller moves `body_end` to that end.
     #[inline(always)]
     fn put<'t, 'f>(
         &mut self,
@@ -202,7 +205,8 @@ impl Encoder {
         let start = self.body_end;
         let mut room = Room { left: self.bytes.get_mut(start..self.capacity)? };
         let size = room.left.len();
-        // Length and flags are written in place: a stack array would be read back before it is fully written.
+        // The flags, and a placeholder for the length, are written straight into the buffer. Building them in a stack
+        // array would be slower, because the processor would read the array back before all of its writes had finished.
         *room.take(3)?.first_chunk_mut()? = [0, 0, flags];
         room.varint(zigzag(draft.timestamp.saturating_sub(self.opened_at)))?;
         room.name(draft.r#type)?;
@@ -232,7 +236,8 @@ impl Encoder {
         Some(start + written)
     }
 
-    /// Puts a `u32` length in front of a long message, whose `u16` length stays 0. Returns its new end.
+    /// Handles a frame that is too long for a `u16` length. The `u16` stays 0, and a `u32` length is inserted between
+    /// it and the frame's body, which begins at `start`. Returns the frame's new end.
     #[cold]
     fn lengthen(&mut self, start: usize, length: usize) -> Option<usize> {
         let frame = self.bytes.get_mut(..self.capacity)?.get_mut(start..start + 4 + length)?;
@@ -259,8 +264,9 @@ impl Encoder {
         self.marked_heartbeat(now, next, dropped, 0)
     }
 
-    /// Builds the heartbeat that tells a destination's new address that the datagrams from `left_at` up to `next` went
-    /// to other addresses.
+    /// Builds a *move notice*, a heartbeat for when the destination's name has resolved to a new address. The notice
+    /// tells the listener there that the datagrams from `left_at` up to `next` went to other addresses, and so are not
+    /// lost.
     pub fn move_notice(&self, now: i64, next: u64, left_at: u64) -> Vec<u8> {
         self.marked_heartbeat(now, next, 0, left_at.saturating_add(1))
     }

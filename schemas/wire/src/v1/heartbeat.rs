@@ -12,14 +12,18 @@ use super::reader::Reader;
 /// The placeholder sender in a heartbeat's header, used with sequence number 0.
 pub const HEARTBEAT_SENDER: u64 = 0;
 
-/// What a heartbeat reports about its sender. Hostname, logger, pid and key id are in the [`Header`], as in any
-/// datagram; its `opened_at` is when the heartbeat was created.
+/// What a heartbeat reports about its sender. The hostname, logger, pid and key id are in the [`Header`], as in any
+/// datagram. The header's `opened_at` is when the heartbeat was created.
 ///
-/// Listeners must check [`Datagram::heartbeat`](super::Datagram::heartbeat) before using the header's sequence number,
-/// which is not this sender's. All numbers below `next` were sent; missing ones are lost until they arrive out of
-/// order. A heartbeat may be repeated, late, or ahead of datagrams that it counts, so it never rewinds the sequence and
-/// is never a duplicate. As with any datagram, it is refused first if a required signature is wrong, and a replay
-/// window applies if the sender is unknown.
+/// A listener must treat a heartbeat as follows:
+///
+/// - Check [`Datagram::heartbeat`](super::Datagram::heartbeat) before using the header's sequence number, which in a
+///   heartbeat is a placeholder.
+/// - Count each missing sequence number below `next` as lost, until that datagram arrives late.
+/// - Never rewind the sender's sequence, and never count a heartbeat as a duplicate. A heartbeat may be repeated, may
+///   be late, or may overtake the datagrams that it counts.
+/// - As for any datagram, first refuse the heartbeat if a required signature is wrong, and apply the replay window if
+///   the sender is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender's identity, as in the headers of its ordinary datagrams.

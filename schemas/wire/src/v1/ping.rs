@@ -1,5 +1,7 @@
-//! Mesh results in a datagram: a pair's result for an interval, and single probes. Both are read in place and written
-//! from borrowed data, so the same types serve both directions.
+//! The frames in which the *mesh*, metlog's network prober, sends its results. A `Ping` summarises the probes between a
+//! pair of nodes during one interval, and a `Probe` describes a single probe.
+//!
+//! Both types borrow their strings, so the same types serve for encoding and for decoding.
 use super::encoder::Room;
 use super::reader::Reader;
 use super::{Frame, Header, Refusal, unzigzag, utf8, zigzag};
@@ -12,10 +14,11 @@ const PROBE_RTT: u64 = 1;
 const PROBE_HOST_LATE: u64 = 2;
 const PROBE_FLAGS: u64 = PROBE_RTT | PROBE_HOST_LATE;
 
-/// Who was probed, by whom, and how.
+/// The probing node, the probed node, and the kind of probe.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Pair<'a> {
-    /// The probing node; each name at most [`NAME_BYTES_MAX`](crate::limits::NAME_BYTES_MAX) bytes.
+    /// The name of the probing node. Each name in a pair has at most [`NAME_BYTES_MAX`](crate::limits::NAME_BYTES_MAX)
+    /// bytes.
     pub source: &'a str,
     /// The source's zone. Zones and racks may be empty.
     pub source_zone: &'a str,
@@ -91,7 +94,8 @@ pub struct Probe<'a> {
     pub sequence: u64,
     /// The probe's zero-based index among those of its interval.
     pub number: u64,
-    /// The probe's outcome: `received`, `lost_forward`, `lost_reverse`, `lost_unknown`, `refused` or `failed`.
+    /// The probe's outcome: `received`, `lost_forward`, `lost_reverse`, `lost_unknown`, `refused`, `failed`, or
+    /// `black_hole` if the target answers only on other source ports.
     pub outcome: &'a str,
     /// Round trip, µs; `None`: not measured.
     pub rtt: Option<u64>,
@@ -99,9 +103,9 @@ pub struct Probe<'a> {
     pub syn_retransmits: u64,
     /// True if either host delayed the probe.
     pub host_late: bool,
-    /// How late the source was, µs.
+    /// The delay that the source host caused, in µs.
     pub source_late: u64,
-    /// How late the target was, µs; 0 if that is not known.
+    /// The delay that the target host caused, in µs; 0 if unknown.
     pub target_late: u64,
 }
 

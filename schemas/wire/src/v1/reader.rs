@@ -1,4 +1,4 @@
-//! Takes the values of wire v1 off the front of a slice, without copying.
+//! A cursor that reads the primitive values of wire v1 (numbers, strings and frames) from a slice, without copying.
 use super::Refusal;
 
 /// The unread part of a datagram or frame. Every method fails with [`Refusal::Truncated`] if too few bytes are left.
@@ -48,26 +48,27 @@ impl<'a> Reader<'a> {
         crate::varint::take(&mut self.rest).ok_or(Refusal::Truncated)
     }
 
-    /// A varint that stands for a 32-bit number; larger values saturate.
+    /// Reads a varint into a `u32`; a larger value becomes `u32::MAX`.
     pub fn varint_u32(&mut self) -> Result<u32, Refusal> {
         Ok(u32::try_from(self.varint()?).unwrap_or(u32::MAX))
     }
 
-    /// A varint length and that many bytes, which are not yet checked to be UTF-8.
+    /// Reads a varint length and that many bytes. The bytes are not checked to be UTF-8.
     #[inline(always)]
     pub fn text(&mut self) -> Result<&'a [u8], Refusal> {
         let length = self.varint()?;
         self.take(usize::try_from(length).unwrap_or(usize::MAX))
     }
 
-    /// A length byte and that many bytes, which are not yet checked to be UTF-8.
+    /// Reads a length byte and that many bytes. The bytes are not checked to be UTF-8.
     #[inline(always)]
     pub fn name(&mut self) -> Result<&'a [u8], Refusal> {
         let length = self.byte()?;
         self.take(length.into())
     }
 
-    /// The body of a frame, which follows its `u16` length.
+    /// Reads a frame's `u16` length, and returns the frame's body. A length of 0 marks a long frame, or else an empty
+    /// one.
     #[inline(always)]
     pub fn frame(&mut self) -> Result<&'a [u8], Refusal> {
         match u16::from_le_bytes(self.array()?) {
@@ -76,8 +77,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// After a length of 0 comes a `u32` length that no `u16` can hold. Otherwise the frame is empty, and nothing is
-    /// taken.
+    /// Reads a frame that is too long for a `u16` length: after the length 0 come a `u32` length and the body. If no
+    /// such frame follows, returns `None` and consumes nothing, because the 0 then was the length of an empty frame.
     #[cold]
     fn long_frame(&mut self) -> Option<&'a [u8]> {
         let (length, rest) = self.rest.split_first_chunk()?;
@@ -89,7 +90,7 @@ impl<'a> Reader<'a> {
         Some(body)
     }
 
-    /// The bytes that were taken since `start` was the unread part.
+    /// The bytes that were read since `start`, which is an earlier value of `rest`.
     #[inline(always)]
     pub fn taken_since(&self, start: &'a [u8]) -> &'a [u8] {
         &start[..start.len() - self.rest.len()]

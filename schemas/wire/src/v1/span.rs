@@ -1,4 +1,7 @@
-//! Spans in a datagram: read in place without allocating, and fully validated before being returned.
+//! Decodes the span frames of a wire datagram, without allocating.
+//!
+//! A span is validated completely when it is read. Its attributes, events and links stay encoded, and iterators decode
+//! them on demand, which then cannot fail.
 use super::reader::Reader;
 use super::{Header, MESSAGE_ORIGIN, Refusal, unzigzag, utf8};
 use crate::span::{SpanKind, Status, Value};
@@ -143,15 +146,16 @@ impl<'a> Iterator for Links<'a> {
     }
 }
 
-/// The outer error ends reading, because the item's end is unknown. The inner error is a complete item with invalid
-/// UTF-8, and is reported only after the whole span has been read.
+/// The result of reading one attribute, event or link. The outer error stops all reading, because the item's end is
+/// unknown. The inner error means that the item is complete but has invalid UTF-8. That error is reported only after
+/// the whole span has been read, so that a truncated span is always refused as truncated.
 type Parsed<T> = Result<Result<T, Refusal>, Refusal>;
 
 /// Reads a span frame. Bytes after the frame's last value are ignored, since a later version may add values there.
 pub(super) fn read<'a>(body: &'a [u8], header: &Header<'a>) -> Result<SpanView<'a>, Refusal> {
     let reader = &mut Reader::new(body);
     let flags = reader.byte()?;
-    // The flags are checked first, since anything may follow unknown ones.
+    // The flags are checked first, because an unknown flag may change the layout of everything after it.
     if flags & !FLAGS_KNOWN != 0 {
         return Err(Refusal::UnknownVersion);
     }

@@ -1,5 +1,5 @@
-//! Span encoding: attributes, events and links are encoded as they are added, and the frame is assembled when the span
-//! ends.
+//! Encodes spans for a wire datagram. Attributes, events and links are encoded as they are added, into an `Encoded`.
+//! When the span ends, a `SpanDraft` assembles those bytes into the span's frame.
 use super::span::{
     BYTES, DOUBLE, FALSE, FRAME_SPAN, INT, NESTED, SPAN_RESOURCE, SPAN_SERVICE, STATUS_PROBABILITY, TEXT, TRUE,
 };
@@ -70,7 +70,7 @@ impl Encoded {
         self.attributes(attributes);
     }
 
-    /// Ends an event or link: writes its attributes, then 0 as the number of omitted ones.
+    /// Finishes an event or link: writes its attributes, and then 0 as its count of dropped attributes.
     fn attributes<'t>(&mut self, attributes: impl ExactSizeIterator<Item = (&'t str, Value<'t>)>) {
         varint::put(attributes.len() as u64, &mut self.bytes);
         for (key, value) in attributes {
@@ -80,7 +80,7 @@ impl Encoded {
         self.count += 1;
     }
 
-    /// Sets the number of omitted attributes on the event or link that was just added.
+    /// Sets the count of dropped attributes of the event or link that was just added, by replacing its trailing 0.
     pub fn dropped_attributes(&mut self, count: u32) {
         if count > 0 && self.bytes.last() == Some(&0) {
             self.bytes.pop();
