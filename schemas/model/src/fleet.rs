@@ -51,11 +51,11 @@ pub fn counts() -> impl Iterator<Item = (&'static str, Count)> {
 pub struct Report {
     /// The listener's release.
     pub version: String,
-    /// Where the listener's messages are.
+    /// The listener's counts of received, stored and lost messages.
     pub ledger: Ledger,
-    /// The last segment that the listener has stored.
+    /// The number of the last journal segment that the listener has stored in the warehouse.
     pub stored_segment: Option<u64>,
-    /// How long its oldest sealed segment has been waiting for the store.
+    /// How long the listener's oldest sealed journal segment has been waiting to be stored.
     pub lag_seconds: f64,
 }
 
@@ -94,16 +94,16 @@ impl State {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListenerRow {
-    /// Its name in the warehouse.
+    /// The listener's name in the warehouse.
     pub name: String,
-    /// Whether queries see its unstored rows.
+    /// Whether queries see the listener's unstored rows.
     pub state: State,
-    /// Where peers reach it.
+    /// The address at which peers reach the listener.
     pub address: Option<String>,
     /// When `report` was current, µs since 1970 UTC.
     pub last_contact: i64,
-    /// Why the listener is down. For one that is up or isolated, what is wrong with its settings, as the rest of a
-    /// sentence that begins with its name.
+    /// If the listener is down, the reason. If the listener is up or isolated, what is wrong with its settings, worded
+    /// so that the listener's name followed by this text is a sentence.
     pub problem: Option<String>,
     /// The listener's latest known report.
     #[serde(flatten)]
@@ -132,9 +132,9 @@ impl ListenerRow {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FleetStatus {
-    /// By name.
+    /// The listeners, sorted by name.
     pub listeners: Vec<ListenerRow>,
-    /// The sum of their ledgers.
+    /// The sum of the listeners' ledgers.
     pub total: Ledger,
     /// Why the list may be incomplete.
     pub error: Option<String>,

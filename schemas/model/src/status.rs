@@ -22,7 +22,8 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Health {
-    /// True while messages are accepted, even if a sink is down: the journal keeps what it has not received.
+    /// True while messages are accepted, even if a sink is down: the journal keeps the messages until the sink
+    /// recovers.
     pub ok: bool,
     /// Descriptions of current problems.
     pub problems: Vec<String>,
@@ -30,26 +31,29 @@ pub struct Health {
     pub warnings: Vec<String>,
 }
 
-/// What users see at `/api/ledger`.
+/// A listener's counts of what happened to its messages, as shown at `/api/ledger`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "LedgerDocument", into = "LedgerDocument")]
 pub struct Ledger {
-    /// Everything received.
+    /// All messages that the listener has received.
     pub received: u64,
-    /// Refused permanently: bad bytes, wrong signature, too many series.
+    /// Messages that were refused permanently, for example for invalid bytes, a wrong signature or too many series.
     pub rejected: u64,
-    /// Refused by the disk or its budget.
+    /// Messages that could not be journaled, because the disk failed or the journal's size limit was reached.
     pub dropped: u64,
-    /// In the store, acknowledged.
+    /// Messages that the store has acknowledged.
     pub stored: u64,
-    /// On disk in `set_aside`, for an operator; includes `missing`.
+    /// Messages that could not be stored, and wait for an operator in the directory `set_aside`. Includes `missing`.
     pub set_aside: u64,
     /// The part of `set_aside` that was journaled but whose files are gone.
     pub missing: u64,
-    /// In the journal, on the way to the store.
+    /// Messages that are in the journal, on their way to the store.
     pub held: u64,
-    /// `rejected`, by reason. Also what rules have dropped, under keys that start with [`FILTERED`]: other programs build
-    /// this struct from its fields, so it cannot get another. [`Ledger::rejections`] leaves those out.
+    /// The counts of `rejected`, by reason.
+    ///
+    /// The map also counts the messages that rules have filtered out, under keys that start with [`FILTERED`]. Those
+    /// counts have no field of their own, because a new field would break programs that construct this struct.
+    /// [`Ledger::rejections`] returns only the real rejections.
     pub rejected_by_reason: BTreeMap<String, u64>,
     /// Datagrams that never arrived, according to the senders' sequence numbers.
     pub lost: u64,
@@ -63,7 +67,7 @@ pub struct Ledger {
 /// follows the prefix.
 pub const FILTERED: &str = "filtered:";
 
-/// A ledger in JSON, where what rules have dropped has fields of its own.
+/// A ledger as it appears in JSON, where the messages that rules have filtered out have fields of their own.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct LedgerDocument {
@@ -181,21 +185,21 @@ impl Ledger {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SinkRow {
-    /// Its name: `parquet`.
+    /// The sink's name, such as `parquet`.
     pub sink: String,
     /// Batches delivered since start-up.
     pub batches: u64,
     /// Messages or metrics delivered since start-up.
     pub written: u64,
-    /// Messages it refused permanently since start-up.
+    /// Messages that the sink has refused permanently since start-up.
     pub set_aside: u64,
     /// Failed attempts since start-up.
     pub failures: u64,
     /// Why the last attempt or the start-up check failed; null if neither did.
     pub failing: Option<String>,
-    /// Sealed segments it has not received.
+    /// The number of sealed journal segments that the sink has not received yet.
     pub segments_waiting: u64,
-    /// How long the oldest of them has been waiting, in seconds; 0 if there is none.
+    /// How long the oldest such segment has been waiting, in seconds; 0 if there is none.
     pub lag_seconds: f64,
 }
 
@@ -203,25 +207,26 @@ pub struct SinkRow {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JournalRow {
-    /// Its size.
+    /// The journal's size in bytes.
     pub bytes: u64,
-    /// The size limit, above which messages are dropped: the budget, less what is set aside.
+    /// The size above which new messages are dropped: the journal's budget, minus the size of the data that is set
+    /// aside.
     pub budget_bytes: u64,
-    /// Number of files.
+    /// The number of segments, each of which is one file.
     pub segments: u64,
 }
 
-/// One sender, as users see it. Counts are datagrams, except `dropped`, which is messages.
+/// One sending process, as users see it. The counts are of datagrams, except `dropped`, which counts messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SenderRow {
-    /// Its identity, in hex.
+    /// The sender's identity, in hexadecimal.
     pub sender: String,
-    /// Its host.
+    /// The sender's host.
     pub hostname: Arc<str>,
-    /// Its logger.
+    /// The sender's logger.
     pub logger: Arc<str>,
-    /// Its process id.
+    /// The sender's process id.
     pub pid: u32,
     /// Datagrams accepted.
     pub datagrams: u64,
@@ -231,11 +236,11 @@ pub struct SenderRow {
     pub late: u64,
     /// Duplicate datagrams.
     pub duplicates: u64,
-    /// Messages it dropped before sending.
+    /// Messages that the sender dropped before sending.
     pub dropped: u64,
-    /// µs since 1970 UTC.
+    /// When the listener first heard from the sender, in µs since 1970 UTC.
     pub first_seen: i64,
-    /// µs since 1970 UTC.
+    /// When the listener last heard from the sender, in µs since 1970 UTC.
     pub last_seen: i64,
     /// Datagrams rejected for an implausible sequence number.
     pub implausible: u64,

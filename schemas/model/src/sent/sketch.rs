@@ -25,8 +25,10 @@ const NUMBER_BYTES_MAX: u32 = 9;
 /// A block that adds 0 to the count, and so changes nothing for any decoder.
 const NO_COUNT: [u8; 2] = [COUNT, 0];
 
-/// The types that a statsd timer's values came as; none if that is unknown. A sketch starts with as many empty blocks as
-/// this number says.
+/// A bit set of the statsd types (`ms`, `h`, `d`) that a timer's values were sent as; empty if the types are unknown.
+///
+/// A sketch has no field for this set. So the set's numeric value is stored as that many `NO_COUNT` blocks at the start
+/// of the sketch, which other decoders ignore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct TimerTypes(u8);
 
